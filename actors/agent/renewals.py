@@ -11,13 +11,17 @@ from typing import Any, NamedTuple
 from brain.store import Store
 from kernel.mailbox import Promise
 
-from ..replica.messages import KeepAlive, Query
+from ..local.lease import LEASE_S
+from ..replica.messages import NO_LEADER, KeepAlive, Query, ReplicaError
 from ..store_client import StoreClient
 from . import rights
 
 #: Seconds for which renewals are collected: short compared with a TTL, which counts from the machine's request.  The
 #: longer leases of a large fleet allow this share of their TTL.
 COLLECT_S, COLLECT_SHARE = 0.02, 0.01
+#: Renewals wait for an election for this share of the time that a large fleet adds to its leases.  Otherwise
+#: thousands of agents would move their watches to other voters while the new leader begins its work.
+ELECTION_SHARE = 0.25
 
 
 class _Renewal(NamedTuple):
@@ -27,6 +31,7 @@ class _Renewal(NamedTuple):
     lease: int
     granted: int
     answer: Promise
+    deadline: float  # of its wait for a leader
 
 
 class Renewals:
@@ -46,11 +51,15 @@ class Renewals:
 
     def renew(self, agent: str, lease: int, granted: int) -> Promise:
         """Renew a lease; the answer is that to :class:`KeepAlive`."""
-        renewal = _Renewal(agent, lease, granted, Promise())
+        wait_s = ELECTION_SHARE * (self._lease_ms() / 1000 - LEASE_S)
+        renewal = _Renewal(agent, lease, granted, Promise(), self._owner.now() + wait_s)
+        self._collect(renewal)
+        return renewal.answer
+
+    def _collect(self, renewal: _Renewal) -> None:
         self._waiting.append(renewal)
         if len(self._waiting) == 1:
             self._owner.after(max(COLLECT_S, COLLECT_SHARE * self._lease_ms() / 1000), self._send)
-        return renewal.answer
 
     async def _send(self) -> None:
         batch, self._waiting = self._waiting, []
@@ -60,8 +69,7 @@ class Renewals:
             leases = list(dict.fromkeys(one.lease for one, is_own in zip(batch, own, strict=True) if is_own))
             times = await owner.ask(owner.raft_ref, KeepAlive(leases), 3.0) if leases else {}
         except Exception as error:
-            for one in batch:
-                one.answer.fail(error)
+            self._repeat_or_fail(batch, error)
             return
         for one, is_own in zip(batch, own, strict=True):
             if is_own:
@@ -69,6 +77,14 @@ class Renewals:
                 one.answer.reply({name: times.get(name, 0)})
             else:
                 owner.start_task(self._send_alone(one))
+
+    def _repeat_or_fail(self, batch: list[_Renewal], error: Exception) -> None:
+        lacks_leader, now = isinstance(error, ReplicaError) and error.code == NO_LEADER, self._owner.now()
+        for one in batch:
+            if lacks_leader and now < one.deadline:
+                self._collect(one)
+            else:
+                one.answer.fail(error)
 
     async def _send_alone(self, one: _Renewal) -> None:
         try:

@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 
+#: Idle units that are taken at a time: whatever is queued meanwhile waits for them.
+IDLE_MAX = 100
+
 
 class Backlog:
     """A queue by priority.  Each unit is ranked once, so a long queue does not make a pass slower."""
@@ -46,6 +49,7 @@ class Backlog:
             if not units:
                 del self._ranked[rank]
         if self._idle is not None:
+            most = min(most, len(taken) + IDLE_MAX)
             taken += islice(self._idle, most - len(taken))
             if len(taken) < most:
                 self._idle = None

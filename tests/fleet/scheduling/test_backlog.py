@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from unittest.mock import Mock
 
-from fleet.scheduling.backlog import Backlog
+from fleet.scheduling.backlog import IDLE_MAX, Backlog
 
 
 def test_important_units_come_first_and_each_is_ranked_once() -> None:
@@ -23,3 +23,9 @@ def test_idle_units_wait_for_all_others() -> None:
     backlog.add(["c"])
     assert backlog.take(2, len) == ["c", "bbb"] and backlog
     assert backlog.take(2, len) == ["aaa"] and not backlog
+
+
+def test_few_idle_units_are_taken_at_a_time() -> None:
+    backlog = Backlog()
+    backlog.set_idle(map(str, range(IDLE_MAX + 1)))
+    assert [len(backlog.take(5 * IDLE_MAX, len)) for _ in range(2)] == [IDLE_MAX, 1] and not backlog

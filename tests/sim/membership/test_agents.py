@@ -636,3 +636,34 @@ def test_a_voter_that_lags_does_not_drop_an_announcement(monkeypatch: pytest.Mon
         _unit_on_agent(fleet)
         world.run(1)
         assert [key for key in fleet.machines[0].host.raft.view.store.live if key.startswith(b"/services/")]
+
+
+@pytest.mark.parametrize("how", ["crash", "pause"])
+def test_an_election_in_a_large_fleet_moves_no_agent_of_a_follower(how: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(server, "LEASE_MS_PER_AGENT", server.LEASE_MS_LONGEST)
+    with World(1, Faults()) as world:
+        fleet = _fleet(world, agents=4)
+        world.run(3)
+        [leader] = [voter for voter in fleet.machines[:3] if voter.host.raft.view.leads]
+        agents = [one.host.raft for one in fleet.machines[3:] if one.host.raft.view.asked != leader.name]
+        before = [one.view.failovers for one in agents]
+        leader.crash() if how == "crash" else leader.pause(2)
+        renewals = [one.ask(KeepAlive([1]), block=False) for one in agents]
+        world.run(8)
+        assert agents and [one.view.failovers for one in agents] == before
+        assert all(renewal.value == {"1": 0} for renewal in renewals)
+
+
+def test_an_agent_of_a_large_fleet_leaves_a_voter_without_a_quorum_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(server, "LEASE_MS_PER_AGENT", server.LEASE_MS_LONGEST)
+    with World(1, Faults()) as world:
+        fleet = _fleet(world)
+        _unit_on_agent(fleet)
+        for _ in range(3):
+            world.run(5)
+            alone, starts = _asked(fleet).asked, fleet.books.starts
+            world.cut = {pair for voter in fleet.machines[:3] for pair in ((alone, voter.name), (voter.name, alone))}
+            world.run(20)
+            assert _asked(fleet).asked != alone
+            assert fleet.books.starts == starts and fleet.books.running["u.service"]
+            world.heal()
