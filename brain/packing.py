@@ -24,7 +24,7 @@ KEYS_PER_STEP: Final = 256
 #: has at most so many keys, which take some 20 ms.
 SPARSE_BYTES: Final = 200
 SPARSE_BYTES_MIN: Final = 64 * 1024
-COPIED_KEYS_MAX: Final = 100_000
+COPIED_KEYS_MAX: Final = 30_000
 
 
 def steps(store: Keyspace, revision: int) -> Iterator[None]:

@@ -12,6 +12,7 @@ from brain.keyspace import OWN_PREFIX
 from brain.retention import AutoCompaction
 from brain.store import StoreError
 from fleet.version import APPLIES_LONG_TXNS, is_older
+from kernel.time_share import TimeShare
 
 from ..operator.verbs import cluster as cluster_verbs
 from .messages import Propose, ReplicaError
@@ -66,10 +67,10 @@ class Compaction:
             self._runtime.start_task(self._propose(command))
 
     async def _release(self) -> None:
-        self._is_releasing = True
+        self._is_releasing, share = True, TimeShare(self._runtime, RELEASE_S)
         while self._replica.store.events.dropped:
             self._replica.store.release(1)
-            await self._runtime.sleep(RELEASE_S)
+            await share.after_step()
         self._is_releasing = False
 
     async def _propose(self, command: Command) -> None:

@@ -7,6 +7,7 @@ import logging
 from brain import packing
 from brain.commands import Command
 from brain.store import StoreError
+from kernel.time_share import TimeShare
 
 from . import formats
 from .messages import Propose, ReplicaError
@@ -48,9 +49,9 @@ class Packing:
                 self._runtime.start_task(self._pack())
 
     async def _pack(self) -> None:
-        store = self._replica.store
+        store, share = self._replica.store, TimeShare(self._runtime, STEP_S)
         for _ in packing.steps(store, store.compacted):
-            await self._runtime.sleep(IMAGE_S if store.images else STEP_S)
+            await (self._runtime.sleep(IMAGE_S) if store.images else share.after_step())
             if self._replica.store is not store:  # a snapshot has replaced it
                 break
         self._is_packing, self._pass_at = False, self._runtime.now() + PASS_S

@@ -23,6 +23,7 @@ from brain.wal import DamagedLogError
 from kernel.mailbox import Promise
 from kernel.ports import DiskError
 from kernel.task import Wait
+from kernel.time_share import TimeShare
 from transport.errors import RemoteError
 from transport.router import BULK
 
@@ -34,6 +35,8 @@ logger = logging.getLogger("argosy.raft")
 
 #: Seconds between two slices of work, and seconds that a follower has to accept a chunk.
 SLICE_S, CHUNK_S = 0.002, 10.0
+#: Bytes from which chunks are written although there is time for more: the log waits for the same disk.
+WRITE_BYTES = 2 * 1024 * 1024
 #: Snapshots that are read from the store at one time: one for the disk, the others for followers.
 IMAGES_MAX = 4
 #: Backups that are made at one time; each is held whole.
@@ -182,11 +185,15 @@ class Snapshots:
     async def _write(self, meta: Meta, image: Image, part: str) -> bool:
         """Write a snapshot of this moment; false if one of the leader's was installed meanwhile."""
         log, offset = self._replica.raft.log, 0
+        share, unwritten = TimeShare(self._runtime, SLICE_S), b""
         with closing(image), closing(snapshot.chunks(meta, image)) as chunks:
             for chunk, last in chunks:
-                await self._write_part(part, offset, chunk, last)
-                offset += len(chunk)
-                await self._runtime.sleep(SLICE_S)
+                unwritten += chunk
+                if share.has_time and not last and len(unwritten) < WRITE_BYTES:
+                    continue
+                await self._write_part(part, offset, unwritten, last)
+                offset, unwritten = offset + len(unwritten), b""
+                await share.pause()
                 if self._saving != meta.index:
                     return False
         while log.stable < meta.index:  # the entries before it are still on their way to the disk
