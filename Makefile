@@ -13,6 +13,8 @@ PIP := $(BIN)/python -m pip install -q --no-input --constraint constraints.txt
 LANES ?= 6
 PYTEST := PYTHONHASHSEED=0 $(BIN)/python -m pytest
 SEEDS ?= 500
+FIRST_SEED ?= 0
+SEED_RANGE = $(FIRST_SEED):$$(($(FIRST_SEED) + $(SEEDS)))
 INPUTS ?= 100000
 # Options of `python -m bench`, such as --goals or --quick.
 BENCH ?=
@@ -160,11 +162,11 @@ fuzz: $(INSTALLED_TEST)
 	$(BIN)/python -m tests.fuzz.guided --inputs $(INPUTS)
 
 soak: compiled
-	cd $(COMPILED) && .venv/bin/python -m tests.sim.run --size 3 --seeds 0:$(SEEDS)
-	cd $(COMPILED) && .venv/bin/python -m tests.sim.run --size 5 --seeds 0:$(SEEDS)
-	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --size 3 --seeds 0:$(SEEDS)
-	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --size 3 --keep --seeds 0:$(SEEDS)
-	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --size 3 --agents 3 --seeds 0:$(SEEDS)
+	cd $(COMPILED) && .venv/bin/python -m tests.sim.run --size 3 --seeds $(SEED_RANGE)
+	cd $(COMPILED) && .venv/bin/python -m tests.sim.run --size 5 --seeds $(SEED_RANGE)
+	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --size 3 --seeds $(SEED_RANGE)
+	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --size 3 --keep --seeds $(SEED_RANGE)
+	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --size 3 --agents 3 --seeds $(SEED_RANGE)
 
 bench: compiled debian-test
 	@deploy/debian-packages wrk nghttp2-client caddy dnsmasq-base dnsperf iperf3 openssl
