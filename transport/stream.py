@@ -62,7 +62,10 @@ async def connect(loop: asyncio.AbstractEventLoop, host: str, port: int) -> sock
             return await _connect_to(loop, socket.socket(family, kind, protocol), address)
         except OSError as error:
             failure = OSError(error.errno, os.strerror(error.errno)) if error.errno else error
-    raise failure
+    try:
+        raise failure
+    finally:
+        del failure  # its traceback refers to this frame
 
 
 async def _connect_to(
@@ -209,7 +212,8 @@ class Stream:
             self.is_over = True
 
     def _deliver(self) -> None:
-        assert self._receiver is not None
+        if self._receiver is None:  # closed
+            return
         try:
             self._receiver.deliver()
         except BaseException:
@@ -301,8 +305,7 @@ class Stream:
             self._is_loop_called = False
             self._send_unsent()  # notices a reset, after which libuv refuses to watch the socket
             self._watch_writes()
-        if not self.is_closed:
-            self._deliver()
+        self._deliver()
 
     # -- ending ------------------------------------------------------------------------------------
 
@@ -316,5 +319,6 @@ class Stream:
             self._unsent = bytearray()
             self._watch_writes()
             self.socket.close()
-        if self._receiver is not None:
-            self._loop.call_soon(self._receiver.connection_lost)
+            receiver, self._receiver = self._receiver, None  # a cycle with it might never be collected
+        if receiver is not None:
+            self._loop.call_soon(receiver.connection_lost)
