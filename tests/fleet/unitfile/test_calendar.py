@@ -459,6 +459,7 @@ def test_no_elapse_is_skipped(text: str, moment: float, zone: timezone | ZoneInf
 
 @given(text=expressions(), moment=moments())
 @settings(deadline=None, max_examples=200)
+@pytest.mark.thorough
 def test_an_earlier_moment_never_gives_a_later_elapse(text: str, moment: float) -> None:
     event = parse(text)
     found = event.next_after(moment, UTC)

@@ -158,6 +158,7 @@ def test_patched_metadata_affects_placement(fleet: Fleet) -> None:
     wait_until("it left", lambda: not fleet.states())
 
 
+@pytest.mark.thorough
 def test_listings_are_paginated_and_equal_on_every_host(fleet: Fleet, cluster: Cluster) -> None:
     """Pages have a hundred entries; fleetctl's discovery document is served."""
     files = []

@@ -128,6 +128,7 @@ def test_how_a_container_ends(cluster: Cluster, words: str, service: str, wanted
     assert reaches(cluster, "ends", wanted)["result"] == result
 
 
+@pytest.mark.thorough
 def test_the_health_check_of_a_container(cluster: Cluster) -> None:
     """Notify=healthy waits for the first successful check; HealthOnFailure=kill and Restart= replace it."""
     submit(

@@ -128,6 +128,7 @@ def test_units_outlive_their_host_process(cluster: Cluster) -> None:
     cluster.destroy_all()
 
 
+@pytest.mark.thorough
 def test_a_unit_that_ends_while_its_host_is_away_is_restarted_once(fresh_cluster: Cluster, tmp_path: Path) -> None:
     """The restarted host learns from the shim what happened to the unit, and acts on it."""
     cluster = fresh_cluster

@@ -72,6 +72,7 @@ def test_the_last_lines_of_several_large_logs_fit_into_an_answer(cluster: Cluste
     assert len(cluster.json("unit", "logs", "--all", "wide@")) == 5000
 
 
+@pytest.mark.thorough
 def test_all_says_what_was_rotated_away(cluster: Cluster) -> None:
     cluster.submit("rotated", counting(11_000, 4000))
     cluster.start("rotated")

@@ -6,10 +6,13 @@ import tarfile
 import tomllib
 from pathlib import Path
 
+import pytest
+
 from runners.os_image import payload
 from tests.test_tidy import ROOT
 
 
+@pytest.mark.thorough
 def test_an_image_has_argosy_and_what_it_requires(tmp_path: Path) -> None:
     """It has no development tools and no paths of this machine, and the archive is reproducible."""
     first, second = tmp_path / "first", tmp_path / "second"

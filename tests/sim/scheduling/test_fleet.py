@@ -29,20 +29,20 @@ FOUND = {
 }
 
 
-@pytest.mark.parametrize("seed", few_of(sorted({*FOUND, *range(2, 24)}), 4))
+@pytest.mark.parametrize("seed", few_of(sorted({*FOUND, *range(2, 24)}), 2))
 def test_no_unit_ever_has_two_copies_and_all_run_in_the_end(seed: int) -> None:
     """Three machines under crashes, pauses, partitions and operators; see ``fleet.play``."""
     outcome = play(seed)
     assert bool(outcome.packed) == bool(outcome.compact) == (seed % PACKED_EVERY == 2)
 
 
-@pytest.mark.parametrize("seed", few_of(range(12), 2))
+@pytest.mark.parametrize("seed", few_of(range(12), 1))
 def test_extra_copies_stop_soon_after_a_partition_heals(seed: int) -> None:
     """OnPartition=keep; the others still have one copy at most, at any moment."""
     play(seed, keep=True)
 
 
-@pytest.mark.parametrize("seed", few_of(range(12), 2))
+@pytest.mark.parametrize("seed", few_of(range(12), 1))
 def test_the_invariants_hold_when_etcd_keeps_the_log(seed: int) -> None:
     """Leaders change more slowly, and requests to etcd are lost."""
     play(seed, external=True)

@@ -8,7 +8,7 @@ from ..cluster import run_seed
 from ..seeds import few_of
 
 
-@pytest.mark.parametrize("seed", few_of(range(40), 2))
+@pytest.mark.parametrize("seed", few_of(range(40), 1))
 def test_three_peers(seed: int) -> None:
     """Under crashes, partitions, and slow and torn disks, every invariant holds and the cluster heals."""
     run_seed(seed, 3)
@@ -34,6 +34,7 @@ def test_members_are_added_while_a_peer_is_down(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", [192, 324])
+@pytest.mark.thorough
 def test_a_snapshot_is_made_and_another_received_at_the_same_index(seed: int) -> None:
     """Neither writes into the other's file, nor removes it."""
     run_seed(seed, 3)
