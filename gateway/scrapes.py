@@ -1,4 +1,8 @@
-"""Answers ``/metrics`` in short turns of the event loop: a host with hundreds of units has thousands of series."""
+"""Renders ``/metrics`` in short turns of the event loop: a host with hundreds of units has thousands of series.
+
+The values are collected in one turn.  The backlog of clients is not used: with its shorter slices, a page would take
+many more turns, and each of a busy voter's is long.
+"""
 
 from __future__ import annotations
 
