@@ -125,6 +125,7 @@ def _waiting(facts: Facts) -> Decision:
         (State.WAIT_WINDOW, facts.window),
         (State.WAIT_BLOCKER, facts.blocker),
         (State.WAIT_BLOCKER, f"the last drain did not finish; trying again in {again_s:.0f} s" if again_s > 0 else ""),
+        (State.WAIT_LOCK, facts.no_quorum),
     ):
         if reason:
             return Decision(state, reason, Step.LEAVE_QUEUE)
