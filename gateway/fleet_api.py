@@ -80,6 +80,25 @@ class FleetApi:
     refusal: str
 
 
+@dataclass(frozen=True, slots=True)
+class _Page:
+    """One page of a listing; its token has its size and its number, which counts from 1."""
+
+    size: int
+    number: int
+
+    @property
+    def begin(self) -> int:
+        return (self.number - 1) * self.size
+
+    def answer(self, name: str, entities: list[Entity]) -> Answer:
+        """``entities``: from the first of this page on; any beyond its size show that another page follows."""
+        page: Entity = {name: entities[: self.size]}
+        if len(entities) > self.size:
+            page["nextPageToken"] = _token(self.size, self.number + 1)
+        return 200, page
+
+
 class FleetRequest:
     """One request.  Its handler is a coroutine that continues when the control actor answers."""
 
@@ -130,22 +149,17 @@ class FleetRequest:
         except (ValueError, RecursionError) as error:
             raise HttpError(400, f"the body is not JSON: {error}") from None
 
-    def _page(self, name: str, entities: list[Entity]) -> Answer:
-        """One page of a listing; the token of the next has its size and number."""
+    def _page(self) -> _Page:
+        """The page of a listing that is asked for."""
         query = dict(parse_qsl(self.request.query, keep_blank_values=True))
-        size, number = PAGE, 1
-        if "nextPageToken" in query:
-            size, number = _decoded(query["nextPageToken"])
-        begin = (number - 1) * size
-        page: Entity = {name: entities[begin : begin + size]}
-        if begin + size < len(entities):
-            page["nextPageToken"] = _token(size, number + 1)
-        return 200, page
+        return _Page(*_decoded(query["nextPageToken"])) if "nextPageToken" in query else _Page(PAGE, 1)
 
     # -- units -------------------------------------------------------------------------------
 
     async def _units(self) -> Answer:
-        return self._page("units", [self._entity(record) for record in await self._ask(unit_verbs.RECORDS())])
+        page = self._page()
+        records = await self._ask(unit_verbs.RECORDS(skip=page.begin, limit=page.size + 1))
+        return page.answer("units", [self._entity(record) for record in records])
 
     async def _unit(self, name: str) -> Answer:
         for record in await self._ask(unit_verbs.RECORDS(units=[name])):
@@ -186,19 +200,16 @@ class FleetRequest:
 
     async def _states(self) -> Answer:
         query = dict(parse_qsl(self.request.query))
-        machine, unit = query.get("machineID"), query.get("unitName")
-        found = await self._all_states()
-        return self._page(
-            "states", [s for s in found if machine in (None, s["machineID"]) and unit in (None, s["name"])]
-        )
+        page, units = self._page(), [query["unitName"]] if "unitName" in query else None
+        found = await self._read_states(units, query.get("machineID", ""), page.begin, page.size + 1)
+        return page.answer("states", found)
 
     async def _state(self, name: str) -> Answer:
-        for state in await self._all_states():
-            if state["name"] == name:
-                return 200, state
+        for state in await self._read_states([name], machine="", skip=0, limit=1):
+            return 200, state
         raise HttpError(404, "unit does not exist")
 
-    async def _all_states(self) -> list[Entity]:
+    async def _read_states(self, units: list[str] | None, machine: str, skip: int, limit: int) -> list[Entity]:
         return [
             {
                 "name": record["unit"],
@@ -208,20 +219,19 @@ class FleetRequest:
                 "systemdActiveState": state["active"],
                 "systemdSubState": state["sub"],
             }
-            for record in await self._ask(unit_verbs.RECORDS())
+            for record in await self._ask(unit_verbs.RECORDS(units=units, states_on=machine, skip=skip, limit=limit))
             for state in record["states"]
         ]
 
     async def _machines(self) -> Answer:
         machines = sorted(await self._ask(machine_verbs.LIST()), key=lambda row: str(row["id"]))
-        return self._page(
-            "machines",
-            [
-                {"id": row["id"], "primaryIP": host_of(row["address"]), "metadata": row["metadata"]}
-                for row in machines
-                if row["state"] != "lost"
-            ],
-        )
+        found = [
+            {"id": row["id"], "primaryIP": host_of(row["address"]), "metadata": row["metadata"]}
+            for row in machines
+            if row["state"] != "lost"
+        ]
+        page = self._page()
+        return page.answer("machines", found[page.begin :])
 
     async def _patch(self) -> Answer:
         """JSON Patch of metadata: all operations are checked before the first is done."""

@@ -30,8 +30,8 @@ from .shipped import check_versions
 
 #: The most units in one command, and in one transaction (other commands run between batches).
 UNITS_MAX, EDIT_BATCH = 10_000, 100
-#: The instances of a template that is updated, restarted or scaled as a whole.
-INSTANCES_MAX = 100_000
+#: The instances of a template that is updated or restarted as a whole; an entry of the log holds fewer names.
+INSTANCES_MAX = 600_000
 #: The records that resolving a name counts for.
 NAME_RECORDS = 2
 #: Seconds that a change waits for the mirror of the units while that is read again.

@@ -79,16 +79,20 @@ async def list_units(call: Call, _: Arguments) -> list[UnitRow]:
     return await _of_all_units(call, of_unit)
 
 
-async def _of_all_units(call: Call, rows_of_unit: Callable[[str, UnitRecord], list[T]]) -> list[T]:
-    """The rows of all units, by name.  A long listing takes many turns, and does not show a single moment."""
-    fleet, pace = call.fleet, Pace(call.actor)
-    if len(fleet.items(UNITS)) > LISTED_MAX:
+def _all_units(fleet: FleetMirror, limit: int | None = None) -> Iterable[str]:
+    """The names of all units, for an answer with at most ``limit`` rows."""
+    if len(fleet.items(UNITS)) > LISTED_MAX and (limit is None or limit > LISTED_MAX):
         raise BadRequest(
             f"listed_max: more than {LISTED_MAX} units are not listed at once; use the console, or name a unit"
         )
+    return (name_in(UNITS, key) for key in scan(fleet.items(UNITS)))
+
+
+async def _of_all_units(call: Call, rows_of_unit: Callable[[str, UnitRecord], list[T]]) -> list[T]:
+    """The rows of all units, by name.  A long listing takes many turns, and does not show a single moment."""
+    fleet, pace = call.fleet, Pace(call.actor)
     found: list[T] = []
-    for key in scan(fleet.items(UNITS)):
-        unit = name_in(UNITS, key)
+    for unit in _all_units(fleet):
         record = fleet.unit(unit)
         fresh = rows_of_unit(unit, record) if record is not None else []
         found += fresh
@@ -218,12 +222,32 @@ class UnitDetails(Struct):
 
 
 async def list_records(call: Call, args: RecordsArguments) -> list[UnitDetails]:
-    """All units, for the HTTP APIs that present them in their own formats."""
-    fleet = call.fleet
-    if args.units is None:
-        return await _of_all_units(call, lambda unit, record: [_details(fleet, unit, record)])
-    records = ((unit, fleet.unit(unit)) for unit in sorted(set(args.units)))
-    return [_details(fleet, unit, record) for unit, record in records if record is not None]
+    """Units by name, for the HTTP APIs that present them in their own formats."""
+    if args.skip < 0 or (args.limit or 0) < 0:
+        raise BadRequest("skip and limit must not be negative")
+    fleet, pace, skip, found = call.fleet, Pace(call.actor), args.skip, list[UnitDetails]()
+    for unit in _all_units(fleet, args.limit) if args.units is None else sorted(set(args.units)):
+        if skip and args.units is None and args.states_on is None:  # one row each, so it need not be read
+            skip -= 1
+            await pace.count()
+            continue
+        fresh = _records_of(fleet, unit, args.states_on)
+        found += fresh[skip:]
+        skip = max(0, skip - len(fresh))
+        if args.limit is not None and len(found) >= args.limit:
+            break
+        await pace.rows(len(fresh))
+    return found[: args.limit]
+
+
+def _records_of(fleet: FleetMirror, unit: str, states_on: str | None) -> list[UnitDetails]:
+    if (record := fleet.unit(unit)) is None:
+        return []
+    details = _details(fleet, unit, record)
+    if states_on is None:
+        return [details]
+    states = (state for state in details.states if states_on in ("", state.machine))
+    return [replace(details, states=[state], machines=[state.machine] if state.machine else []) for state in states]
 
 
 def _details(fleet: FleetMirror, unit: str, record: UnitRecord) -> UnitDetails:

@@ -13,7 +13,7 @@ from kernel.errors import BadRequest, Missing
 from ...leader.stored_units import StoredUnits
 from ..call import Call
 from ..verbs.deploy import ScaleArguments
-from .edits import UNITS_MAX, Edits, change_units, numbered, refuse_many_instances
+from .edits import UNITS_MAX, Edits, change_units, numbered
 
 
 class Scaled(Struct, frozen=True):
@@ -32,7 +32,6 @@ async def scale(call: Call, args: ScaleArguments) -> Scaled:
         raise BadRequest(f"{template} is no template: only NAME@ can be scaled")
     if not 0 <= count <= UNITS_MAX - 1:
         raise BadRequest(f"units_max: 0 to {UNITS_MAX - 1} instances, not {count}")
-    refuse_many_instances(call.fleet, [template])
     wanted = numbered(template, count)
     gone = surplus(stored, template, count)
     units = [template, *wanted, *gone]

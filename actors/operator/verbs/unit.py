@@ -39,9 +39,15 @@ class ExplainArguments(UnitArguments, frozen=True):
 
 
 class RecordsArguments(Arguments, frozen=True):
-    """``units``: full names; None for all."""
+    """``units``: full names; None for all.  ``skip`` and ``limit`` select a part of the rows.
+
+    With ``states_on``, a unit has one row for its state on the machine with that id, or for each state if it is empty.
+    """
 
     units: list[str] | None = None
+    states_on: str | None = None
+    skip: int = 0
+    limit: int | None = None
 
     def named_units(self) -> list[str]:
         """The units in the arguments."""

@@ -10,7 +10,9 @@ from urllib.parse import quote
 
 import pytest
 
+from actors.operator.commands import listings
 from fleet.records import UNITS, key_of
+from gateway import fleet_api
 from gateway.fleet_api import FleetApi, FleetRequest, Stops
 from gateway.http.caller import Caller
 from kernel.sim import Faults, World
@@ -77,7 +79,9 @@ class Fleetctl:
 
     def ask(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
         self.world.run(self.delay_s)
+        path, _, query = path.partition("?")
         sent = Sent(method, f"/fleet/v1/{path}", json.dumps(body).encode() if body is not None else b"")
+        sent.query += f"&{query}" if query else ""
         FleetRequest(self._api, sent).run()  # type: ignore[arg-type]
         assert self.world.run_until(lambda: bool(sent.answers), 10.0), f"{method} {path}: no answer"
         [(status, text)] = sent.answers
@@ -301,3 +305,36 @@ def test_a_timer_is_a_unit(stage: Stage, fleetctl: Fleetctl) -> None:
     assert fleetctl.systemd(name) == ("loaded", "inactive", "dead")
     fleetctl.destroy(name, waits=True)
     assert fleetctl.systemd(name) is None
+
+
+def test_a_fleet_that_is_too_large_for_one_listing_is_read_in_pages(monkeypatch: pytest.MonkeyPatch) -> None:
+    def pages(path: str, name: str) -> list[dict[str, Any]]:
+        found, token = [], ""
+        while True:
+            status, page = fleetctl.ask("GET", path + token)
+            assert status == 200 and 1 <= len(page[name]) <= 2, page
+            found += page[name]
+            if "nextPageToken" not in page:
+                return found
+            token = f"&nextPageToken={page['nextPageToken']}"
+
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1)
+        stage.put(a_="", everywhere="[X-Fleet]\nGlobal=true\n", idle="")
+        stage.fleet.books.everywhere.add("everywhere.service")
+        stage.do("unit.start", "a@{1..5}", "everywhere")
+        fleetctl, records = Fleetctl(stage), stage.fleet.do("unit.records")
+        monkeypatch.setattr(listings, "LISTED_MAX", 3)
+        monkeypatch.setattr(fleet_api, "PAGE", 2)
+
+        assert [unit["name"] for unit in pages("units?", "units")] == [record["unit"] for record in records]
+        states = pages("state?", "states")
+        expected = [(record["unit"], state["machine"]) for record in records for state in record["states"]]
+        assert [(state["name"], state["machineID"]) for state in states] == expected and len(states) == 8
+        machine = states[0]["machineID"]
+        assert pages(f"state?machineID={machine}", "states") == [s for s in states if s["machineID"] == machine]
+        assert pages("state?unitName=everywhere.service", "states") == states[5:]
+        assert fleetctl.ask("GET", "state/a@2.service") == (200, states[1])
+        for name in ("idle.service", "unknown.service", "no%20name", "a@{1..2}.service"):
+            assert fleetctl.ask("GET", f"state/{name}")[0] == 404
+            assert fleetctl.ask("GET", f"state?unitName={name}") == (200, {"states": []})

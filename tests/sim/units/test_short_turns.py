@@ -13,6 +13,7 @@ from actors.operator.command import Command
 from actors.operator.commands import edits, listings, log_sources, pages, units
 from actors.operator.troubles import index
 from actors.replica import parts
+from actors.replica.proposals import COMMAND_BYTES_MAX
 from actors.replica.window import Window
 from actors.store_client import PER_UNIT
 from kernel.sim import Faults, World
@@ -99,6 +100,8 @@ def ask(stage: Stage, verb: str, **args: Any) -> Any:
         ("unit.versions", {"unit": "web"}, "current"),
         ("unit.plan", {"files": [FILE], "prune": True}, "update"),
         ("unit.list", {}, "u@99.service"),
+        ("unit.records", {"skip": UNITS, "limit": 5}, "web.service"),
+        ("unit.records", {"states_on": "nowhere", "limit": 5}, "[]"),
         ("unit.page", {"unit": "u@", "limit": 1}, f"'total': {UNITS}"),
         ("unit.page", {"limit": 1}, f"'total': {UNITS + 2}"),
         ("service.list", {}, "[]"),
@@ -146,5 +149,10 @@ def test_what_cannot_be_divided_is_refused(stage: Stage, monkeypatch: pytest.Mon
     monkeypatch.setattr(listings, "LISTED_MAX", UNITS)
     assert "listed_max" in str(ask(stage, "unit.list"))
     assert "instances_max" in str(ask(stage, "unit.update", files=[FILE | {"name": "u@.service"}]))
-    assert "instances_max" in str(ask(stage, "unit.scale", unit="u@", count=1))
+    assert "listed_max" in str(ask(stage, "unit.records", limit=UNITS + 1))
+    assert len(ask(stage, "unit.scale", unit="u@", count=UNITS)["running"]) == UNITS
     assert "at most 10000 names" in str(ask(stage, "unit.start", units=["u@{1..1000000}"]))
+
+
+def test_no_rollout_is_refused_whose_targets_fit_into_the_log() -> None:
+    assert edits.INSTANCES_MAX * len("u@abcd.service") > COMMAND_BYTES_MAX
