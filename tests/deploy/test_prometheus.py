@@ -402,6 +402,7 @@ def test_a_healthy_cluster_raises_no_alert(watched: Watched) -> None:
     wait_until("no alert that is about to fire", calm)
 
 
+@pytest.mark.thorough
 def test_a_lost_machine_is_reported(watched: Watched) -> None:
     """Alerts fire, and the failover of its unit is timed. It runs last, because the machine stays off."""
     cluster, prometheus = watched.cluster, watched.prometheus

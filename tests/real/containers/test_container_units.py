@@ -351,6 +351,7 @@ def test_an_update_fetches_the_image_before_it_stops_the_instance(
     assert after["Image"] == f"{registry.host}/box:2"
 
 
+@pytest.mark.thorough
 def test_the_first_start_with_a_wrong_tag_says_why(cluster: Cluster, registry: Registry) -> None:
     """After ``unit apply``, too."""
     text = f"[Container]\nImage={registry.host}/box:wrong\n{ONCE}\n[X-Argosy]\n{STAYS}\n"

@@ -590,6 +590,7 @@ def test_exits_are_reported_after_a_restart_of_the_engine(
     assert len(all_containers(engine)) == 1
 
 
+@pytest.mark.thorough
 def test_an_engine_that_stays_down(host: Host, engine: EngineHere, monkeypatch: pytest.MonkeyPatch) -> None:
     """If the process is gone too, the unit is reported lost; its exit status is found later."""
     monkeypatch.setattr(EngineCalls, "patience_s", 0.5)

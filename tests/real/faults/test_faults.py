@@ -143,6 +143,7 @@ def _reads(members: Members, number: int, key: str, count: int, seconds: float) 
     return out
 
 
+@pytest.mark.thorough
 def test_leader_is_frozen_for_five_seconds(members: Members) -> None:
     """No request during the pause, or right after it, gets a stale answer."""
     key = "/still"
@@ -213,6 +214,7 @@ def test_members_are_replaced_under_load(folder: Path) -> None:
         members.assert_unbroken()
 
 
+@pytest.mark.thorough
 def test_a_removed_member_knows_it(members: Members) -> None:
     """Like etcd, it exits and says why, or it refuses requests at once with the reason."""
     leader = members.leader()

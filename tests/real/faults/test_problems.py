@@ -75,6 +75,7 @@ def test_a_full_disk_is_reported_everywhere_until_space_is_freed(
 
 
 @pytest.mark.parametrize("number", [1, 2], ids=["voter", "agent"])
+@pytest.mark.thorough
 def test_only_metrics_are_served_under_any_host_name(pair: Hosts, number: int) -> None:
     def status(method: str, path: str) -> int:
         connection = HTTPConnection("127.0.0.1", pair.port(number), timeout=10)

@@ -109,6 +109,7 @@ def three(_three: Guarded) -> Iterator[Guarded]:
         yield _three
 
 
+@pytest.mark.thorough
 def test_auth_answers_match_etcd_2(two: Guarded) -> None:
     """The transcript: users, roles, guest, enable, disable."""
     ask, keys = two.admin, two.peers.v2
@@ -552,6 +553,7 @@ def test_enabling_authentication_again_ends_no_token(three: Guarded) -> None:
     three.peers.did(0, "kv/range", {"key": b64("/app/x")}, three.tokens["al"])
 
 
+@pytest.mark.thorough
 def test_a_password_that_is_not_a_string_is_refused(two: Guarded) -> None:
     """Both APIs refuse it, and no user is created."""
     for password in (7, ["x"], "\ud800"):

@@ -76,6 +76,7 @@ def test_a_token_that_is_used_in_parallel_admits_one_machine(hosts: Trio) -> Non
     assert again["machine"] == answers[winner]["machine"]
 
 
+@pytest.mark.thorough
 def test_a_machine_cannot_choose_its_identity(hosts: Trio) -> None:
     """It asks for the role of a voter, and gets its token's, with an id that the cluster assigns."""
     [victim] = [row["id"] for row in hosts.json("machine", "list") if row["name"] == "h1"]

@@ -5,6 +5,8 @@ from __future__ import annotations
 from contextlib import ExitStack
 from typing import Any
 
+import pytest
+
 from ....waiting import wait_until
 from ...peers import Peers, b64, create, text
 
@@ -111,6 +113,7 @@ def test_progress_follows_the_events_that_it_covers(peers: Peers) -> None:
     assert late == []
 
 
+@pytest.mark.thorough
 def test_a_watch_outlives_leaders_and_crashes_elsewhere(peers: Peers) -> None:
     """Kill -9 of the leader, its restart and a transfer: every write once, in order, on the same stream."""
     leader = peers.leader()
