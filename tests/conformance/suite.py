@@ -11,7 +11,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from ..real.cluster import signal_process
-from ..waiting import wait_until
+from ..waiting import PATIENCE_S, wait_until
 from .environment import REQUIREMENTS, python_of_suites
 
 #: Seconds for a whole suite, and for one of its tests.
@@ -71,7 +71,7 @@ def end_group(process: subprocess.Popen[bytes]) -> None:
         return not members
 
     wait_until(f"the end of process group {process.pid}", gone)
-    process.wait(10)
+    process.wait(PATIENCE_S)
 
 
 @contextmanager

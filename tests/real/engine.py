@@ -23,7 +23,7 @@ from typing import Any
 import docker
 import docker.errors
 
-from ..waiting import wait_until
+from ..waiting import PATIENCE_S, wait_until
 
 SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 BUSYBOX = Path("/bin/busybox")
@@ -176,14 +176,14 @@ class EngineHere:
             return
         self.signal(signal.SIGCONT)
         self.process.terminate()
-        self.process.wait(60)
+        self.process.wait(PATIENCE_S)
         self.process = None
 
     def crash(self) -> None:
         """Kill the engine; its containers keep running until the next engine stops them."""
         assert self.process is not None
         self.process.kill()
-        self.process.wait(60)
+        self.process.wait(PATIENCE_S)
         self.process = None
 
     def remove_all(self) -> None:
@@ -207,7 +207,7 @@ class EngineHere:
         self.stop()
         if self.runtime is not None:
             self.runtime.terminate()
-            self.runtime.wait(60)
+            self.runtime.wait(PATIENCE_S)
         _ip("link", "delete", self._bridge)
         shutil.rmtree(self.dir, ignore_errors=True)
 

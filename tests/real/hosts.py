@@ -13,7 +13,7 @@ from typing import Any, Self
 
 from cli.session import ClientSession
 
-from ..waiting import wait_until
+from ..waiting import PATIENCE_S, wait_until
 from .cluster import argosy_command, environment, port_offset, processes_of, run_argosy
 
 #: Commands that print the answer to their verb.  Tests poll them, and a process for each poll would slow hosts down.
@@ -98,7 +98,7 @@ class Hosts:
     def kill(self, number: int) -> None:
         """Send SIGKILL to a host process; its units keep running."""
         self.running[number].kill()
-        self.running[number].wait(10)
+        self.running[number].wait(PATIENCE_S)
 
     def stop(self) -> None:
         """Stop the hosts and their units."""

@@ -100,14 +100,14 @@ class Members(Server):
             return process.wait(SOON_S)
         except subprocess.TimeoutExpired:
             process.kill()
-            process.wait(10)
+            process.wait(PATIENCE_S)
             raise AssertionError(f"member {number} did not end within {SOON_S} s of SIGTERM") from None
 
     def kill(self, number: int) -> None:
         """SIGKILL."""
         process = self.processes.pop(number)
         process.kill()
-        process.wait(10)
+        process.wait(PATIENCE_S)
 
     def kill_all(self) -> None:
         """Kill all members."""

@@ -115,7 +115,7 @@ class Peers:
         """SIGKILL, and wait for the end."""
         process = self.processes.pop(number)
         process.send_signal(signal.SIGKILL)
-        process.wait(10)
+        process.wait(PATIENCE_S)
 
     def kill_all(self) -> None:
         """Kill all peers."""

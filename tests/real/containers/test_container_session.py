@@ -9,7 +9,7 @@ from typing import Any
 
 from runners.containers.session import ContainerSession
 
-from ...waiting import wait_until
+from ...waiting import PATIENCE_S, wait_until
 
 
 class Stream:
@@ -29,7 +29,7 @@ class Engine:
 
     def enter(self, *_: Any) -> tuple[str, Stream]:
         self.asked.set()
-        assert self.may_answer.wait(10)
+        assert self.may_answer.wait(PATIENCE_S)
         return "id", Stream(self.ours)
 
     def entered(self, _: str) -> tuple[bool, int, int]:

@@ -292,6 +292,6 @@ def test_a_removed_agent_is_notified_and_refused(hosts: AgentHosts) -> None:
     wait_until("the loss to be seen", lambda: "h5" not in hosts.ready())
     hosts.ok("machine", "remove", "h5")
     hosts.start(5)
-    assert hosts.running[5].wait(40) != 0
+    assert hosts.running[5].wait(PATIENCE_S) != 0
     assert "was removed from the cluster" in (hosts.folder / "h5.log").read_text()
     assert "h5" not in [row["name"] for row in hosts.json("machine", "list")]

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from ...waiting import wait_until
+from ...waiting import PATIENCE_S, wait_until
 from ..cluster import request, run_argosy
 from ..hosts import Hosts
 
@@ -77,7 +77,7 @@ def test_an_agent_keeps_the_name_and_metadata_it_joined_with(hosts: Hosts) -> No
     log = hosts.folder / "h2.log"
     _end(hosts, 2)
     hosts.start(2, "--name", "other")
-    assert hosts.running[2].wait(60) == 1
+    assert hosts.running[2].wait(PATIENCE_S) == 1
     assert "--name other: this machine joined as h2" in log.read_text()
     hosts.start(2, "--metadata", "zone=database")
     wait_until("the warning", lambda: "argosy machine metadata h2 KEY=VALUE" in log.read_text())
@@ -88,4 +88,4 @@ def test_an_agent_keeps_the_name_and_metadata_it_joined_with(hosts: Hosts) -> No
 
 def _end(hosts: Hosts, number: int) -> None:
     hosts.running[number].terminate()
-    assert hosts.running[number].wait(30) == 0
+    assert hosts.running[number].wait(PATIENCE_S) == 0

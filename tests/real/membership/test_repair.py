@@ -12,7 +12,7 @@ import pytest
 
 from brain import wal
 
-from ...waiting import wait_until
+from ...waiting import PATIENCE_S, wait_until
 from ..cluster import Cluster, argosy_command, environment, port_offset, request, run_argosy
 
 Made = Callable[..., Cluster]
@@ -27,7 +27,7 @@ def host(folder: Path, *words: str) -> Iterator[subprocess.Popen[bytes]]:
             yield process
         finally:
             process.terminate()
-            process.wait(15)
+            process.wait(PATIENCE_S)
 
 
 def fill(cluster: Cluster, prefix: str, count: int = 20) -> dict[str, str]:

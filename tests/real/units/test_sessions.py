@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from ...waiting import wait_until
+from ...waiting import PATIENCE_S, wait_until
 from ..cluster import STAYS, Cluster, alive, argosy_command, environment, processes_of, request, running
 
 FILE = (
@@ -206,7 +206,7 @@ def test_a_session_outlives_the_shim_and_ends_with_its_guard(cluster: Cluster) -
             shim = json.loads(file.read_text())["shim"]["pid"]
             if both:  # it is the guard of the one before, and has none
                 os.kill(shim, signal.SIGKILL)
-                _, said = operator.communicate(timeout=40)
+                _, said = operator.communicate(timeout=PATIENCE_S)
                 assert (operator.returncode, "its shim ended" in said) == (255, True), said
                 break
             os.kill(shim, signal.SIGKILL)
@@ -216,7 +216,7 @@ def test_a_session_outlives_the_shim_and_ends_with_its_guard(cluster: Cluster) -
             assert operator.stdout.readline() == "still here\n"
             operator.stdin.write("bye\n")
             operator.stdin.flush()
-            operator.communicate(timeout=40)
+            operator.communicate(timeout=PATIENCE_S)
             assert operator.returncode == 7
     # the state of the old process is active, too, until its machine reports the end
     wait_until(

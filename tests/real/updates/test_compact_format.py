@@ -14,7 +14,7 @@ from brain.restore import replay
 from fleet.records import UNITS, Desired, UnitRecord, key_of
 from host.repair import _ReadOnlyDisk
 
-from ...waiting import wait_until
+from ...waiting import PATIENCE_S, wait_until
 from ..cluster import argosy_command, environment, request, run_argosy
 from .test_upgrade import VOTERS, MixedCluster, mixed
 
@@ -73,4 +73,4 @@ def test_a_host_that_was_downgraded_too_early_is_repaired_and_the_next_is_prepar
         wait_until("the keys", lambda: has_key(2))
     finally:
         host.terminate()
-        host.wait(60)
+        host.wait(PATIENCE_S)

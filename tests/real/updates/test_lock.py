@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 import pytest
 
-from ...waiting import wait_until
+from ...waiting import PATIENCE_S, wait_until
 from ..cluster import Cluster, argosy_command, environment, request, signal_process
 
 
@@ -49,7 +49,7 @@ def test_a_waiting_machine_is_granted_at_once(cluster: Cluster) -> None:
     )
     wait_until("beta in the queue", lambda: group(cluster, "q")["queue"] == ["beta"])
     cluster.ok("lock", "release", "alpha", "--group", "q", "--token", str(token))
-    answer, _ = waiting.communicate(timeout=10)
+    answer, _ = waiting.communicate(timeout=PATIENCE_S)
     assert waiting.returncode == 0 and '"granted": true' in answer
     assert [h["machine"] for h in group(cluster, "q")["holders"]] == ["beta"]
 
@@ -201,4 +201,4 @@ def test_the_lock_never_costs_the_quorum(cluster: Cluster) -> None:
             lambda: [row["reason"] for row in cluster.json("lock", "queue", "--group", "g")] == ["why"],
         )
         cluster.ok("lock", "release", "m1", "--group", "g", "--force")
-        assert waiting.wait(10) == 0
+        assert waiting.wait(PATIENCE_S) == 0
