@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -22,6 +23,12 @@ COUNTER += STAYS
 
 def _printed(cluster: Cluster, unit: str, number: int) -> bool:
     return int(cluster.log(unit, 1)[0]) > number
+
+
+def _reported(cluster: Cluster, unit: str) -> dict[str, Any] | None:
+    """The row of a unit, if it has a process: a host that restarts slowly loses its states with its lease."""
+    row = cluster.row(unit)
+    return row if row["pid_or_container"] else None
 
 
 def test_leader_is_killed_while_a_client_writes(cluster: Cluster) -> None:
@@ -117,7 +124,7 @@ def test_units_outlive_their_host_process(cluster: Cluster) -> None:
     for unit in units:
         seen = int(cluster.log(unit, 1)[0])
         wait_until("the unit to go on", partial(_printed, cluster, unit, seen + 5))
-        after = cluster.row(unit)
+        after = wait_until("its state", partial(_reported, cluster, unit))
         for key in ("pid_or_container", "restarts", "machine", "fence", "active", "hash"):
             assert after[key] == before[unit][key], f"{unit}: {key} changed"
         printed = [int(line) for line in cluster.log(unit, 100_000)]
