@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 from contextlib import ExitStack
 
+from . import turns
 from .hollow_fleet import PATIENCE_S, START_S, UNIT, HollowFleet
 from .lab import Lab
 from .table import Row
@@ -33,6 +34,7 @@ def churn(lab: Lab) -> list[Row]:
         fleet.start_machines(PATIENCE_S, True)
         fleet.submit("u@.service", UNIT)
         leader, waves = fleet.leader(), [range(first, first + wave) for first in range(0, units, wave)]
+        fleet.take_long_turns()  # those of the start
         try:
             for numbers in waves:
                 resident.append(_wave(fleet, numbers, leader))
@@ -41,7 +43,7 @@ def churn(lab: Lab) -> list[Row]:
                 raise
             failure = f"{type(error).__name__}: {error}"
             return [row(resident, wave), Row(f"the other waves of {units:,} units", "failed", note=failure)]
-    return [row(resident, wave)]
+        return rows(resident, wave, sum(fleet.take_long_turns().values()))
 
 
 def _wave(fleet: HollowFleet, numbers: range, leader: int) -> list[int]:
@@ -58,6 +60,11 @@ def _wave(fleet: HollowFleet, numbers: range, leader: int) -> list[int]:
     resident = fleet.use().voters_bytes
     fleet.change_all("destroy", numbers, leader)
     return resident
+
+
+def rows(resident: list[list[int]], wave: int, long_turns: int) -> list[Row]:
+    """The rows of a complete run."""
+    return [row(resident, wave), *turns.counted("churn", long_turns)]
 
 
 def row(resident: list[list[int]], wave: int) -> Row:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 from dataclasses import asdict
 
-from . import hollow
+from . import hollow, turns
 from .hollow import Result
 from .hollow_fleet import PATIENCE_S, slower_for
 from .lab import Lab
@@ -32,6 +32,7 @@ def fleets(lab: Lab) -> list[Row]:
 def rows(result: Result) -> list[Row]:
     """One row for each goal; each note says what was simulated or slowed down."""
     found = [row(result) for row in (_new_leader, _loss, _rate, _size, _idle)]
+    found += turns.counted("the voters", result.long_turns)
     simulated = "simulated: machines are agents in a few processes, with invented figures, whose units run nothing"
     simulated += " and have no supervisors" if result.is_bare else ""
     clocks = [f"the hosts' clocks ran {result.slower:g} times slower, times are real"] if result.slower > 1 else []
@@ -81,7 +82,7 @@ def _rate(result: Result) -> Row:
             f"CPU time for each unit: leader {result.leader_us:.0f} us, follower {result.follower_us:.0f} us, machines "
             f"{result.machines_us:.0f} us; of a processor, the leader used {result.leader_share:.2f} and waited for "
             f"{result.leader_waited:.2f}, the busiest process of machines {result.machines_share:.2f} and "
-            f"{result.machines_waited:.2f}; {result.long_turns} long turns of the voters' event loops"
+            f"{result.machines_waited:.2f}"
         ),
     )
 

@@ -8,13 +8,21 @@ from .hosts import ArgosyCluster
 from .table import Row
 
 GOAL = f"<= {LONG_S * 1000:g} ms"
+_TITLE = "the longest turn of the event loop"
+
+
+def counted(work: str, count: int) -> list[Row]:
+    """A row that has failed, if the voters of a work's own fleet had long turns."""
+    if not count:
+        return []
+    return [Row(f"{work}: {_TITLE}", "failed", goal=GOAL, met=False, note=f"{count:,} turns were longer")]
 
 
 def check(work: str, cluster: ArgosyCluster | None) -> list[Row]:
     """A row that has failed, if the hosts of the shared cluster had long turns since the last check."""
     if cluster is None:
         return []
-    title = f"{work}: the longest turn of the event loop"
+    title = f"{work}: {_TITLE}"
     try:
         found = {machine: count for machine, count in cluster.take_long_turns().items() if count}
         longest = max((cluster.metric(machine, "argosy_loop_longest_turn_seconds") for machine in found), default=0.0)
