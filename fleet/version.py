@@ -10,7 +10,7 @@ import json
 from collections.abc import Iterable
 
 #: The package's version, stored in each machine's record.  Operators name system releases independently.
-VERSION = "0.3.0"
+VERSION = "0.4.0"
 #: The version of machines whose records have none.
 UNNAMED = "0.1.0"
 #: The first version that can decrypt secrets.
@@ -47,6 +47,10 @@ HAS_APPLICATIONS = "0.3.0"
 NOTIFIES = "0.3.0"
 #: The first version whose store applies transactions of more than 128 operations.
 APPLIES_LONG_TXNS = "0.3.0"
+#: The first version that hands volumes over, adopts data, keeps the volumes of images, and backs up one instant.
+GUARDS_DATA = "0.4.0"
+#: The first version with dependencies that only order starts, and with releases that replace a rollback.
+REPAIRS_RELEASES = "0.4.0"
 
 
 def is_older(version: str, than: str) -> bool:
