@@ -75,11 +75,12 @@ def read_compose(
     files: Sequence[Path] = (),
     env_files: Sequence[Path] = (),
     origin: Path | None = None,
+    is_upgraded: bool = True,
 ) -> Project:
     """The project of a Compose file, or of a folder with one; raises :class:`ProjectError`.
 
     As with Compose, ``files`` replace those in a folder and ``env_files`` its ``.env``, and the override file applies
-    only if no file is named.  ``origin``: the folder that the unit files are meant for.
+    only if no file is named.  ``origin``: the folder that the unit files are meant for.  ``is_upgraded``: see ``Source``.
     """
     named = [*files] if path.is_dir() else [path, *files]
     file = named[0] if named else compose_file(path)
@@ -115,6 +116,7 @@ def read_compose(
         variables,
         sorted({*known} - active),
         [*warnings, *(_unread_overrides(file) if len(named) == 1 else ())],
+        is_upgraded,
     )
     return translate(source, name, _text(origin.resolve()) if origin else "")
 

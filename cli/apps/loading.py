@@ -6,40 +6,68 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs.app import DeployArguments
 from fleet.apps.project import Project, ProjectError, check_name, scoped
 from fleet.unitfile.syntax import UnitFileError
+from fleet.version import GUARDS_DATA, UNNAMED, is_older
 
 from ..files.imports import import_folders, imports_of
 from ..files.secret_versions import pin_secrets
 from ..files.shipping import Shipment
 from ..images.project import fix_images
-from ..session import USAGE, ClientSession, die
+from ..session import USAGE, ClientSession, die, warn
 from .compose import compose_file, read_compose
 from .folder import Units, read_folder, units_of
 
 
 def load(
-    path: Path, name: str, profiles: Sequence[str] = (), files: Sequence[Path] = (), env_files: Sequence[Path] = ()
+    path: Path,
+    name: str,
+    profiles: Sequence[str] = (),
+    files: Sequence[Path] = (),
+    env_files: Sequence[Path] = (),
+    session: ClientSession | None = None,
 ) -> tuple[Project, Units]:
-    """The project at a path, and its units; exits if it cannot be deployed."""
+    """The project at a path, and its units; exits if it cannot be deployed.
+
+    With a session, a Compose file becomes units that all machines of that cluster can read.
+    """
     try:
-        project = _project(path, check_name(name) if name else "", profiles, files, env_files)
+        project = _project(path, check_name(name) if name else "", profiles, files, env_files, session)
         return project, units_of(project)
     except (ProjectError, UnitFileError) as error:
         die(str(error), USAGE)
 
 
 def _project(
-    path: Path, name: str, profiles: Sequence[str], files: Sequence[Path], env_files: Sequence[Path]
+    path: Path,
+    name: str,
+    profiles: Sequence[str],
+    files: Sequence[Path],
+    env_files: Sequence[Path],
+    session: ClientSession | None,
 ) -> Project:
     if files or compose_file(path) is not None:
-        return read_compose(path, name, profiles, files, env_files)
+        project = read_compose(path, name, profiles, files, env_files)  # its errors need no cluster
+        if session is not None and (older := older_machines(session)):
+            warn(
+                f"not all machines have Argosy {GUARDS_DATA} ({', '.join(older[:5])}), so a restart loses the volumes that "
+                "only an image declares, and restarts the services that wait for its health; deploy again after the upgrade"
+            )
+            return read_compose(path, name, profiles, files, env_files, is_upgraded=False)
+        return project
     if profiles or env_files:
         raise ProjectError(
             f"{path}: {'--profile' if profiles else '--env-file'} is for Compose files, and this folder has none"
         )
     return read_folder(path, name)
+
+
+def older_machines(session: ClientSession) -> list[str]:
+    """The machines that are older than 0.4.0; all of them if the host that answers is, because it does not say."""
+    rows = session.call(machine_verbs.LIST())
+    return [row["name"] for row in rows if is_older(row.get("argosy", UNNAMED), GUARDS_DATA)]
 
 
 def prepare(

@@ -101,7 +101,7 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
     from ..apps import loading
 
     try:
-        project, units = loading.load(path, name, **choices)
+        project, units = loading.load(path, name, session=session, **choices)
         release, imported = loading.prepare(session, project, units, bool(name), dry_run=True, pull=pull)
         plan = session.call(app_verbs.PLAN.of(release))
     except SystemExit as ended:
@@ -128,7 +128,7 @@ def app_deploy(
     """
     from ..apps import loading
 
-    project, units = loading.load(path, name, **choices)
+    project, units = loading.load(path, name, session=session, **choices)
     release, imported = loading.prepare(session, project, units, bool(name), dry_run=False, pull=pull)
     plan = session.call(app_verbs.DEPLOY.of(release))
     plan["notes"] = loading.notes(project) + imported

@@ -70,6 +70,8 @@ class Source:
     variables: Mapping[str, str] = field(default_factory=dict)
     inactive_profiles: Sequence[str] = ()
     warnings: Sequence[str] = ()
+    #: whether all machines can read the keys of ``additions.SINCE_0_4``
+    is_upgraded: bool = True
 
 
 def unescaped(output: bytes) -> bytes:

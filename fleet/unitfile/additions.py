@@ -1,4 +1,4 @@
-"""The keys and value forms of systemd that Argosy 0.2.0 refuses.
+"""The keys and value forms that earlier versions refuse; unless it says otherwise, a table is about 0.2.0.
 
 The parser takes them in either dialect.  A file that has one must not be stored while a machine runs that version.
 """
@@ -11,6 +11,11 @@ from collections.abc import Sequence
 from . import ignored, native, syntax, values
 from .syntax import Setting
 
+#: The keys that 0.3.0 refuses, too.  They count in any section, also in those of companion files and instances.
+SINCE_0_4: frozenset[str] = frozenset(
+    """
+    """.split()
+)
 #: The sections that it reads.
 _SECTIONS = ("Unit", "Service", "Timer", "Container", "Install", "X-Fleet", "X-Argosy")
 #: Keys whose values no version reads.
@@ -88,8 +93,13 @@ def first(unit: str, settings: Sequence[Setting]) -> Setting | None:
     """The first assignment of a valid file that 0.2.0 refuses, if there is one."""
     last = {(setting.section, setting.key): setting for setting in settings}
     is_timer = unit.endswith(".timer")
-    found = next((setting for setting in settings if _is_new(setting, is_timer)), None)
+    found = next((setting for setting in settings if _is_new(setting, is_timer)), first_since_0_4(settings))
     return found or (_persistent_without_calendar(last) if is_timer else _runtime_of_oneshot(last))
+
+
+def first_since_0_4(settings: Sequence[Setting]) -> Setting | None:
+    """The first assignment of a valid file that 0.3.0 refuses, if there is one."""
+    return next((setting for setting in settings if setting.key in SINCE_0_4), None)
 
 
 def _is_new(setting: Setting, is_timer: bool) -> bool:

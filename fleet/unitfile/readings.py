@@ -60,6 +60,14 @@ def to_store(unit: str, text: str, older: Sequence[str] = (), stored: str = "") 
     ]
 
 
+def refuse_new_keys(unit: str, text: str, older: Sequence[str]) -> None:
+    """Raise :class:`UnitFileError` if these machines, which are older than 0.4.0, could not read a valid file."""
+    for whole in (unmarked(text), *instances.own_texts(unmarked(text)).values()) if older else ():
+        if new := additions.first_since_0_4(syntax.read(unit, whole).settings):
+            reason = f"{_name_machines(older)} cannot read this key, which needs Argosy 0.4.0; finish the upgrade first"
+            raise UnitFileError([Problem(unit, 0, new.key, reason)])
+
+
 def candidates(unit: str, text: str) -> list[str]:
     """The texts that may be stored for a file, whatever the versions of the machines; raises if it is invalid."""
     found = [to_store(unit, text)[0]]

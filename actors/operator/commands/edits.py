@@ -15,7 +15,7 @@ from fleet.unitfile import limits, names, parser, readings, syntax
 from fleet.unitfile.dialect import Dialect, dialect_of
 from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.timer import TimerSpec
-from fleet.version import KNOWS_DIALECTS
+from fleet.version import GUARDS_DATA, KNOWS_DIALECTS
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader.stored_units import StoredUnits
@@ -151,6 +151,7 @@ async def check_files(call: Call, args: FilesArguments, is_plan: bool = False, i
         raise BadRequest(f"path_chars_max: the path of a file has at most {limits.PATH_CHARS_MAX} characters")
     fleet, pace = call.fleet, Pace(call.actor)
     has_systemd, older = fleet.has_systemd(), fleet.older_machines(KNOWS_DIALECTS)
+    before_new_keys = fleet.older_machines(GUARDS_DATA)
     problems: list[syntax.Problem] = []
     checked = CheckedFiles({}, {}, {}, [])
     for file in await pin_pushed(call, args.files, checked.warnings):
@@ -159,6 +160,7 @@ async def check_files(call: Call, args: FilesArguments, is_plan: bool = False, i
             content, origins = file.merged()
             checked.warnings.extend(parser.check(unit, content, file.path, origins, has_systemd))
             await pace.spend(len(content))
+            readings.refuse_new_keys(unit, content, before_new_keys)
             stored = fleet.unit(unit)
             content, about_dialect = readings.to_store(unit, content, older, stored.content if stored else "")
             checked.warnings.extend(about_dialect)

@@ -60,6 +60,7 @@ class MachineRow(Struct):
     load: float | None
     disk_free_bytes: int | None
     disk_used: float | None
+    argosy: str = ""  # the version of the program; ``version`` may be that of a system release
 
 
 class MachineDetails(MachineRow, kw_only=True):
@@ -139,6 +140,7 @@ def _row(
         load=figures.load,
         disk_free_bytes=figures.disk_free_bytes,
         disk_used=figures.disk_used,
+        argosy=record.argosy,
     )
 
 

@@ -46,10 +46,16 @@ class MemoryDisk:
         return sum(map(len, inside)) <= ARCHIVE_BYTES_MAX
 
 
-def project(services: Mapping[str, Any], files: Mapping[str, bytes] | None = None, **sections: Any) -> Project:
+def project(
+    services: Mapping[str, Any], files: Mapping[str, bytes] | None = None, is_upgraded: bool = True, **sections: Any
+) -> Project:
     whole = {"name": "shop", "services": {name: IMAGE | keys for name, keys in services.items()}, **sections}
     config = json.dumps(whole).replace("$", "$$").encode()
-    return translate(Source("compose.yaml", HOME, config, MemoryDisk(files or {}), variables={"TOKEN": "t0ken"}))
+    return translate(
+        Source(
+            "compose.yaml", HOME, config, MemoryDisk(files or {}), variables={"TOKEN": "t0ken"}, is_upgraded=is_upgraded
+        )
+    )
 
 
 def refusal(services: Mapping[str, Any], files: Mapping[str, bytes] | None = None, **sections: Any) -> str:
