@@ -58,6 +58,8 @@ EXTRA_COPIES_S = LEASE_S + 8
 SETTLE_S = 60.0
 #: In one of so many seeds, replicas pack their keys at once, and write and send snapshots in the compact format.
 PACKED_EVERY = 4
+#: Virtual seconds between two long turns of a busy host, in which its actors run.
+BETWEEN_TURNS_S = 0.001
 
 
 class FleetFailure(AssertionError):
@@ -108,6 +110,17 @@ class FleetMachine(SimMachine):
         if self.alive and not self.paused:
             self.pause(seconds)
             self.watch(seconds + 1.0)
+
+    def keep_busy(self, turn_s: float, seconds: float) -> None:
+        """For ``seconds``, or until the host process ends, each turn of its event loop takes ``turn_s``."""
+        world, life, end = self.world, self.life, self.world.now + seconds
+
+        def turn() -> None:
+            if self.life == life and world.now < end:
+                self.stall(turn_s)
+                world.call_later(turn_s + BETWEEN_TURNS_S, turn)
+
+        turn()
 
     def watch(self, seconds: float) -> None:
         """Run the stand-in for a while, as the watchdog always does."""
@@ -190,6 +203,12 @@ class Fleet:
         for machine in self.machines:
             if machine.name in self.agents:
                 machine.start()
+
+    def leader(self) -> FleetMachine | None:
+        """The machine that leads in the highest term, if any does."""
+        views = {machine: machine.host.raft.view for machine in self.machines if machine.alive}
+        terms = {machine: view.raft.term for machine, view in views.items() if isinstance(view, Replica) and view.leads}
+        return max(terms, key=terms.__getitem__, default=None)
 
     def add_networks(self) -> None:
         """Let every host change its machine's network, from its next start on."""
