@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+#: Why a backup counts as unsafe if nothing is known about it.
+UNKNOWN_INSTANT = "an earlier version of Argosy made or listed it"
+
 
 class Repository(Struct, frozen=True):
     """Where backups are, and the variables with which restic opens it."""
@@ -24,3 +27,13 @@ class Snapshot(Struct, frozen=True):
     time: float  # seconds since 1970
     root: str = ""  # UID:GID:MODE of the volume's own directory; empty if it is not known
     is_complete: bool = True  # False: some files could not be read
+    unsafe: str = UNKNOWN_INSTANT  # why its files may be of different instants; empty if they are of one
+    dump: str = ""  # the unit whose DumpCommand= wrote it; empty if it has the volume's files
+    run: str = ""  # the same in all backups that one run of a service made
+    series: str = ""
+    tags: tuple[str, ...] = ()  # all of restic's
+
+    @property
+    def is_safe(self) -> bool:
+        """Whether it has all data of one instant."""
+        return self.is_complete and not self.unsafe

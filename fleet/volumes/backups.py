@@ -117,6 +117,55 @@ def choose(snapshots: Sequence[Snapshot], volume: str, wanted: str) -> Snapshot:
     raise ValueError(f"{problem} {wanted}; 'argosy volume backups {volume}' lists them")
 
 
+def choose_files(snapshots: Sequence[Snapshot], volume: str, wanted: str) -> Snapshot:
+    """As :func:`choose`, for a restore.  The operator must decide between the latest backup and a safer one."""
+    found = choose(snapshots, volume, wanted)
+    own = [one for one in snapshots if one.volume == volume and one.is_complete]
+    if wanted == "latest" and found.dump:
+        found = next((one for one in own if one.run == found.run and not one.dump), found)
+    if found.dump:
+        raise ValueError(
+            f"backup {found.id[:8]} is a dump, which {found.dump} must load: "
+            f"'argosy volume dump {volume} --snapshot {found.id[:8]}' prints it"
+        )
+    safe = [one for one in own if one.is_safe and not one.dump]
+    if wanted == "latest" and found.unsafe and safe:
+        raise ValueError(
+            f"the latest backup of {volume} is unsafe ({found.unsafe}): --snapshot {safe[-1].id[:8]} restores "
+            f"the last safe one, and --snapshot {found.id[:8]} the latest"
+        )
+    return found
+
+
+def choose_dump(snapshots: Sequence[Snapshot], volume: str, wanted: str) -> Snapshot:
+    """As :func:`choose`, among the volume's complete dumps."""
+    dumps = [one for one in snapshots if one.volume == volume and one.dump and one.is_complete]
+    if not any(wanted == "latest" or one.id.startswith(wanted) for one in dumps):
+        which = "" if wanted == "latest" else f" {wanted}"
+        raise ValueError(f"{volume} has no complete dump{which}; 'argosy volume backups {volume}' lists its backups")
+    return choose(dumps, volume, wanted)
+
+
+def warning(snapshot: Snapshot) -> str:
+    """What to tell whoever restores a backup; empty if it is safe."""
+    if snapshot.is_safe:
+        return ""
+    reason = snapshot.unsafe if snapshot.is_complete else "some files could not be read"
+    return f"backup {snapshot.id[:8]} is unsafe ({reason}): a database in it may start with wrong data, so check it"
+
+
+def expired(snapshots: Sequence[Snapshot], keep: int) -> list[Snapshot]:
+    """The backups beyond the last ``keep`` of their kind, except the last safe one; ``snapshots``: the newest last."""
+    kinds: dict[tuple[str, str, str], list[Snapshot]] = {}
+    for one in snapshots:
+        kinds.setdefault((one.volume, one.series, one.dump), []).append(one)
+    found: list[Snapshot] = []
+    for kind in kinds.values():
+        best = max(reversed(kind), key=lambda one: (one.is_safe, one.is_complete))
+        found += [one for one in kind[:-keep] if one is not best]
+    return found
+
+
 def unit_stem(volume: str) -> str:
     """The name of the service and the timer that back a volume up, without the suffix."""
     return f"backup-{volume.strip('/').replace('/', '-')}"
@@ -156,7 +205,10 @@ class Backup:
         return unit_stem(self.volume)
 
     def unit(self, keep: int = KEEP) -> str:
-        """The file of the service that makes one backup, and deletes those beyond the last ``keep``."""
+        """The file of the service that makes one backup, and deletes those beyond the last ``keep``.
+
+        It reads live files, and is only for machines that cannot run those of ``backup_jobs.py``.
+        """
         script = _BACK_UP.format(
             volume=self.volume, tag=ROOT_TAG, incomplete=INCOMPLETE_TAG, staging=STAGING_PREFIX, keep=keep
         )

@@ -1,6 +1,6 @@
 """Runs restic(1) to list and read backups.
 
-Nothing here takes a lock in the repository, so that the lock of a backup whose machine was lost delays no restore.
+Reading takes no lock in the repository, so that the lock of a backup whose machine was lost delays no restore.
 """
 
 from __future__ import annotations
@@ -15,8 +15,9 @@ from datetime import datetime
 
 import msgspec
 
+from fleet.volumes.backup_jobs import DUMP_TAG, RUN_TAG, SAFE_TAG, UNSAFE_TAG, Unsafe
 from fleet.volumes.backups import INCOMPLETE_TAG, PASSWORD, ROOT_TAG, without_password
-from kernel.backups import Repository, Snapshot
+from kernel.backups import UNKNOWN_INSTANT, Repository, Snapshot
 from kernel.ports import VolumeError
 
 #: Seconds in which a repository must open; restic itself tries for many minutes.
@@ -52,12 +53,12 @@ def snapshots(repository: Repository, create: bool) -> list[Snapshot]:
         listed = _run(repository, ["snapshots", "--no-lock", "--json"], OPEN_S)
     except VolumeError as error:
         raise refusal or error from None
-    found = [
-        Snapshot(
-            one.id, one.hostname, one.time.timestamp(), _root(one.tags or []), INCOMPLETE_TAG not in (one.tags or [])
-        )
-        for one in msgspec.json.decode(listed, type=list[_Snapshot] | None) or []
-    ]
+    return read_listing(listed)
+
+
+def read_listing(output: bytes) -> list[Snapshot]:
+    """The backups in the output of ``restic snapshots --json``, the newest last."""
+    found = map(_snapshot, msgspec.json.decode(output, type=list[_Snapshot] | None) or [])
     return sorted(found, key=lambda snapshot: snapshot.time)
 
 
@@ -72,8 +73,31 @@ def restore(repository: Repository, snapshot: str, folder: str, keep_going: Call
     _run(repository, ["restore", "--no-lock", "--quiet", "--target", folder, snapshot], None, keep_going)
 
 
-def _root(tags: list[str]) -> str:
-    return next((tag.removeprefix(ROOT_TAG) for tag in tags if tag.startswith(ROOT_TAG)), "")
+def forget(repository: Repository, ids: list[str]) -> None:
+    """Delete backups, and the data that only they have; fails while the repository is locked."""
+    if ids:
+        _run(repository, ["forget", "--quiet", "--prune", *ids], None)
+
+
+def _snapshot(listed: _Snapshot) -> Snapshot:
+    tags, (volume, *words) = listed.tags or [], listed.hostname.split(" ")
+    cause = Unsafe.__members__.get(_value(tags, UNSAFE_TAG))
+    return Snapshot(
+        listed.id,
+        volume,
+        listed.time.timestamp(),
+        root=_value(tags, ROOT_TAG),
+        is_complete=INCOMPLETE_TAG not in tags,
+        unsafe="" if SAFE_TAG in tags else cause.reason if cause else UNKNOWN_INSTANT,
+        dump=_value(tags, DUMP_TAG),
+        run=_value(tags, RUN_TAG),
+        series=_value(words, "series="),
+        tags=tuple(tags),
+    )
+
+
+def _value(words: list[str], prefix: str) -> str:
+    return next((word.removeprefix(prefix) for word in words if word.startswith(prefix)), "")
 
 
 def _run(
