@@ -38,10 +38,23 @@ TICKET_S = 150.0
 LIST_S = 90.0
 
 Action = Literal[
-    "measure", "find", "prepare", "send", "stage", "finish", "fetch", "switch", "undo", "clean", "discard", "delete"
+    "measure",
+    "find",
+    "prepare",
+    "send",
+    "stage",
+    "finish",
+    "fetch",
+    "switch",
+    "undo",
+    "clean",
+    "discard",
+    "delete",
+    "create",
+    "rename",
 ]
 #: The actions that need the volume's units to have stopped here, and those that belong to the stream of one ticket.
-_EXCLUSIVE, _OF_STREAM = ("send", "switch", "undo", "delete"), ("send", "stage", "finish")
+_EXCLUSIVE, _OF_STREAM = ("send", "switch", "undo", "delete", "rename"), ("send", "stage", "finish")
 
 
 class NotNow(ArgosyError):
@@ -67,6 +80,7 @@ class Step(Struct, frozen=True, tag=True):
     repository: Repository | None = None
     snapshot: str = ""
     ticket: str = ""
+    new_name: str = ""
 
 
 class StreamPiece(Struct, frozen=True, tag=True):
@@ -102,6 +116,7 @@ class Progress(Struct, frozen=True):
     snapshot: str = ""
     is_shared: bool = False
     path: str = ""
+    has_data: bool = False  # after a renaming
 
 
 @dataclass(slots=True)
@@ -311,6 +326,10 @@ def _execute(volumes: Volumes, step: Step) -> Progress:
             volumes.clean(volume, operation)
         case "discard":
             volumes.discard(volume, operation)
+        case "create":
+            volumes.create(volume)
+        case "rename":
+            return Progress(has_data=volumes.rename(volume, step.new_name))
         case "delete":
             volumes.delete(volume)
     return Progress()

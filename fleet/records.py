@@ -363,12 +363,23 @@ class RebalancePlan(Record, frozen=True):
 VOLUME_UNITS_MAX = 1_000
 
 
+class FormerVolume(Record, frozen=True):
+    """What an old copy was, before its units went on without it."""
+
+    volume: str
+    units: tuple[str, ...]
+    since: float  # seconds since 1970
+    was_restored: bool = False  # the units have a backup in its place, not an empty volume
+    is_set_aside: bool = False  # until then, its machine has the data under the former name
+
+
 class VolumeCopy(Record, frozen=True):
     """A volume that a machine has, and the units that keep their data in it, whether they still exist or not."""
 
     machine: str  # the machine's name
     units: tuple[str, ...]
     target: str = ""  # while no unit may use it: the name of the machine that it is being moved to or restored on
+    former: FormerVolume | msgspec.UnsetType = msgspec.UNSET  # only of an old copy
 
     def with_unit(self, unit: str) -> VolumeCopy:
         """The same with one more unit."""
@@ -423,6 +434,8 @@ class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
     reason: str = ""  # why it failed
     leftovers: tuple[str, ...] = ()  # machines with files that are still to be deleted
     notes: tuple[str, ...] = ()  # what stays behind
+    is_automatic: bool = False  # the scheduler has begun it, for a unit with MovableVolumes=
+    sets_aside: bool = False  # a restore on another machine: the data on the source becomes an old copy
 
 
 # -- machines ---------------------------------------------------------------------------------------

@@ -178,6 +178,14 @@ class Volumes(Protocol):
     def delete(self, volume: str) -> None:
         """Remove a volume with its data, if it is there."""
 
+    def create(self, volume: str) -> None:
+        """Create an empty volume, unless it exists."""
+        raise VolumeError(f"volume {volume} cannot be created on this machine")
+
+    def rename(self, volume: str, name: str) -> bool:
+        """Give a volume of the engine another name, and return whether that has data.  It may be repeated."""
+        raise VolumeError(f"volume {volume} cannot be renamed on this machine")
+
     def snapshots(self, repository: Repository, create: bool = False) -> list[Snapshot]:
         """The backups in a repository, the newest last; ``create``: initialize a repository that does not exist."""
 

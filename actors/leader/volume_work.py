@@ -80,6 +80,8 @@ class VolumeWork:
     async def _check(self) -> VolumeOperation:
         operation, total, shared, paths, snapshot = self._operation, 0, [], {}, ""
         for volume in operation.copied:
+            if operation.is_automatic:  # its unit may never have started
+                await self._step(operation.source, volume, "create")
             if operation.kind == "move":
                 found = await self._step(operation.source, volume, "measure")
             elif operation.kind == "import":

@@ -115,7 +115,7 @@ class Namespace:
         section, key, value = setting.section.partition(" ")[0], setting.key, setting.value
         if key in _UNIT_KEYS.get(setting.section, ()):
             return _WORD.sub(lambda word: self._unit(word[0]), value)
-        if section == "X-Argosy" and key in ("WithVolumes", "SharedVolumes"):
+        if section == "X-Argosy" and key in ("WithVolumes", "SharedVolumes", "MovableVolumes"):
             return _WORD.sub(lambda word: self.volume(word[0]), value)
         if section == "X-Argosy" and key == "Secret":
             return self._secret(value)

@@ -22,6 +22,7 @@ NOUNS = {
     Kind.RELEASE_FAILED.value: ("failed release of", "failed releases"),
     Kind.RESTART_LOOP.value: ("restart loop of", "restart loops"),
     Kind.UNIT_FAILED.value: ("failed unit", "failed units"),
+    Kind.VOLUME_LEFT.value: ("data left behind in", "volumes left behind"),
     Kind.BACKUP_FAILED.value: ("failed backup of", "failed backups"),
     Kind.CERTIFICATE.value: ("certificate problem of", "certificate problems"),
 }

@@ -26,6 +26,7 @@ class Kind(StrEnum):
     UNIT_UNPLACED = "unit-unplaced"
     UNIT_UNHEALTHY = "unit-unhealthy"
     ROUTE_DOWN = "route-down"
+    VOLUME_LEFT = "volume-left"  # on a lost machine, by a unit that has started empty on another
     BACKUP_FAILED = "backup-failed"
     CERTIFICATE = "certificate"  # of a host or of the ingress: it cannot be renewed, or has expired
     LOCK_OVERDUE = "lock-overdue"

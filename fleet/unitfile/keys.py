@@ -515,6 +515,8 @@ KEYS: dict[str, dict[str, Handler]] = {
         "File": _file,
         "FileVersion": _version("file_versions", files.parse_file_version),
         "Keys": _list("keys", _keys),
+        "MovableVolumes": _words("movable_volumes"),
+        "OnVolumeLoss": _choice("on_volume_loss", ("wait", "start-empty")),
         "SharedVolumes": _words("shared_volumes"),
         "WithVolumes": _words("with_volumes"),
     },

@@ -8,7 +8,7 @@ from dataclasses import replace
 from ..container import assembly, service
 from ..container.section import ContainerSpec, mounted_at
 from ..scheduling import placement
-from ..volumes import usage
+from ..volumes import of_images, usage
 from . import files, routes, syntax
 from .draft import Draft
 from .spec import ExecCommand, HealthCheck, UnitSpec
@@ -167,13 +167,18 @@ def _placement_problems(spec: UnitSpec) -> Problems:
 
 
 def _finish_volumes(spec: UnitSpec, given: Collection[str]) -> Problems:
-    """Determine which of the unit's volumes are local to a machine; a unit that keeps data is exclusive."""
+    """Determine which of the unit's volumes are local to a machine; a unit that is tied to one is exclusive."""
     own = usage.used(spec)
     shared = set(spec.shared_volumes)
     known = f"one of {', '.join(own)}" if own else "a unit with Volume=NAME:PATH or StateDirectory= has some"
-    if own and not spec.is_global and "OnPartition" not in given:
+    if set(own).difference(spec.movable_volumes) and not spec.is_global and "OnPartition" not in given:
         spec.on_partition = "stop"
     if not spec.is_global:  # a global unit has separate data on each machine
         spec.volumes = tuple(name for name in own if name not in shared)
     missing = sorted(shared - set(own))[: syntax.PROBLEMS_MAX]
-    return [("SharedVolumes", f"{name!r} is not a volume of this unit: {known}") for name in missing]
+    problems = [("SharedVolumes", f"{name!r} is not a volume of this unit: {known}") for name in missing]
+    unmounted = sorted(set(spec.movable_volumes).difference(of_images.mounts(spec).values()))[: syntax.PROBLEMS_MAX]
+    problems += [("MovableVolumes", f"{name!r} is in no Volume=NAME:PATH of this unit") for name in unmounted]
+    if spec.on_volume_loss != "wait" and not spec.movable_volumes:
+        problems.append(("OnVolumeLoss", "applies only to the volumes in MovableVolumes=, and there are none"))
+    return problems

@@ -257,6 +257,10 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     with_volumes: list[str] = msgspec.field(default_factory=list)
     #: volumes that are local to a machine: names of engine volumes, and paths of state directories
     volumes: tuple[str, ...] = ()
+    #: volumes of the engine that the scheduler moves when the unit has to leave their machine
+    movable_volumes: list[str] = msgspec.field(default_factory=list)
+    #: what the unit does when the machine with those volumes is lost: wait or start-empty
+    on_volume_loss: str = "wait"
 
     def renamed(self, name: names.UnitName) -> UnitSpec:
         """The spec of another unit with the same file.  Both share their lists: neither may be changed."""

@@ -125,6 +125,14 @@ class SimVolumes(Volumes):
     def delete(self, volume: str) -> None:
         self._data.pop(volume, None)
 
+    def create(self, volume: str) -> None:
+        self._data.setdefault(volume, b"")
+
+    def rename(self, volume: str, name: str) -> bool:
+        if data := self._data.pop(volume, None):
+            self._data[name] = data
+        return name in self._data
+
     def snapshots(self, repository: Repository, create: bool = False) -> list[Snapshot]:
         if create:
             self._repositories.setdefault(repository.address, [])

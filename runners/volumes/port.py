@@ -28,6 +28,7 @@ from fleet.volumes.usage import STATE_ROOT
 from kernel.backups import Repository, Snapshot
 from kernel.ports import Room, VolumeError
 
+from ..containers import engine_volumes
 from ..containers.engine import Engine, EngineUnavailable, Refused
 from . import restic
 from .paths import NoVolume, VolumeDirectory, VolumeLocator, path_of, remove_entry, size_of
@@ -93,6 +94,7 @@ class MachineVolumes:
     """Implements :class:`kernel.ports.Volumes`.  Its methods block, so ``call`` runs them in threads."""
 
     def __init__(self, engine: Engine, loop: asyncio.AbstractEventLoop, state_root: str = STATE_ROOT) -> None:
+        self._engine = engine
         self._locator = VolumeLocator(engine, state_root)
         self._loop = loop
         self._streams: dict[str, _Stream] = {}
@@ -295,6 +297,15 @@ class MachineVolumes:
             for name in os.listdir(directory.folder):
                 remove_entry(name, directory.folder)
             self._locator.remove(volume, directory)
+
+    def create(self, volume: str) -> None:
+        with self._open(volume, create=True):
+            pass
+
+    def rename(self, volume: str, name: str) -> bool:
+        with self._locked(volume), _reported(volume):
+            self._locator.check_unused(volume)
+            return engine_volumes.rename(self._engine, volume, name)
 
     def _locked(self, volume: str) -> threading.RLock:
         """One thread at a time works on a volume."""
