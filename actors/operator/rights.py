@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from fleet.apps.records import set_of
-from fleet.container.engine_keys import way_to_machine
+from fleet.container.powers import way_to_machine
 from fleet.container.service import machine_commands
 from fleet.records import Access, Role, StateRecord
 from fleet.unitfile import instances, names, parser, protected, readings, syntax
@@ -147,6 +147,9 @@ def _check_new_instance(unit: str, known: StoredUnits) -> None:
             f"{unit} is new, and its name chooses a user, group, network, service or route ({setting}): "
             "an administrator starts it first"
         )
+    spec, template = known.spec(unit), known.spec(names.parse(unit).template) if "@" in unit else None
+    if spec is not None and template is not None and not root_problem(template):  # as with Volume=/var/lib/%i
+        _refuse_root(unit, spec)
 
 
 def check_scale(template: str, count: int, known: StoredUnits) -> None:
@@ -178,7 +181,7 @@ def check_file(file: UnitFile, known: StoredUnits) -> None:
         # only an administrator can have written a stored file that runs as root
         is_approved = unmarked(text) == stored and root_problem(parser.load(unit, stored)[0])
         if not is_approved:
-            for name in _samples(unit, text):
+            for name in (*_samples(unit, text), *_named_instances(unit, text, known)):
                 if (spec := _spec(name, text)) is not None:
                     _refuse_root(name, spec)
     _check_characters(unit, stored, content)
@@ -220,6 +223,13 @@ def _check_specs(unit: str, stored: str, content: str) -> None:
 def _samples(unit: str, text: str) -> list[str]:
     """The names under which a file is checked: of a template, also the instance that ``User=%i`` would make root."""
     return [unit, unit.replace("@", "@root")] if names.parse(unit).is_template and "%" in text else [unit]
+
+
+def _named_instances(unit: str, text: str, known: StoredUnits) -> list[str]:
+    """The instances of a container's template whose names may choose a path or a device; numbers choose none."""
+    if "@." not in unit or "%" not in text or (spec := _spec(unit, text)) is None or spec.container is None:
+        return []
+    return [name for name in known.instances(unit) if not names.parse(name).instance.isdigit()]
 
 
 def _spec(unit: str, text: str) -> UnitSpec | None:

@@ -80,7 +80,8 @@ def read_compose(
     """The project of a Compose file, or of a folder with one; raises :class:`ProjectError`.
 
     As with Compose, ``files`` replace those in a folder and ``env_files`` its ``.env``, and the override file applies
-    only if no file is named.  ``origin``: the folder that the unit files are meant for.  ``is_upgraded``: see ``Source``.
+    only if no file is named.  ``origin``: the folder that the unit files are meant for.
+    ``is_upgraded``: as in :class:`Source`.
     """
     named = [*files] if path.is_dir() else [path, *files]
     file = named[0] if named else compose_file(path)

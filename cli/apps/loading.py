@@ -52,8 +52,9 @@ def _project(
         project = read_compose(path, name, profiles, files, env_files)  # its errors need no cluster
         if session is not None and (older := older_machines(session)):
             warn(
-                f"not all machines have Argosy {GUARDS_DATA} ({', '.join(older[:5])}), so a restart loses the volumes that "
-                "only an image declares, and restarts the services that wait for its health; deploy again after the upgrade"
+                f"not all machines have Argosy {GUARDS_DATA} ({', '.join(older[:5])}), so a restart loses the "
+                "volumes that only an image declares, and restarts the services that wait for its health; "
+                "deploy again after the upgrade"
             )
             return read_compose(path, name, profiles, files, env_files, is_upgraded=False)
         return project

@@ -1,7 +1,7 @@
 """Confined containers: those that an operator of an application may write without an administrator.  Pure.
 
 A confined container has nothing of its machine, and names only what belongs to its application.  Keys are refused
-unless they are listed here, so a new one is refused from the start.
+unless they are listed here or in ``fleet/container/powers.py``, so a new one is refused from the start.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import re
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 
+from ..container.powers import Writer, written_by
 from ..container.section import ContainerSpec
 from ..images.names import may_be_id
 from ..scheduling.dependencies import RELATIONS
@@ -29,12 +30,7 @@ _OPEN = {
             Type RemainAfterExit Restart RestartSec RestartSteps RestartMaxDelaySec TimeoutSec TimeoutStartSec
             TimeoutStopSec RuntimeMaxSec SuccessExitStatus RestartPreventExitStatus RestartForceExitStatus MemoryMax
             MemorySwapMax CPUQuota CPUWeight TasksMax {_LIMITS}""",
-        "Container": """
-            Image Pull Retry RetryDelay Exec Entrypoint Environment User Group GroupAdd WorkingDir HostName DomainName
-            ContainerName Label RunInit Tty OpenStdin ReadOnly ReadOnlyTmpfs Tmpfs ShmSize Memory PidsLimit CpuSet
-            DropCapability NoNewPrivileges Network NetworkAlias ExposeHostPort PublishPort AddHost Volume Secret
-            HealthCmd HealthInterval HealthTimeout HealthRetries HealthStartPeriod HealthOnFailure Notify StopSignal
-            StopTimeout ReloadCmd ReloadSignal""",
+        "Container": " ".join(written_by(Writer.OPERATOR)),
         "Volume": "VolumeName ServiceName User Group UID GID Copy Label",
         "Network": "NetworkName ServiceName Internal DisableDNS",
         "Install": "WantedBy",
@@ -50,7 +46,7 @@ _OPEN = {
 }
 #: The keys whose lines may stay as an administrator wrote them; they give a container no power over its machine.
 _KEPT = {
-    "Container": frozenset(("DNS", "DNSSearch", "DNSOption", "Ulimit", "Timezone", "LogDriver", "LogOpt")),
+    "Container": written_by(Writer.KEPT),
     "X-Fleet": frozenset(("MachineID", "MachineMetadata", "Conflicts", "Global")),
     "X-Argosy": frozenset(("Route", "HealthCheck", "Announce", "Keys", "Priority", "Affinity", "External")),
 }

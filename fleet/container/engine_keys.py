@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from kernel._aliases import keep_old_names
+
 from . import values
 from .section import ContainerSpec
 
@@ -37,7 +39,4 @@ KEYS: dict[str, Callable[[ContainerSpec, str], None]] = {
 }
 
 
-def way_to_machine(spec: ContainerSpec) -> str:
-    """The key by which root in this container is root on the machine; empty if it has none of these."""
-    given = {"Privileged": spec.is_privileged, "HostNamespace": spec.host_namespaces, "DeviceRule": spec.device_rules}
-    return next((key for key, value in given.items() if value or key in spec.late_keys), "")
+keep_old_names(globals())

@@ -179,6 +179,10 @@ class _Reader:
         settings = self._file(word.text, word)
         self.inner.pod = names.parse(self._draft.expand(word.text.replace("@.", "@%i."))).full
         pods.bind(self._spec, self.inner.pod)
+        self.inner.pod_may_use_host_network = any(
+            one.key in ("Network", "PodmanArgs") and re.search(r"(?<![\w.-])host(?![\w.-])|\$", one.value)
+            for one in settings
+        )
         for volume in companions.volumes_of_pod(word.text, settings):
             self._take(volume)
 

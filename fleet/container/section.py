@@ -166,6 +166,8 @@ class ContainerSpec:
     # output
     log_driver: str = LOG_DRIVER_DEFAULT
     log_options: dict[str, str] = field(default_factory=dict)
+    #: the file of its pod has Network=host, or a variable that may say so
+    pod_may_use_host_network: bool = False
 
     @property
     def has_health(self) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from brain.store import Store, prefix_end
-from fleet.container.engine_keys import way_to_machine
+from fleet.container.powers import way_to_machine
 from fleet.container.service import machine_commands
 from fleet.images import names
 from fleet.images.records import IMAGES, TAGS, ImageRecord, TagRecord

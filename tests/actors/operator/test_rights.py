@@ -99,7 +99,7 @@ def test_ordinary_changes_are_accepted(text: str) -> None:
 
 
 def test_an_operator_changes_no_mount_by_changing_the_dialect() -> None:
-    legacy = CONTAINER + "Volume=/etc/${APP}:/etc/app\n"
+    legacy = CONTAINER + "Volume=/srv/${APP}:/etc/app\n"
     with pytest.raises(Forbidden, match=r"container\.volumes.*an administrator submits it"):
         submit(legacy, legacy)
     submit(marked(legacy), legacy.replace("app:1", "app:2"))

@@ -112,3 +112,32 @@ def test_no_line_of_an_operator_entitles_it_to_the_images_of_another_application
 def test_an_agent_publishes_the_endpoints_of_an_application(yard: Yard) -> None:
     assert not deploy(yard, "shop", {"web.service": PROCESS + "Port=http\n[X-Fleet]\nMachineID=a1\n"})
     until(yard, lambda: list(stored(yard, b"/_argosy/endpoints/web.shop/a1/")), seconds=5)
+
+
+@pytest.mark.parametrize(
+    "line", ["AddCapability=ALL", "AddDevice=/dev/sda", "Volume=/var/run/docker.sock:/s:ro", "Volume=/:/host"]
+)
+def test_an_operator_replaces_no_image_that_has_the_machine(yard: Yard, line: str) -> None:
+    def files(probe: str, web: str) -> dict[str, str]:
+        return {"probe.container": CONTAINER.format(probe) + line, "web.container": CONTAINER.format(web)}
+
+    assert not deploy(yard, "shop", files("x:1", "x:1"))
+    yard.act_as(role="operator", applications=["shop"])
+    assert "root on the machine" in deploy(yard, "shop", files("x:2", "x:1"))
+    assert "root on the machine" in yard.run("unit", "exec", "shop-probe", "--", "id").output
+    assert not deploy(yard, "shop", files("x:1", "x:2"))
+
+
+def test_the_name_of_an_instance_gives_an_operator_no_directory_of_the_system(yard: Yard) -> None:
+    def files(image: str) -> dict[str, object]:
+        return {"files": [{"name": "box@.container", "content": CONTAINER.format(image) + "Volume=/var/lib/d%i:/d"}]}
+
+    yard.ask("unit.submit", files("x:1"))
+    yard.act_as(role="operator", units=["box@*"])
+    yard.relay("unit.start", {"units": ["box@ata"], "no_block": True})
+    yard.relay("unit.plan", files("x:2"))
+    with pytest.raises(ArgosyError, match="root on the machine"):
+        yard.relay("unit.start", {"units": ["box@ocker"], "no_block": True})
+    yard.ask("unit.start", {"units": ["box@ocker"], "no_block": True})
+    with pytest.raises(ArgosyError, match="root on the machine"):
+        yard.relay("unit.update", files("x:2"))
