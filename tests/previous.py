@@ -10,10 +10,10 @@ import pytest
 
 from .test_tidy import ROOT
 
-#: The commit of the previous release, 0.2.0.  At each release, put the one before it here (``git rev-parse TAG^{commit}``).
-PREVIOUS = "b95273d28566c889f650affd6a6794c41aa51f04"
+#: The commit of the previous release, 0.3.0.  At each release, put the one before it here (``git rev-parse TAG^{commit}``).
+PREVIOUS = "c8fd82025db503599e21ea61a23a426e63353b37"
 #: Release 0.2.0, whose parser defines the legacy dialect of unit files.
-BEFORE_DIALECTS = "b95273d28566c889f650affd6a6794c41aa51f04"
+FORMAT_0_2 = BEFORE_DIALECTS = "b95273d28566c889f650affd6a6794c41aa51f04"
 #: The last commit of version 0.1.0.
 LAST_OF_0_1 = "957ea6accf9893bbedf3725f8be601ef95cdc012"
 #: An earlier build of version 0.1.0, whose data on disks defines that format.

@@ -21,7 +21,7 @@ from brain.snapshot import Meta
 from brain.store import Store, StoreError
 from brain.watch import HistoryIndex
 
-from ..previous import unpack_previous
+from ..previous import FORMAT_0_2, unpack_previous
 from .test_image import change
 
 
@@ -196,7 +196,7 @@ def test_a_member_that_is_rolled_back_applies_the_log_in_the_same_way(
     previous = subprocess.run(
         [sys.executable, "-c", _ROLLED_BACK, str(bytes_max)],
         input=pickle.dumps(cases),
-        cwd=unpack_previous(tmp_path),
+        cwd=unpack_previous(tmp_path, FORMAT_0_2),
         capture_output=True,
         check=True,
     )

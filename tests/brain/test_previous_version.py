@@ -11,7 +11,7 @@ import pytest
 
 from fleet.version import VERSION, is_older
 
-from ..previous import LAST_OF_0_1, PREVIOUS, unpack_previous, version_of
+from ..previous import FORMAT_0_2, LAST_OF_0_1, PREVIOUS, unpack_previous, version_of
 from ..test_tidy import ROOT
 
 
@@ -27,7 +27,7 @@ def applied(source: Path) -> list[str]:
     return done.stdout.splitlines()
 
 
-@pytest.mark.parametrize("commit", [PREVIOUS, LAST_OF_0_1], ids=["previous", "0.1.0"])
+@pytest.mark.parametrize("commit", [PREVIOUS, FORMAT_0_2, LAST_OF_0_1], ids=["previous", "0.2.0", "0.1.0"])
 def test_an_earlier_version_comes_to_the_same_state(tmp_path: Path, commit: str) -> None:
     source = unpack_previous(tmp_path, commit)
     assert is_older(version_of(source), VERSION)

@@ -13,7 +13,7 @@ from brain import commands, keyspace, snapshot
 from brain.codec import decode_own, encode, shortened
 from fleet.records import PLACES, STATES, Desired, UnitRecord
 
-from ..previous import BEFORE_SETS, FORMAT_0_1, PREVIOUS, unpack_previous
+from ..previous import BEFORE_SETS, FORMAT_0_1, FORMAT_0_2, unpack_previous
 from .fleets import file_of, fleet, pack, settle
 
 RECORD = UnitRecord("[Unit]\nDescription=" + "größer " * 500, "hash", Desired.LAUNCHED).dump()
@@ -45,7 +45,7 @@ def test_other_entries_stay_as_they_are(command: list[object]) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("commit", [FORMAT_0_1, PREVIOUS, BEFORE_SETS], ids=["0.1.0", "0.2.0", "before sets"])
+@pytest.mark.parametrize("commit", [FORMAT_0_1, FORMAT_0_2, BEFORE_SETS], ids=["0.1.0", "0.2.0", "before sets"])
 def test_data_goes_to_an_earlier_version_and_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, commit: str) -> None:
     monkeypatch.setattr(keyspace, "PLAIN_SAVED_MAX", 0)
     source, store = unpack_previous(tmp_path / "source", commit), settle(fleet(1_000, 5))

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from .. import real_etcd
-from ..previous import unpack_previous
+from ..previous import FORMAT_0_2, unpack_previous
 from ..real.cluster import port_offset
 from ..waiting import wait_until
 from .environment import etcd_under_test
@@ -74,7 +74,7 @@ def test_a_store_that_is_full_of_keys_recovers_after_one_deletion(program: Path,
 @pytest.fixture(scope="module")
 def previous(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
     """The command of the previous version's ``etcd``."""
-    source = unpack_previous(tmp_path_factory.mktemp("previous"))
+    source = unpack_previous(tmp_path_factory.mktemp("previous"), FORMAT_0_2)
     return [sys.executable, "-c", f"import sys; sys.path.insert(0, '{source}'); import cli.etcd; cli.etcd.main()"]
 
 

@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 import ast
+import json
 import subprocess
 import sys
 from importlib import import_module
+from operator import attrgetter
 from pathlib import Path
 
 import pytest
 
 from kernel import _alias_table
 
-from ..previous import unpack_previous
+from ..previous import FORMAT_0_2, unpack_previous
 from ..test_tidy import ROOT
-from . import inventory
+from . import inventory, members
 from .python_api import is_importable
+from .signatures import accepts
 
 pytestmark = pytest.mark.xdist_group("interface")
 MODULES = inventory.read(Path(__file__).with_name("modules-0.2.0.txt"))
+PACKAGES = "actors brain cli fleet gateway host kernel metrics runners transport".split()
 #: These are run, not imported.
 PROGRAMS = [module for module in MODULES if module.endswith(".__main__")]
 
@@ -33,8 +37,8 @@ def test_programs_of_the_previous_release_are_at_their_paths(program: str) -> No
     assert ROOT.joinpath(*program.split(".")).with_suffix(".py").is_file()
 
 
-def test_every_class_and_function_of_the_previous_release_resolves(tmp_path: Path) -> None:
-    previous = unpack_previous(tmp_path)
+def test_every_class_and_function_of_0_2_resolves(tmp_path: Path) -> None:
+    previous = unpack_previous(tmp_path, FORMAT_0_2)
     missing = []
     for module in set(MODULES) - set(PROGRAMS):
         source = previous.joinpath(*module.split(".")).with_suffix(".py")
@@ -43,6 +47,50 @@ def test_every_class_and_function_of_the_previous_release_resolves(tmp_path: Pat
                 if not callable(getattr(import_module(module), node.name, None)):
                     missing.append(f"{module}:{node.name}")
     assert sorted(missing) == []
+
+
+def broken(name: str, old: str) -> str:
+    """How a name of :mod:`members` fails the programs that use it; empty if it does not."""
+    module, _, path = name.partition(":")
+    try:
+        owner = attrgetter(path.partition(".")[0])(import_module(module))
+        homes = (sys.modules[base.__module__] for base in getattr(owner, "__mro__", ()))
+        if any(
+            getattr(home, "__file__", "").endswith(".so")
+            for home in (import_module(module), *homes)
+            if home.__name__.split(".")[0] in PACKAGES
+        ):
+            return ""  # compiled code does not tell its parameters
+        new = members.signature(attrgetter(path)(import_module(module)))
+    except (ImportError, AttributeError):
+        return f"{name} is gone"
+    if new == old or not old:
+        return ""
+    is_kept = new[:1] == old[:1] and accepts(new.removeprefix("async "), old.removeprefix("async "))
+    return "" if is_kept else f"{name}{old} became {new or 'a value'}"
+
+
+def test_every_member_and_parameter_of_the_previous_release_is_kept(tmp_path: Path) -> None:
+    command = [sys.executable, members.__file__, *PACKAGES]
+    released = json.loads(subprocess.check_output(command, cwd=unpack_previous(tmp_path)))
+    assert released["fleet.volumes.usage:Volumes.home"] == "(self, volume, unit)"
+    assert "fleet.version:HAS_INGRESS" in released and "fleet.version:GUARDS_DATA" not in released
+    found = [problem for name, old in sorted(released.items()) if (problem := broken(name, old))]
+    assert not found, "\n".join(found)
+
+
+@pytest.mark.parametrize(
+    ("name", "old"),
+    [
+        ("fleet.version:NO_CONSTANT", ""),
+        ("cli.session:ClientSession.no_method", "(self)"),
+        ("cli.session:warn", "(message)"),
+        ("cli.session:die", "(text)"),
+        ("cli.session:warn", "async (text)"),
+    ],
+)
+def test_a_lost_member_or_parameter_is_noticed(name: str, old: str) -> None:
+    assert broken(name, old)
 
 
 def test_every_alias_is_the_same_object_as_its_target() -> None:

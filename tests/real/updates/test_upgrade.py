@@ -13,7 +13,7 @@ import pytest
 from cli.session import ClientSession
 from fleet.version import VERSION
 
-from ...previous import FORMAT_0_1, LAST_OF_0_1, PREVIOUS, UNTYPED, unpack_previous, version_of
+from ...previous import FORMAT_0_1, FORMAT_0_2, LAST_OF_0_1, PREVIOUS, UNTYPED, unpack_previous, version_of
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, alive, port_offset, run_argosy, signal_process
 
@@ -120,9 +120,9 @@ class MixedCluster(Cluster):
 
 @pytest.fixture
 def mixed(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[MixedCluster]:
-    """``indirect`` parameter: the commit whose version founds the cluster."""
+    """``indirect`` parameter: the commit whose version founds the cluster; by default 0.2.0."""
     with port_offset(4) as offset:
-        made = MixedCluster(tmp_path, offset, getattr(request, "param", PREVIOUS))
+        made = MixedCluster(tmp_path, offset, getattr(request, "param", FORMAT_0_2))
         try:
             made.up()
             yield made
@@ -199,7 +199,9 @@ def operate(cluster: MixedCluster, name: str, machine: str) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("mixed", [PREVIOUS, LAST_OF_0_1], ids=["previous", "0.1.0"], indirect=True)
+@pytest.mark.parametrize(
+    "mixed", [PREVIOUS, FORMAT_0_2, LAST_OF_0_1], ids=["previous", "0.2.0", "0.1.0"], indirect=True
+)
 def test_a_cluster_of_an_earlier_version_is_upgraded_machine_by_machine(mixed: MixedCluster) -> None:
     """No unit is restarted, no acknowledged write lost; an old leader works with new hosts, and the reverse."""
     check = fill(mixed)
@@ -226,6 +228,7 @@ def test_a_cluster_of_an_earlier_version_is_upgraded_machine_by_machine(mixed: M
 
 
 @pytest.mark.thorough
+@pytest.mark.parametrize("mixed", [PREVIOUS, FORMAT_0_2], ids=["previous", "0.2.0"], indirect=True)
 def test_an_upgrade_can_be_rolled_back_halfway_and_when_it_is_complete(mixed: MixedCluster) -> None:
     """The previous version takes over the units that this one has started, and reads what this one has stored."""
     check = fill(mixed)
@@ -276,6 +279,7 @@ def test_an_agent_announces_through_older_voters_and_adds_its_endpoints_later(mi
 
 
 @pytest.mark.thorough
+@pytest.mark.parametrize("mixed", [PREVIOUS, FORMAT_0_2], ids=["previous", "0.2.0"], indirect=True)
 def test_the_commands_of_each_version_show_a_cluster_of_the_other(mixed: MixedCluster) -> None:
     """Operators upgrade their own machines before or after the hosts."""
     fill(mixed)
@@ -286,10 +290,11 @@ def test_the_commands_of_each_version_show_a_cluster_of_the_other(mixed: MixedCl
     )
     for words, expected in LISTINGS.items():
         assert expected in mixed.ok(*words.split()), words
-    assert "the cluster has Argosy 0.2.0" in mixed.argosy("doctor").stdout
+    has_doctor = version_of(mixed.previous) != "0.2.0"
+    assert has_doctor != ("the cluster has Argosy 0.2.0" in mixed.argosy("doctor").stdout)
     mixed.upgrade("m3")
     report = json.loads(mixed.argosy("doctor", "--json").stdout)  # it finds the one voter that knows the command
-    assert report["checks"]["versions"] == "problem" and report["checks"]["clocks"] == "unchecked"
+    assert report["checks"]["versions"] == "problem" and (has_doctor or report["checks"]["clocks"] == "unchecked")
     for machine in ("m1", "m2", AGENT):
         mixed.upgrade(machine)
     for words, expected in LISTINGS.items():
