@@ -6,8 +6,9 @@ from msgspec.structs import replace
 
 from brain.store import Item
 from fleet.records import Desired, PlaceRecord
-from fleet.scheduling import dependencies
-from fleet.scheduling.dependencies import Phase
+from fleet.scheduling import dependencies, start_order
+from fleet.scheduling.dependencies import START_ORDER, Hold, Phase
+from fleet.scheduling.start_order import Instance
 
 from . import sidecars
 from .stored_units import dumped
@@ -43,6 +44,8 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
             is_released = place is not None and place.launched and place.run_id == wanted.run_id
             check = view.graph.may_stay if is_released else view.graph.may_start
             hold = check(unit, lambda other: phase_of(view, other, machine))
+            if hold is None and not is_released:
+                hold = _start_hold(view, unit, machine)
             if item is not None and is_released and hold is not None and sidecars.must_wait(view, unit, machine):
                 return item.value
     keeps_running = spec is not None and spec.keeps_running(wanted.on_partition, view.timers_of[unit] > 0)
@@ -58,6 +61,40 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
     return dumped(record)
 
 
+def _start_hold(view: View, unit: str, machine: str) -> Hold | None:
+    """Why a unit waits for a service that it starts after; a failure is named first."""
+    spec, first = view.graph.specs[unit], None
+    for key in START_ORDER:
+        for service in spec.related.get(key, ()):
+            hold = start_order.hold(key, _awaited(view, service, machine), spec.retries)
+            if hold is not None and hold.blocked:
+                return hold
+            first = first or hold
+    return first
+
+
+def _awaited(view: View, service: str, near: str) -> Instance | None:
+    if service in view.globals or service not in view.awaited:  # the phase of a global unit depends on the machine
+        members = view.graph.members.get(service, [])
+        view.awaited[service] = start_order.deciding([_instance(view, unit, near) for unit in members])
+    return view.awaited[service]
+
+
+def _instance(view: View, unit: str, near: str) -> Instance:
+    machines = view.placed.get(unit, set())
+    phase = phase_of(view, unit, near) if view.job_end(unit) is None else Phase.DONE
+    return Instance(unit, phase, view.graph.specs[unit].type == "oneshot", bool(machines) and machines <= view.lost)
+
+
+def _has_stopping_client(view: View, unit: str) -> bool:
+    """Whether a unit that starts after this one is stopping too, and so goes first."""
+    services = view.graph.services_of(unit)
+    for service in services:
+        if service not in view.has_stopping_client:
+            view.has_stopping_client[service] = any(_is_stopping(view, one) for one in view.graph.clients[service])
+    return any(view.has_stopping_client[service] for service in services)
+
+
 def must_linger(view: View, unit: str, item: Item, machine: str) -> bool:
     """Whether a unit that is to stop or restart must wait: for the units ordered after it, or for its main unit."""
     wanted = view.units.get(unit)
@@ -67,7 +104,7 @@ def must_linger(view: View, unit: str, item: Item, machine: str) -> bool:
     if not place.launched or (wanted.desired is Desired.LAUNCHED and place.run_id == wanted.run_id):
         return False
     is_followed = bool(view.graph.must_linger(unit, lambda other: _is_stopping(view, other)))
-    return is_followed or sidecars.must_wait(view, unit, machine)
+    return is_followed or _has_stopping_client(view, unit) or sidecars.must_wait(view, unit, machine)
 
 
 def _may_withdraw(view: View, unit: str, machine: str) -> bool:

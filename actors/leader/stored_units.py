@@ -24,7 +24,9 @@ from fleet.unitfile.spec import UnitSpec
 from ..replica.window import Window, scan, scan_items
 
 #: Keys that relate a unit to others; the files of most units have none.
-_RELATED = re.compile("|".join([*dependencies.RELATIONS, *OLD_RELATIONS, "Pod"]).encode())
+_RELATED = re.compile(
+    "|".join([*dependencies.RELATIONS, *dependencies.SERVICE_RELATIONS, *OLD_RELATIONS, "Pod"]).encode()
+)
 #: The number of specs that are kept of instances that do not exist yet: those of two of the largest commands.
 UNSTORED_SPECS_MAX = 20_000
 #: The number of records whose stored form is kept.
@@ -250,7 +252,9 @@ class StoredUnits(Mapping[str, StoredUnit]):
     def are_related(self, units: list[str]) -> bool:
         """Whether the file of any of these units names another unit, or another unit's names one of them."""
         named, maybe = self._find_relations()[1], self._maybe_related()
-        return bool(maybe) and any(unit in named or self.source(unit) in maybe for unit in units)
+        return bool(maybe) and any(
+            unit in named or template_of(unit) in named or self.source(unit) in maybe for unit in units
+        )
 
     def related(self) -> dict[str, UnitSpec]:
         """The units whose files name other units; callers must not change the result."""
@@ -324,7 +328,7 @@ def start(known: StoredUnits, unit: str, is_over: Callable[[str], bool]) -> tupl
     """
     if known.spec(unit) is None:
         return [], []
-    plan = dependencies.plan("start", [unit], known.related(), known.spec)
+    plan = dependencies.plan("start", [unit], known.related(), known.spec, known.instances)
     steps = {name: known.change(name, "launched", is_over(name)) for name in [unit, *plan.launch]}
     steps |= {name: known.change(name, "loaded", False) for name in known.launched(plan.stop)}
     changed = {name: step for name, step in steps.items() if step is not None}

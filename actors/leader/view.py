@@ -38,9 +38,10 @@ from fleet.records import (
     names_in,
 )
 from fleet.scheduling.availability import Availability
-from fleet.scheduling.dependencies import Graph
+from fleet.scheduling.dependencies import Graph, started_after
 from fleet.scheduling.members import Members, keep
 from fleet.scheduling.specs import Specs
+from fleet.scheduling.start_order import Instance
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import UNNAMED, version_of
@@ -171,6 +172,9 @@ class View:
         self._graph: Graph | None = None
         self._named: set[str] = set()
         self._involved: set[str] = set()
+        #: found once in a pass, by service: the instance that its clients wait for, and whether one of them is stopping
+        self.awaited: dict[str, Instance | None] = {}
+        self.has_stopping_client: dict[str, bool] = {}
         self._avoided_polled_at = now
 
     def _items_of_machines(self, prefix: bytes) -> Mapping[bytes, Item]:
@@ -213,7 +217,7 @@ class View:
         assumed_data, self._assumed_data = self._assumed_data, {}
         for machine, volume in assumed_data:
             self._update_volume(machine, volume)
-        self._moves = {}
+        self._moves, self.awaited, self.has_stopping_client = {}, {}, {}
         self._checks_left, self.is_checking = CHECKS_MAX, False
         if abs(now - self._avoided_polled_at) >= AVOIDED_POLL_S:
             self._avoided_polled_at = now
@@ -290,7 +294,8 @@ class View:
                 keep(self.missing, before.name.template, unit, False)
             self.placements.set_spec(unit, spec)
             self._classify(unit, spec)
-            if unit in self._named or unit in self.related or (before is not None and before.related):
+            is_named = bool(self._named) and (unit in self._named or template_of(unit) in self._named)
+            if is_named or unit in self.related or (before is not None and before.related):
                 self._graph = None
             if spec is not None and before is not None:
                 # its new rules may leave no room for others
@@ -345,6 +350,8 @@ class View:
     def _build_graph(self) -> Graph:
         related = {unit: spec for unit in self.related if (spec := self.specs.get(unit)) is not None}
         self._named = {other for spec in related.values() for others in spec.related.values() for other in others}
+        for service in {service for spec in related.values() for service in started_after(spec) if "@." in service}:
+            self._named.update(self.stored.all_instances(service))
         named = {other: spec for other in self._named if (spec := self.specs.get(other)) is not None}
         graph = self._graph = Graph(dict(sorted({**related, **named}.items())))
         self._involved = graph.involved

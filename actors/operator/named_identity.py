@@ -35,7 +35,7 @@ _INSTANCE = re.compile(r"(?<!%)(?:%%)*%[iInNfd]")
 #: A reference to a variable, which the keys of a container may have.
 _VARIABLE = re.compile(r"\$\{?(\w+)")
 #: Keys through which a unit starts, and so creates, others.
-_STARTS = ("Wants", "Requires", "BindsTo", "Upholds", "OnFailure", "OnSuccess")
+_STARTS = ("Wants", "Requires", "BindsTo", "Upholds", "OnFailure", "OnSuccess", "StartAfter", "StartRequires")
 
 
 def named_identity(unit: str, known: StoredUnits) -> str:

@@ -13,7 +13,7 @@ from contextlib import suppress
 from ..container.powers import Writer, written_by
 from ..container.section import ContainerSpec
 from ..images.names import may_be_id
-from ..scheduling.dependencies import RELATIONS
+from ..scheduling.dependencies import RELATIONS, SERVICE_RELATIONS
 from ..unitfile import instances, names, parser, syntax
 from ..unitfile.dialect import Dialect, unmarked
 from ..unitfile.spec import UnitSpec
@@ -41,7 +41,7 @@ _OPEN = {
         "X-Argosy": """
             Application Service Port WithdrawDelay Update Cpu Memory MaxPerMachine MaxUnavailable Spread Placement
             OnPartition LostAfter Reschedule WithVolumes File FileVersion SecretVersion HealthInterval HealthTimeout
-            HealthRetries HealthStartPeriod Reachable""",
+            HealthRetries HealthStartPeriod Reachable StartAfter StartRequires RestartWith""",
     }.items()
 }
 #: The keys whose lines may stay as an administrator wrote them; they give a container no power over its machine.
@@ -51,7 +51,11 @@ _KEPT = {
     "X-Argosy": frozenset(("Route", "HealthCheck", "Announce", "Keys", "Priority", "Affinity", "External")),
 }
 #: Keys with names that are checked; only the instance may vary in them, so they mean the same on every machine.
-_NAMING = (*RELATIONS, *"Unit MachineOf Secret Network VolumeName NetworkName ContainerName WithVolumes".split())
+_NAMING = (
+    *RELATIONS,
+    *SERVICE_RELATIONS,
+    *"Unit MachineOf Secret Network VolumeName NetworkName ContainerName WithVolumes".split(),
+)
 #: What an operator's own lines must not have.  The name of an instance may contain a colon, which would turn
 #: ``Volume=/etc%i/a`` into a path of the machine, and ``Port=a%i`` into a fixed port.
 _VARYING = {

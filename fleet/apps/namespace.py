@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from fnmatch import fnmatchcase
 
 from ..container import companions
-from ..scheduling.dependencies import RELATIONS
+from ..scheduling.dependencies import RELATIONS, SERVICE_RELATIONS
 from ..unitfile import names, syntax
 from ..unitfile.keys import OLD_RELATIONS
 from ..unitfile.syntax import Setting
@@ -22,6 +22,7 @@ DEFAULT_NETWORK = "default.network"
 #: The keys whose words name units, by section.
 _UNIT_KEYS = {
     "Unit": (*RELATIONS, *OLD_RELATIONS),
+    "X-Argosy": SERVICE_RELATIONS,
     "Timer": ("Unit",),
     "Install": ("Alias",),
     "X-Fleet": ("MachineOf", "X-ConditionMachineOf", "Conflicts", "X-Conflicts", "Replaces"),

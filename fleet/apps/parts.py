@@ -10,15 +10,15 @@ from msgspec.structs import replace
 
 from ..deploy.rollout import Target
 from ..records import RolloutRecord
-from ..scheduling.dependencies import Graph
+from ..scheduling.dependencies import START_ORDER, START_REQUIRES, Graph, started_after
 from ..unitfile import names, parser, syntax
 from ..unitfile.spec import UnitSpec
 from ..unitfile.timer import TimerSpec
 from .project import ProjectError
 from .records import UNITS_MAX, Change, Contents, Part
 
-_REQUIRES = ("Requires", "Requisite", "BindsTo")
-_STARTS = ("Wants", "Requires", "BindsTo", "Upholds")
+_REQUIRES = ("Requires", "Requisite", "BindsTo", START_REQUIRES)
+_STARTS = ("Wants", "Requires", "BindsTo", "Upholds", *START_ORDER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +110,7 @@ def contents_of(
             parts[name] = Part(text, digest, units, after=_others(name, [part_of(timers[name].unit)]))
             continue
         spec, own = services[name], made.get(name, [])
+        earlier = [other for unit in own for other in (*graph.after.get(unit, ()), *started_after(specs[unit]))]
         parts[name] = Part(
             text,
             digest,
@@ -120,7 +121,7 @@ def contents_of(
             serves_early=spec.serves_early,
             retries=spec.retries,
             policy=replace(spec.update, on_failure="rollback"),
-            after=_others(name, (part_of(other) for unit in own for other in graph.after.get(unit, ()))),
+            after=_others(name, map(part_of, earlier)),
             requires=_others(name, (part_of(other) for unit in own for other in named(specs[unit], _REQUIRES))),
         )
     return Contents(parts)

@@ -7,6 +7,7 @@ from collections.abc import Collection
 
 from ..deploy.rollout import PARALLEL_MAX
 from ..records import RolloutPolicy
+from ..scheduling.dependencies import RESTART_WITH, START_AFTER, START_REQUIRES
 from ..unitfile import syntax
 from .context import COMPLETED, HEALTHY, Context, Unit
 from .model import Health, RestartPolicy
@@ -63,15 +64,26 @@ def _dependencies(context: Context, unit: Unit, awaited: Collection[str]) -> Non
             text.note(origin, f"{name} is not deployed, so nothing waits for it")
             continue
         is_strict = dependency.condition in (HEALTHY, COMPLETED)
-        keys = ["Requires" if is_strict and dependency.required else "Wants", "After"]
-        for key in keys + ["PartOf"] * (dependency.restart and keys[0] == "Wants"):
-            text.add(origin, f"Unit.{key}", " ".join(other.instances()))
+        add = _add_start_order if context.source.is_upgraded else _add_systemd_dependency
+        add(unit, other, is_strict and dependency.required, dependency.restart)
         if not is_strict and other.is_job:
             text.note(origin, f"it waits until {name} has ended, not only until that has started")
         elif not is_strict and _is_checked(other.service.healthcheck):
             if retries and other.is_reached_early and name not in awaited:
                 continue
             text.note(origin, f"it waits until {name} is healthy, not only until that has started")
+
+
+def _add_start_order(unit: Unit, other: Unit, is_required: bool, restarts: bool) -> None:
+    """A template is named as a whole, so that scaling it changes no other file."""
+    for key in [START_REQUIRES if is_required else START_AFTER] + [RESTART_WITH] * restarts:
+        unit.text.add("depends_on", f"X-Argosy.{key}", other.file.removesuffix(".container") + ".service")
+
+
+def _add_systemd_dependency(unit: Unit, other: Unit, is_required: bool, restarts: bool) -> None:
+    """The nearest that machines before 0.4.0 can read."""
+    for key in ["Requires", "After"] if is_required else ["Wants", "After"] + ["PartOf"] * restarts:
+        unit.text.add("depends_on", f"Unit.{key}", " ".join(other.instances()))
 
 
 def _health(unit: Unit, hider: Hider) -> None:

@@ -15,6 +15,8 @@ from ..unitfile.spec import UnitSpec
 from . import rollout
 from .rollout import Target
 
+_REQUIRES = ("Requires", "Requisite", "BindsTo", "StartRequires")
+
 
 class Job(NamedTuple):
     """A job's state, and its last rollout or that of its template."""
@@ -28,7 +30,7 @@ def required_jobs(spec: UnitSpec, find: Callable[[str], UnitSpec | None]) -> lis
     found: dict[str, UnitSpec] = {spec.name.full: spec}
     queue = [spec]
     for one in queue:  # it grows during the loop
-        for unit in (unit for key in ("Requires", "Requisite", "BindsTo") for unit in one.related.get(key, ())):
+        for unit in (unit for key in _REQUIRES for unit in one.related.get(key, ())):
             if unit not in found and (other := find(unit)) is not None:
                 found[unit] = other
                 queue.append(other)

@@ -14,11 +14,16 @@ from enum import Enum
 from graphlib import CycleError, TopologicalSorter
 
 from ..records import Desired, StateRecord, UnitRecord
+from ..unitfile import names
 from ..unitfile.spec import UnitSpec
 from .components import components
 
 #: Keys of [Unit] that name other units.
 RELATIONS = "Wants Requires Requisite BindsTo PartOf Upholds Conflicts Before After OnFailure OnSuccess".split()
+#: Keys of [X-Argosy] that name services: units, or templates that stand for their instances.  See ``start_order.py``.
+START_AFTER, START_REQUIRES, RESTART_WITH = "StartAfter", "StartRequires", "RestartWith"
+START_ORDER = (START_AFTER, START_REQUIRES)
+SERVICE_RELATIONS = (*START_ORDER, RESTART_WITH)
 #: Keys whose units are started with the unit.
 _PULLS = ("Wants", "Requires", "BindsTo", "Upholds")
 #: Keys through which a stop or restart of the named unit propagates to this one.
@@ -88,6 +93,11 @@ def _phase_of(state: StateRecord, is_current: bool) -> Phase:
     return Phase.DONE if state.result in ("success", "exec-condition") else Phase.FAILED
 
 
+def started_after(spec: UnitSpec) -> list[str]:
+    """The services that a unit names in the keys of :data:`START_ORDER`."""
+    return [service for key in START_ORDER for service in spec.related.get(key, ())]
+
+
 @dataclass(slots=True)
 class Graph:
     """The dependencies of units; those on units that do not exist are ignored."""
@@ -98,6 +108,9 @@ class Graph:
     followers: dict[str, set[str]] = field(default_factory=dict)
     #: units to which another one is bound that does not come after them
     _circular: set[str] = field(default_factory=set, init=False)
+    #: by each service in a key of :data:`START_ORDER`: the units that name it, and its own units
+    clients: dict[str, list[str]] = field(default_factory=dict, init=False)
+    members: dict[str, list[str]] = field(default_factory=dict, init=False)
 
     def __post_init__(self) -> None:
         bindings: list[tuple[str, str]] = []
@@ -109,7 +122,26 @@ class Graph:
             for other in spec.related.get("After", ()):
                 self._order(other, unit)
             bindings += [(other, unit) for other in spec.related.get("BindsTo", ()) if other != unit]
+            for service in started_after(spec):
+                self.clients.setdefault(service, []).append(unit)
         self._order_bound(bindings)
+        for unit in self.specs if self.clients else ():
+            for service in self.services_of(unit):
+                self.members.setdefault(service, []).append(unit)
+
+    def services_of(self, unit: str) -> list[str]:
+        """The names by which others start after a unit: its own, and that of its template."""
+        spec = self.specs.get(unit)
+        if spec is None or spec.name.is_template:
+            return []
+        return [service for service in (unit, spec.name.template) if service in self.clients]
+
+    def _predecessors(self, name: str) -> list[str]:
+        """What a unit waits for.  A template waits for its instances, which saves an edge for each pair of units."""
+        spec = self.specs.get(name)
+        if spec is None or spec.name.is_template:
+            return self.members.get(name, [])
+        return [*self.after.get(name, ()), *started_after(spec)]
 
     def _order_bound(self, bindings: list[tuple[str, str]]) -> None:
         """Order each unit after the one that it is bound to, unless that closes a cycle.
@@ -145,7 +177,7 @@ class Graph:
         for unit in list(found):
             for others in self.specs[unit].related.values():
                 found.update(other for other in others if other in self.specs)
-        return found
+        return found.union(*self.members.values())
 
     def cycle(self, among: Iterable[str]) -> list[str]:
         """Units that would wait for each other, each for the next one in the list; empty if there are none."""
@@ -155,9 +187,9 @@ class Graph:
             unit = queue.pop()
             if unit not in waiting:
                 waiting.add(unit)
-                queue += self.after.get(unit, ())
+                queue += self._predecessors(unit)
         try:
-            TopologicalSorter({unit: self.after.get(unit, ()) for unit in waiting}).prepare()
+            TopologicalSorter({unit: self._predecessors(unit) for unit in waiting}).prepare()
         except CycleError as error:
             units: list[str] = error.args[1][:0:-1]  # each came after the one before it
             first = units.index(min(units))
@@ -214,16 +246,28 @@ class Plan:
     requisites: list[tuple[str, str]] = field(default_factory=list)
 
 
-def plan(verb: str, units: list[str], specs: Mapping[str, UnitSpec], find: Callable[[str], UnitSpec | None]) -> Plan:
+def plan(
+    verb: str,
+    units: list[str],
+    specs: Mapping[str, UnitSpec],
+    find: Callable[[str], UnitSpec | None],
+    instances: Callable[[str], list[str]] = lambda _: [],
+) -> Plan:
     """What ``start``, ``stop`` or ``restart`` of units does to others.
 
-    ``specs`` has the units that exist; ``find`` also those that a template could make.
+    ``specs`` has the units that exist; ``find`` also those that a template could make.  ``instances`` gives
+    the stored ones of a template.
     """
-    return _start_plan(units, specs, find) if verb == "start" else _stop_plan(verb, units, specs)
+    return _start_plan(units, specs, find, instances) if verb == "start" else _stop_plan(verb, units, specs)
 
 
-def _start_plan(units: list[str], specs: Mapping[str, UnitSpec], find: Callable[[str], UnitSpec | None]) -> Plan:
-    out = Plan()
+def _start_plan(
+    units: list[str],
+    specs: Mapping[str, UnitSpec],
+    find: Callable[[str], UnitSpec | None],
+    instances: Callable[[str], list[str]],
+) -> Plan:
+    out, services = Plan(), set[str]()
     seen, queue = set(units), list(units)
     for unit in queue:  # the queue grows during the loop
         spec = find(unit)
@@ -231,6 +275,9 @@ def _start_plan(units: list[str], specs: Mapping[str, UnitSpec], find: Callable[
             continue
         is_pod = spec.container is not None and spec.container.is_pod
         members = _started_with(unit, specs) if is_pod else []
+        for service in (service for service in started_after(spec) if service not in services):
+            services.add(service)
+            members += instances(service) if names.parse(service).is_template else [service]
         for other in (*(other for key in _PULLS for other in spec.related.get(key, ())), *members):
             if other not in seen and find(other) is not None:
                 seen.add(other)
@@ -259,8 +306,10 @@ def _started_with(pod: str, specs: Mapping[str, UnitSpec]) -> list[str]:
 def _stop_plan(verb: str, units: list[str], specs: Mapping[str, UnitSpec]) -> Plan:
     seen, queue = set(units), list(units)
     dependents = _naming(specs, _FOLLOWS)
+    clients = _naming(specs, (RESTART_WITH,)) if verb == "restart" else {}
     for unit in queue:  # the queue grows during the loop
-        for other in sorted(dependents.get(unit, ())):
+        restarted = [*clients.pop(unit, ()), *clients.pop(names.parse(unit).template, ())] if clients else []
+        for other in sorted([*dependents.get(unit, ()), *restarted]):
             if other not in seen:
                 seen.add(other)
                 queue.append(other)

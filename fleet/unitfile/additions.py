@@ -14,6 +14,7 @@ from .syntax import Setting
 #: The keys that 0.3.0 refuses, too.  They count in any section, also in those of companion files and instances.
 SINCE_0_4: frozenset[str] = frozenset(
     """
+    RestartWith StartAfter StartRequires
     MovableVolumes OnVolumeLoss
     """.split()
 )

@@ -10,7 +10,7 @@ from typing import Any
 from .. import unit_identity
 from ..deploy import rollout
 from ..scheduling import constraints
-from ..scheduling.dependencies import RELATIONS
+from ..scheduling.dependencies import RELATIONS, SERVICE_RELATIONS
 from . import command_lines, conditions, files, ignored, names, quoting, routes, secrets, syntax, values
 from .draft import Draft
 from .quoting import Backslash
@@ -164,7 +164,8 @@ def _relation(key: str) -> Handler:
             elif names.has_slash_in_instance(name):
                 draft.notes.append(f"{draft.file}: {key}={name} is ignored: a unit's name has no '/'")
             else:
-                listed.append(_related(draft, names.parse(name)))
+                other = names.parse(name)
+                listed.append(other.full if key in SERVICE_RELATIONS else _related(draft, other))
 
     return take
 
@@ -488,6 +489,7 @@ KEYS: dict[str, dict[str, Handler]] = {
         "Announce": _parsed("announce", _announce),
         "Service": _service,
         "Application": lambda draft, value: setattr(draft.spec, "application", values.dns_label(value)),
+        **{key: _relation(key) for key in SERVICE_RELATIONS},
         "Route": routes.take,
         "WithdrawDelay": _parsed("withdraw_delay", values.withdraw_delay),
         "Reachable": _choice("reachable", ("healthy", "running")),

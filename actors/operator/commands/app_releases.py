@@ -26,6 +26,7 @@ from fleet.apps.records import (
     Release,
     release_key,
 )
+from fleet.apps.restart_with import stamped
 from fleet.records import key_of
 from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements, lasting_refusal
 from fleet.unitfile import diff, names, parser
@@ -186,6 +187,7 @@ async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tup
         for unit, spec in files.services.items()
         if spec.update.on_failure != "rollback"
     )
+    files.texts.update(stamped(files.texts, files.services))
     _refuse_large(call.fleet.stored_units(), files, args.replicas)
     try:
         new = parts.contents_of(files.texts, files.services, files.timers, args.replicas)

@@ -21,6 +21,7 @@ from ..call import Call
 from ..troubles import precautions
 from ..troubles.network import MEMBERS_MAX, Network
 from ..troubles.probes import probe_all
+from ..troubles.stopped import stopped_services
 from ..verbs.trouble import ProbeArguments, TroublesArguments
 from .cluster import ClusterStatus, show_status
 from .troubles import list_troubles, low_disks
@@ -103,7 +104,7 @@ async def _check_machines(
 
 
 async def _check_units(call: Call, findings: Findings) -> None:
-    findings.made(Check.UNITS)
+    findings.made(Check.UNITS, await stopped_services(call))
     services = await precautions.survey(call)
     if services.unread_timers:
         for one in (Check.HEALTH_CHECKS, Check.BACKUPS):

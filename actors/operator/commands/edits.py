@@ -395,7 +395,7 @@ def want_with_others(fleet: FleetMirror, known: StoredUnits, units: list[str], v
     if not known.are_related(units):
         return want(fleet, known, units, desired, again=verb == "restart")
     specs = known.related()
-    plan = dependencies.plan(verb, units, specs, known.spec)
+    plan = dependencies.plan(verb, units, specs, known.spec, known.instances)
     for unit, other in plan.requisites:
         if not any(state.active in ("active", "reloading") for state in fleet.states_of(other).values()):
             raise Failed(f"{unit} is not started: Requisite={other}, which is not active")

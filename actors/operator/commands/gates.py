@@ -11,7 +11,7 @@ from fleet.unitfile.spec import UnitSpec
 from fleet.version import HAS_APPLICATIONS
 
 from ..fleet_mirror import FleetMirror
-from .edits import CheckedFiles, finished_run
+from .edits import CheckedFiles, finished_run, numbered
 from .versions import NO_GATE, Gate
 
 
@@ -30,11 +30,21 @@ def gates_of(
             return None
         return files.services.get(unit) or parser.load_shared(unit, files.texts[file_of(unit)])
 
+    def units_of(job: str) -> list[str]:
+        if not names.parse(job).is_template:
+            return [job]
+        count = files.services[job].replicas
+        return fleet.stored_units().instances(job) if count is None else numbered(job, count)
+
     starting: dict[str, list[str]] = {}
     for unit, change in changes.items():
         if change in ("create", "start") and unit not in timed and not names.parse(unit).is_template:
             starting.setdefault(file_of(unit), []).append(unit)
-    required = {name: required_jobs(spec, find) for name, spec in files.services.items() if spec.related}
+    required = {
+        name: [unit for job in required_jobs(spec, find) for unit in units_of(job)]
+        for name, spec in files.services.items()
+        if spec.related
+    }
     is_complete = {job: _is_complete(fleet, job) for jobs in required.values() for job in jobs}
     updated = {job for job in is_complete if changes[file_of(job)] == "update"}
     skipping = {file_of(job) for job in updated if is_complete[job]}

@@ -24,11 +24,7 @@ def test_the_three_conditions_of_depends_on() -> None:
             "migrate": {"restart": "always"},
         }
     )
-    assert spec(found).related == {
-        "Wants": ["cache@1.service", "cache@2.service"],
-        "Requires": ["db.service", "migrate.service"],
-        "After": ["cache@1.service", "cache@2.service", "db.service", "migrate.service"],
-    }
+    assert spec(found).related == {"StartAfter": ["cache@.service"], "StartRequires": ["db.service", "migrate.service"]}
     assert (spec(found, "db").type, spec(found, "db").timeout_start_sec) == ("notify", 373)
     assert (spec(found, "migrate").type, spec(found, "migrate").restart) == ("oneshot", "on-failure")
     assert "it waits until cache is healthy" in notes(found)

@@ -1,0 +1,46 @@
+"""Finds the services of live applications that are left stopped, in short turns."""
+
+from __future__ import annotations
+
+from fleet.apps.records import APPS, AppRecord, Part
+from fleet.records import Desired, name_in
+from fleet.troubles.report import Check, Problem, some
+from fleet.troubles.trouble import argosy, deploy_again
+from fleet.troubles.units import NAMED_MAX
+
+from ..call import Call
+from ..commands.app_records import contents
+from ..fleet_mirror import FleetMirror
+from ..pace import Pace
+
+
+async def stopped_services(call: Call) -> list[Problem]:
+    """One problem for each service or timer; an application that is being changed has none."""
+    fleet, pace, problems = call.fleet, Pace(call.actor), []
+    for app in sorted(name_in(APPS, key) for key in fleet.items(APPS)):
+        record = fleet.find(AppRecord, APPS, app)
+        if record is None or record.deployment is not None:
+            continue
+        for name, part in contents(fleet, app, record.current).parts.items():
+            if not part.is_job and (problem := _problem(fleet, app, name, part)):
+                problems.append(problem)
+            await pace.count(len(part.units) + 1)
+    return problems
+
+
+def _problem(fleet: FleetMirror, app: str, name: str, part: Part) -> Problem | None:
+    """Instances that ``unit scale`` has removed count only if none is left."""
+    stored = {unit: record for unit in part.units if (record := fleet.unit(unit)) is not None}
+    stopped = [unit for unit, record in stored.items() if record.desired is not Desired.LAUNCHED]
+    down = stopped if stored else part.units
+    if not down:
+        return None
+    return Problem(
+        check=Check.UNITS,
+        id=f"stopped/{name}",
+        summary=f"{some(down)} {'is' if len(down) == 1 else 'are'} {'stopped' if stored else 'missing'}",
+        reason=f"the live release of {app} has this service, and nothing will start it without a command",
+        remedy="Remove the service from the application, or start it",
+        fix=argosy("unit", "start", *stopped) if 0 < len(stopped) <= NAMED_MAX else deploy_again(app),
+        details=argosy("app", "status", app),
+    )
