@@ -45,6 +45,7 @@ Action = Literal[
     "stage",
     "finish",
     "fetch",
+    "duplicate",
     "switch",
     "undo",
     "clean",
@@ -80,6 +81,8 @@ class Step(Struct, frozen=True, tag=True):
     repository: Repository | None = None
     snapshot: str = ""
     ticket: str = ""
+    copy_of: str = ""
+    stamp: str = ""
     new_name: str = ""
 
 
@@ -301,7 +304,7 @@ def _execute(volumes: Volumes, step: Step) -> Progress:
     volume, operation = step.volume, step.operation
     match step.action:
         case "measure":
-            size, identity = volumes.measure(volume)
+            size, identity = volumes.measure(step.copy_of or volume)
             return Progress(size=size, identity=identity)
         case "find":
             assert step.repository is not None
@@ -318,6 +321,8 @@ def _execute(volumes: Volumes, step: Step) -> Progress:
         case "fetch":
             assert step.repository is not None
             volumes.fetch(volume, operation, step.repository, step.snapshot)
+        case "duplicate":
+            volumes.duplicate(volume, operation, step.copy_of, step.stamp)
         case "switch":
             volumes.switch(volume, operation, step.room.replaces)
         case "undo":

@@ -434,6 +434,8 @@ class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
     reason: str = ""  # why it failed
     leftovers: tuple[str, ...] = ()  # machines with files that are still to be deleted
     notes: tuple[str, ...] = ()  # what stays behind
+    copy_of: str = ""  # of an import: the volume on the target that it copies, instead of a client's data,
+    stamp: str = ""  # and the state in which that was found
     is_automatic: bool = False  # the scheduler has begun it, for a unit with MovableVolumes=
     sets_aside: bool = False  # a restore on another machine: the data on the source becomes an old copy
 

@@ -14,6 +14,7 @@ from kernel.errors import ArgosyError
 from ._aliases import keep_old_names
 from .backups import Repository, Snapshot
 from .boot_record import BootRecord
+from .findings import Findings, Question
 
 T = TypeVar("T")
 #: Disk operations, in order.
@@ -156,6 +157,12 @@ class Volumes(Protocol):
 
     def fetch(self, volume: str, operation: str, repository: Repository, snapshot: str) -> None:
         """Write a backup to the staging directory."""
+
+    def search(self, cluster: str, question: Question) -> Findings:
+        """Look for existing data, and for its users other than the units of a cluster."""
+
+    def duplicate(self, volume: str, operation: str, source: str, stamp: str) -> None:
+        """As :meth:`fetch`, from another volume of this machine, which must be unused and keep its stamp."""
 
     def fetched(self, volume: str) -> int:
         """At once: the bytes that :meth:`fetch` has written."""

@@ -44,7 +44,7 @@ ADAPTERS = {
     "kernel/sim.py",
     "kernel/unix_http.py",
 }
-PURE_KERNEL = {"_aliases", "backups", "cbor", "documents", "errors", "host_port", "text"}
+PURE_KERNEL = {"_aliases", "backups", "findings", "cbor", "documents", "errors", "host_port", "text"}
 LINES_MAX = 1000
 FUNCTION_LINES_MAX = 90
 TEST_LINES_MAX = 800

@@ -49,7 +49,7 @@ class VolumeWork:
             if work is Work.COPY and operation.kind == "move":
                 await self._copy(volume)
             elif work is Work.COPY:
-                await self._step(operation.target, volume, "fetch")
+                await self._step(operation.target, volume, "duplicate" if operation.copy_of else "fetch")
             elif work is Work.SWITCH:
                 await self._step(operation.target, volume, "switch", Room(0, replaces=operation.replaces))
             elif work is Work.UNDO:
@@ -84,6 +84,8 @@ class VolumeWork:
                 await self._step(operation.source, volume, "create")
             if operation.kind == "move":
                 found = await self._step(operation.source, volume, "measure")
+            elif operation.copy_of:
+                found = await self._step(operation.target, volume, "measure")
             elif operation.kind == "import":
                 found = Progress(size=operation.total_bytes)
             else:
@@ -131,6 +133,7 @@ class VolumeWork:
         ticket = ticket or await self._ticket(machine, volume)
         snapshot = operation.snapshot_id or operation.snapshot
         step = Step(volume, operation.id, action, operation.units, room, self._repository, snapshot, ticket)
+        step = replace(step, copy_of=operation.copy_of, stamp=operation.stamp)
         while not progress.is_done:
             await self._confirm(self._copied + progress.size)
             try:

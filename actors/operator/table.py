@@ -9,6 +9,7 @@ from .call import Call, Definition, Right
 from .commands import (
     access,
     actors,
+    app_data,
     app_releases,
     apps,
     blobs,
@@ -192,6 +193,7 @@ _ROWS = (
     _define(volume.FINISH, ADMINISTER, volume_copies.finish, is_logged=False),
     _define(volume.PATH, ADMINISTER, volumes.show_path, is_logged=False),
     _define(volume.PATH_HERE, ADMINISTER, volumes.path_here),
+    _define(volume.SEARCH_HERE, ADMINISTER, app_data.search_here, is_logged=False),
     _define(volume.SEND_HERE, ADMINISTER, volume_copies.send_here),
     _define(volume.READ_HERE, ADMINISTER, volume_copies.read_here),
     _define(volume.RECEIVE_HERE, ADMINISTER, volume_copies.receive_here),

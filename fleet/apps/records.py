@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import Annotated
+
+from msgspec import Meta
 
 from ..records import Record, RolloutPolicy, UnitRecord, key_of
 
@@ -132,12 +135,23 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     fetch_on: dict[str, str] = {}
 
 
+class Checkout(Record, frozen=True, omit_defaults=True):
+    """Where a project was read; ``place`` and ``lineage`` are those of :class:`~fleet.records.Origin`."""
+
+    place: Annotated[str, Meta(max_length=1000)]
+    lineage: Annotated[str, Meta(max_length=64)] = ""
+    has_remote: bool = False
+    digest: Annotated[str, Meta(max_length=64)] = ""  # of its Compose file
+    has_own_name: bool = False  # it is not named after its folder
+
+
 class AppRecord(Record, frozen=True, omit_defaults=True):
     """An application."""
 
     releases: tuple[Release, ...]  # the newest last
     current: int = 0  # the number of the live release; 0 if none has succeeded
     deployment: Deployment | None = None
+    checkout: Checkout | None = None  # of the last deployment; hosts before 0.4.0 drop it
 
     @property
     def kept(self) -> set[int]:

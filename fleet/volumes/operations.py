@@ -2,7 +2,7 @@
 
     move:     checking -> stopping -> copying  -> switching -> done
     restore:  checking -> copying  -> stopping -> switching -> done
-    import:   as a restore of a volume that no machine has, but a client copies the data
+    import:   as a restore of a volume that no machine has, but from a client, or from another volume of the target
 
 New data is written to a staging directory, and old data is deleted only after ``done``.  Every phase before may end in
 ``failed``, which releases the volumes on the machine that had them, so that their units start there again.  Only a
@@ -92,7 +92,7 @@ def may_cancel(operation: VolumeOperation) -> bool:
 
 def awaits_client(operation: VolumeOperation) -> bool:
     """Whether it is an import that takes data."""
-    return operation.kind == "import" and operation.phase is COPYING
+    return operation.kind == "import" and operation.phase is COPYING and not operation.copy_of
 
 
 def received(operation: VolumeOperation, size: int, is_staged: bool, now: float) -> VolumeOperation:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from kernel.backups import Repository, Snapshot
+from kernel.findings import Finding, Findings, Question
 from kernel.ports import Room, VolumeError, Volumes
 from kernel.sim import SimMachine
 
@@ -92,6 +93,17 @@ class SimVolumes(Volumes):
 
     def fetch(self, volume: str, operation: str, repository: Repository, snapshot: str) -> None:
         self._data[f"{operation}:{volume}:new"] = self._backup(repository, snapshot)
+
+    def search(self, cluster: str, question: Question) -> Findings:
+        names = [name for name in (*question.volumes, *question.paths) if name in self._data]
+        return Findings(
+            {one: Finding(self.measure(one)[1], not self._data[one], stamp=self._data[one].hex()) for one in names}
+        )
+
+    def duplicate(self, volume: str, operation: str, source: str, stamp: str) -> None:
+        if self._data.get(source, b"").hex() != stamp:
+            raise VolumeError(f"volume {source} was changed meanwhile")
+        self._data[f"{operation}:{volume}:new"] = self._data[source]
 
     def fetched(self, volume: str) -> int:
         return 0

@@ -26,12 +26,15 @@ from fleet.volumes import backups
 from fleet.volumes.backups import STAGING_PREFIX
 from fleet.volumes.usage import STATE_ROOT
 from kernel.backups import Repository, Snapshot
+from kernel.findings import Findings, Question
 from kernel.ports import Room, VolumeError
 
 from ..containers import engine_volumes
 from ..containers.engine import Engine, EngineUnavailable, Refused
 from . import restic
+from .duplicates import copy_folder
 from .paths import NoVolume, VolumeDirectory, VolumeLocator, path_of, remove_entry, size_of
+from .search import search, stamp_of
 from .staging import NotStaged, Staging, check_empty, copy_attributes, entries
 
 T = TypeVar("T")
@@ -75,7 +78,7 @@ class _Stream:
 
 @dataclass(slots=True)
 class _Fetch:
-    """A backup that is being written."""
+    """A backup, or the copy of another volume, that is being written."""
 
     size: int = 0
     is_interrupted: bool = False
@@ -94,6 +97,7 @@ class MachineVolumes:
     """Implements :class:`kernel.ports.Volumes`.  Its methods block, so ``call`` runs them in threads."""
 
     def __init__(self, engine: Engine, loop: asyncio.AbstractEventLoop, state_root: str = STATE_ROOT) -> None:
+        self._engine = engine
         self._engine = engine
         self._locator = VolumeLocator(engine, state_root)
         self._loop = loop
@@ -229,21 +233,16 @@ class MachineVolumes:
         return restic.size(repository, snapshot)
 
     def fetch(self, volume: str, operation: str, repository: Repository, snapshot: str) -> None:
-        fetch = self._fetches[volume] = _Fetch()
-        try:
-            with self._staging(volume, operation) as staging:
-                if staging.is_complete:
-                    return
-                backup = backups.choose(restic.snapshots(repository, create=False), volume, snapshot)
-                part = staging.begin(uuid4().hex)
-                with staging.entry(part) as folder:
-                    target = f"{path_of(staging.folder)}/{part}"
-                    restic.restore(repository, backup.id, target, lambda: fetch.keep_going(folder))
-                    _set_root(folder, backup.root, staging)
-                staging.seal(part)
-        finally:
-            if self._fetches.get(volume) is fetch:
-                del self._fetches[volume]
+        with self._fetching(volume) as fetch, self._staging(volume, operation) as staging:
+            if staging.is_complete:
+                return
+            backup = backups.choose(restic.snapshots(repository, create=False), volume, snapshot)
+            part = staging.begin(uuid4().hex)
+            with staging.entry(part) as folder:
+                target = f"{path_of(staging.folder)}/{part}"
+                restic.restore(repository, backup.id, target, lambda: fetch.keep_going(folder))
+                _set_root(folder, backup.root, staging)
+            staging.seal(part)
 
     def fetched(self, volume: str) -> int:
         return self._fetches.get(volume, _Fetch()).size
@@ -254,6 +253,36 @@ class MachineVolumes:
             if stream.volume == volume:
                 stream.process.kill()
                 stream.used = -ABANDONED_S  # it is closed when the next stream is opened
+
+    # -- existing data --------------------------------------------------------------------------
+
+    def search(self, cluster: str, question: Question) -> Findings:
+        try:
+            return search(self._engine, cluster, question)
+        except (OSError, EngineUnavailable, Refused) as error:
+            raise VolumeError(str(error)) from None
+
+    def duplicate(self, volume: str, operation: str, source: str, stamp: str) -> None:
+        with self._fetching(volume) as fetch, self._staging(volume, operation) as staging, self._open(source) as old:
+            if staging.is_complete:
+                return
+            self._locator.check_unused(source)
+            part = staging.begin(uuid4().hex)
+            with staging.entry(part) as folder:
+                copy_folder(old.folder, folder, lambda: fetch.keep_going(folder))
+            self._locator.check_unused(source)
+            if stamp and stamp_of(path_of(old.folder)) != stamp:
+                raise VolumeError(f"volume {source} was changed meanwhile; stop what writes to it, and try again")
+            staging.seal(part)
+
+    @contextmanager
+    def _fetching(self, volume: str) -> Iterator[_Fetch]:
+        fetch = self._fetches[volume] = _Fetch()
+        try:
+            yield fetch
+        finally:
+            if self._fetches.get(volume) is fetch:
+                del self._fetches[volume]
 
     # -- replacing the data -----------------------------------------------------------------------
 

@@ -9,14 +9,16 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from brain import commands
-from fleet.records import VOLUME_OPERATIONS, VolumeOperation, VolumePhase, key_of
+from fleet.records import VOLUME_OPERATIONS, VolumeOperation, key_of
 from fleet.unitfile import names, parser
+from fleet.version import GUARDS_DATA
 from fleet.volumes import operations, plans, usage
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...blobs.kinds import VOLUME
 from ...leader.volume_work import VolumeWork
 from ...volume_worker import Workers
+from ..arguments import FilesArguments
 from ..call import Call
 from ..fleet_view import view_of
 from ..verbs.volume import ImportArguments, ImportPieceArguments
@@ -30,19 +32,26 @@ async def begin(call: Call, args: ImportArguments) -> OperationRow:
     """Begin an import on a machine where the units of the files can run."""
     try:
         usage.check_name(args.volume)
+        usage.check_name(args.copy_of or args.volume)
     except ValueError as error:
         raise BadRequest(str(error)) from None
     await refuse_older_machines(call, "an import")
+    if args.copy_of and (older := call.fleet.older_machines(GUARDS_DATA)):
+        raise Failed(f"copying a volume needs Argosy {GUARDS_DATA} on every machine; upgrade {', '.join(older[:5])}")
     refuse_busy(running_on(call.fleet, args.volume))
-    checked = await check_files(call, args, is_plan=True)
+    checked = await check_files(call, FilesArguments(args.files), is_plan=True)  # ``args.size`` is that of the data
     specs = [
         parser.load_shared(unit.replace("@", "@1", 1), checked.texts[unit]) if names.parse(unit).is_template else spec
         for unit, spec in checked.services.items()
     ]
-    async with view_of(call) as view:
-        target = plans.first_home(view.state, specs, args.volume)
+    if args.machine:
+        target = call.fleet.find_machine(args.machine)
+    else:
+        async with view_of(call) as view:
+            target = plans.first_home(view.state, specs, args.volume)
     draft = draft_operation(call, "import", args.volume, "", target)
-    return await begin_operation(call, replace(draft, total_bytes=max(args.size, 0)))
+    draft = replace(draft, total_bytes=max(args.size, 0), copy_of=args.copy_of, stamp=args.stamp)
+    return await begin_operation(call, draft)
 
 
 async def write(call: Call, args: ImportPieceArguments) -> str:
@@ -65,7 +74,7 @@ async def _copying(call: Call, operation_id: str) -> tuple[VolumeOperation, int]
     item = await call.read(lambda store: store.live.get(key_of(VOLUME_OPERATIONS, operation_id)))
     if item is None or (operation := VolumeOperation.load(item.value)).kind != "import":
         raise Missing(f"unknown import {operation_id[:80]}")
-    if operation.phase is not VolumePhase.COPYING or operation.canceled:
+    if not operations.awaits_client(operation) or operation.canceled:
         why = operations.CANCELED if operation.canceled else operations.summary(operation)
         raise Failed(f"volume {operation.volume} takes no data now: {why}")
     return operation, item.mod

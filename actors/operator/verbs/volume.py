@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from kernel.findings import Question
+
 from ..arguments import Arguments, FilesArguments
 from ..verb import Verb
 
@@ -89,10 +91,22 @@ class RestoreArguments(Arguments, frozen=True):
 
 
 class ImportArguments(FilesArguments, frozen=True):
-    """A new volume, the files of the units that will use it, and the bytes of its data."""
+    """A new volume, the files of the units that will use it, and the bytes of its data.
+
+    ``machine``: by default one where they can run.  ``copy_of``, ``stamp``: a volume there that has the data.
+    """
 
     volume: str
     size: int
+    machine: str = ""
+    copy_of: str = ""
+    stamp: str = ""
+
+
+class SearchArguments(Arguments, frozen=True):
+    """A search for existing data."""
+
+    question: Question
 
 
 class ImportPieceArguments(Arguments, frozen=True):
@@ -132,6 +146,7 @@ COPY = Verb("volume.copy", CopyArguments)
 FINISH = Verb("volume.finish", FinishArguments)
 PATH = Verb("volume.path", VolumeArguments)
 PATH_HERE = Verb("host.volume-path", VolumeArguments)
+SEARCH_HERE = Verb("host.volume-search", SearchArguments)
 SEND_HERE = Verb("host.volume-send", SendArguments)
 READ_HERE = Verb("host.volume-read", SessionArguments)
 RECEIVE_HERE = Verb("host.volume-receive", ReceiveArguments)

@@ -1,0 +1,111 @@
+"""What a release does to data: asks the machines for what they have, and explains what is left behind."""
+
+from __future__ import annotations
+
+import msgspec
+from msgspec.structs import replace
+
+from brain import commands
+from brain.commands import Compare, Operation
+from fleet.apps import adoption, storage
+from fleet.apps.adoption import Adopter, Adoption, Survey
+from fleet.apps.data_search import Search
+from fleet.apps.records import Contents
+from fleet.records import VOLUMES, VolumeCopy, key_of
+from fleet.unitfile import limits, parser
+from fleet.unitfile.spec import UnitSpec
+from fleet.version import GUARDS_DATA, is_older
+from kernel.errors import BadRequest, Failed
+from kernel.findings import Findings, Question
+
+from ...leader.inventory import placements
+from ..access import Forbidden
+from ..call import Call
+from ..pace import Pace
+from ..verbs import volume as volume_verbs
+from ..verbs.volume import SearchArguments
+from .edits import MESSAGES_MAX, is_timer
+from .volumes import with_volumes
+
+#: Seconds for which a search waits for a machine.
+SEARCH_S = 10.0
+#: The most Compose projects of one search.
+PROJECTS_MAX = 4
+
+
+async def plan_data(call: Call, name: str, new: Contents, old: Contents, search: Search | None) -> Adoption:
+    """What a release does to data; raises whatever prevents that.  Without ``search``, no machine is asked."""
+    fleet, specs, live = call.fleet, await _specs(call, new), await _specs(call, old)
+    wanted, survey = adoption.new_uses(specs, live), Survey({})
+    if search is not None:
+        search = _checked(call, name, search)
+        if wanted or (search.projects and not live):
+            survey = await _survey(call, adoption.question(search, wanted))
+    state = placements(fleet.items, {}, call.wall())
+    result = Adopter(name, search, survey, state).decide(specs, wanted) if search is not None else Adoption()
+    if result.adopted and call.keeps_rights:
+        how = "an administrator deploys this release" + ", or --no-adopt starts without it" * bool(result.copies)
+        raise Forbidden(f"only administrators adopt data, such as {result.adopted[0]}: {how}")
+    if result.copies and (older := fleet.older_machines(GUARDS_DATA)):
+        result.refusals.append(
+            f"copying Compose's volume {result.copies[0].source} needs Argosy {GUARDS_DATA} on every machine; "
+            f"upgrade {', '.join(older[:5])}, or start without the data with --no-adopt"
+        )
+    if result.refusals:
+        raise Failed("\n".join(limits.shortened(result.refusals, MESSAGES_MAX)))
+    result.warnings = limits.shortened(storage.warnings(specs, live, state.volumes) + result.warnings, MESSAGES_MAX)
+    return result
+
+
+def homes_transaction(call: Call, data: Adoption) -> tuple[list[Compare], list[Operation]]:
+    """What ties the units of a release to the machines with their data, before the first of them is placed."""
+    for copy in data.copies:
+        raise Failed(f"Compose's volume {copy.source} on {copy.machine} is not copied yet; repeat 'argosy app deploy'")
+    records = {
+        key_of(VOLUMES, machine, volume): VolumeCopy(call.fleet.machine_name(machine), ()).dump()
+        for volume, machine in data.homes.items()
+    }
+    return [commands.absent(key) for key in records], [commands.put(key, value) for key, value in records.items()]
+
+
+async def search_here(call: Call, args: SearchArguments) -> Findings:
+    """What this machine has."""
+    return await with_volumes(call, lambda volumes: volumes.search(call.host.cluster, args.question))
+
+
+def _checked(call: Call, name: str, search: Search) -> Search:
+    """The search with the ids of its machines.  Only administrators learn of other Compose projects."""
+    if len(search.projects) > PROJECTS_MAX:
+        raise BadRequest(f"projects_max: a deployment looks for at most {PROJECTS_MAX} Compose projects")
+    if call.keeps_rights:
+        own = tuple(one for one in search.projects if one.replace("_", "-") == name)
+        search = replace(search, project=search.project if search.project in own else "", other_projects=own)
+    return replace(search, machines=tuple(map(call.fleet.find_machine, search.machines)))
+
+
+async def _survey(call: Call, question: Question) -> Survey:
+    fleet = call.fleet
+    machines = {machine: record for machine, record in fleet.machines().items() if record.engine}
+    older = {machine for machine, record in machines.items() if is_older(record.argosy, GUARDS_DATA)}
+    asked = [machine for machine in machines if machine not in older and fleet.is_alive(machine)]
+    command = volume_verbs.SEARCH_HERE(question)
+    replies = await call.on_all([(machine, command) for machine in asked], SEARCH_S)
+    answers = {
+        machine: msgspec.convert(reply, Findings)
+        for machine, reply in zip(asked, replies, strict=True)
+        if not isinstance(reply, BaseException) and fleet.is_alive(machine)
+    }
+    silent = machines.keys() - answers.keys() - older
+    return Survey(answers, sorted(machines[one].name for one in silent), sorted(machines[one].name for one in older))
+
+
+async def _specs(call: Call, contents: Contents) -> list[UnitSpec]:
+    """The services of a release; one instance stands for all that have no volumes."""
+    found, pace = [], Pace(call.actor)
+    for name, part in contents.parts.items():
+        for unit in () if is_timer(name) else part.units or (name.replace("@.", "@1."),):
+            found.append(spec := parser.load_shared(unit, part.content))
+            await pace.spend(len(part.content))
+            if not spec.volumes:
+                break
+    return found

@@ -1,0 +1,313 @@
+"""Decides what a release does with data that the machines have already.  Pure.
+
+External volumes and absolute paths are used where they are.  The volumes of a Compose project are copied on their
+machine, so that Compose can be started again.  Only storage that the live release lacks is looked for.  See
+docs/decisions/55-adoption.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from kernel.findings import Finding, Findings, Question
+
+from ..compose import folders
+from ..records import VolumePhase
+from ..scheduling.placement import Placements, lasting_refusal
+from ..unitfile.spec import UnitSpec
+from .data_search import Copy, Search
+from .project import scoped
+from .storage import Use, groups, uses
+
+#: The most machines that one message names.
+_NAMED_MAX = 5
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """The answers of the machines by their ids, and the names of those that gave none or are too old to be asked."""
+
+    answers: Mapping[str, Findings]
+    silent: Sequence[str] = ()
+    older: Sequence[str] = ()
+
+
+@dataclass(slots=True)
+class Adoption:
+    """What is to be done before and with a release."""
+
+    #: by volume that no machine has yet: the id of the one that gets it
+    homes: dict[str, str] = field(default_factory=dict)
+    copies: list[Copy] = field(default_factory=list)
+    #: the data from outside the application that it gets
+    adopted: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    refusals: list[str] = field(default_factory=list)
+
+
+class _Candidate(NamedTuple):
+    """Data that a mount could have."""
+
+    use: Use
+    source: str
+    machine: str  # its id
+    finding: Finding
+    project: str = ""  # of Compose, if the data would be copied
+
+    @property
+    def what(self) -> str:
+        if self.source.startswith("/"):
+            return self.source
+        return f"Compose's volume {self.source}" if self.project else f"the volume {self.source}"
+
+
+def new_uses(specs: Sequence[UnitSpec], live: Sequence[UnitSpec]) -> list[Use]:
+    """The mounts of storage that the live release lacks."""
+    known = {use.source for spec in live for use in uses(spec)}
+    return [use for spec in specs for use in uses(spec) if use.source not in known]
+
+
+def question(search: Search, wanted: Sequence[Use]) -> Question:
+    """What each machine is asked."""
+    volumes = sorted({use.source for use in wanted if not use.is_path})
+    keys = [search.keys[volume] for volume in volumes if volume in search.keys]
+    volumes += [f"{project}_{key}" for project in search.projects for key in keys]
+    return Question(tuple(volumes), tuple(sorted({use.source for use in wanted if use.is_path})), search.projects)
+
+
+class Adopter:
+    """Makes the :class:`Adoption` of one release.  ``search.machines`` holds ids."""
+
+    def __init__(self, application: str, search: Search, survey: Survey, state: Placements) -> None:
+        self._application = application
+        self._search = search
+        self._survey = survey
+        self._state = state
+        self._result = Adoption()
+
+    def decide(self, specs: Sequence[UnitSpec], wanted: Sequence[Use]) -> Adoption:
+        """Choose a machine for each group of units that shares storage."""
+        by_unit: dict[str, list[Use]] = {}
+        for use in wanted:
+            by_unit.setdefault(use.unit, []).append(use)
+        candidates: dict[str, list[_Candidate]] = {}
+        for one in (*self._by_name(wanted), *self._by_container(specs, wanted)):
+            if self._may_adopt(one):
+                candidates.setdefault(one.use.unit, []).append(one)
+        for group in groups(specs):
+            units = [spec.name.full for spec in group]
+            if own := [use for unit in units for use in by_unit.get(unit, ())]:
+                self._settle(group, own, _best([one for unit in units for one in candidates.get(unit, ())]))
+        result, unasked = self._result, [*self._survey.silent, *self._survey.older]
+        if unasked and (new := sorted({use.source for use in wanted if not self._state.volumes.copies(use.source)})):
+            result.warnings.append(
+                f"{_listed(unasked)} could not be searched: data there for {_listed(new)} is not used"
+            )
+        for lines in (result.adopted, result.notes, result.warnings, result.refusals):
+            lines[:] = dict.fromkeys(lines)
+        return result
+
+    # -- candidates -------------------------------------------------------------------------------
+
+    def _by_name(self, wanted: Sequence[Use]) -> Iterator[_Candidate]:
+        named: dict[str, list[tuple[Use, str]]] = {}
+        for use in wanted:
+            named.setdefault(use.source, []).append((use, ""))
+            for project in self._search.projects if use.source in self._search.keys else ():
+                named.setdefault(f"{project}_{self._search.keys[use.source]}", []).append((use, project))
+        for machine, answer in self._survey.answers.items():
+            for name, finding in answer.found.items():
+                for use, project in named.get(name, ()):
+                    if not project or finding.project in ("", project):  # a_b_c may be of a or of a_b
+                        yield _Candidate(use, name, machine, finding, project)
+
+    def _by_container(self, specs: Sequence[UnitSpec], wanted: Sequence[Use]) -> Iterator[_Candidate]:
+        """Anonymous volumes and folders are known only by the containers that mount them."""
+        units = {(spec.name.prefix, spec.name.instance or "1"): spec.name.full for spec in specs}
+        new = {(use.unit, use.target): use for use in wanted if not use.is_path}
+        kept = {(use.unit, use.target) for spec in specs for use in uses(spec)}
+        for machine, answer in self._survey.answers.items():
+            for mount in answer.mounts:
+                place = units.get((self._search.services.get(mount.service, ""), mount.replica), ""), mount.target
+                if (finding := answer.found.get(mount.source)) is None or finding.is_empty:
+                    continue
+                if place in new:
+                    yield _Candidate(new[place], mount.source, machine, finding, mount.project)
+                elif place not in kept and not mount.source.startswith("/"):
+                    self._result.warnings.append(
+                        f"Compose's service {mount.service} has data at {mount.target}, which no unit keeps: it stays "
+                        f"in the volume {mount.source} on {self._name(machine)}"
+                    )
+
+    def _may_adopt(self, one: _Candidate) -> bool:
+        """Whether a candidate counts; the plan names those with data that do not."""
+        volume, warnings = one.use.source, self._result.warnings
+        if not one.project:
+            return not (one.finding.is_empty and self._is_own(one.use))
+        if one.finding.is_empty:
+            return False
+        if self._state.volumes.copies(volume):
+            self._compare(one)
+        elif one.source == self._search.imports.get(volume):
+            self._check_users(one)
+        elif one.source.startswith("/"):
+            how = "to import it, deploy from the project's folder on that machine"
+            warnings.append(f"{volume} starts without the data that Compose has in {self._where(one)}; {how}")
+        elif one.project != self._search.project:
+            how = f"'--adopt-project {one.project}' copies it"
+            warnings.append(f"{volume} starts without the data in {self._where(one)}; {how}")
+        else:
+            return True
+        return False
+
+    def _compare(self, one: _Candidate) -> None:
+        """The volume exists, as after a release that has failed; Compose may have run again since."""
+        volume = one.use.source
+        stamps = [
+            operation.stamp
+            for operation in self._state.volumes.operations(volume)
+            if (operation.copy_of, operation.target, operation.phase) == (one.source, one.machine, VolumePhase.DONE)
+        ]
+        if not stamps or one.project != self._search.project:
+            if one.source != self._search.imports.get(volume):
+                self._result.warnings.append(f"{volume} exists, so {self._where(one)} is not copied into it")
+            return
+        self._check_users(one)
+        if stamps[-1] != one.finding.stamp:
+            self._result.refusals.append(
+                f"{self._where(one)} has changed since it was copied into {volume}. To copy it again, run 'argosy "
+                f"volume forget {volume}', and 'docker volume rm {volume}' there; --no-adopt keeps the earlier copy"
+            )
+        self._result.notes.append(f"{volume} is a copy of {self._where(one)}, which is kept")
+
+    # -- one group of units -----------------------------------------------------------------------
+
+    def _settle(self, group: list[UnitSpec], wanted: list[Use], candidates: list[_Candidate]) -> None:
+        volumes, refused = self._state.volumes, len(self._result.refusals)
+        is_chosen = bool(self._search.machines) or any(spec.machine_id for spec in group)
+        is_bound = any(volumes.copies(volume) for spec in group for volume in spec.volumes)
+        obstacles = {machine: self._obstacle(group, machine) for machine in sorted({one.machine for one in candidates})}
+        machine = self._choose([one for one in candidates if not obstacles[one.machine]])
+        if len(self._result.refusals) > refused:
+            return
+        taken = {one.use.source: one for one in candidates if one.machine == machine}
+        for one in candidates:
+            other = taken.get(one.use.source)
+            if one.machine == machine:
+                self._check_users(one)
+            elif not one.finding.is_empty and (other is None or other.finding.identity != one.finding.identity):
+                has_data = other is not None and not other.finding.is_empty
+                is_meant = has_data or bool(self._search.machines or volumes.copies(one.use.source))
+                self._leave(one, obstacles[one.machine], is_meant or (is_chosen and one.use.is_path))
+        for one in taken.values():
+            self._take(one)
+        for use in wanted:
+            if use.source not in taken and not volumes.copies(use.source):
+                self._miss(use, machine)
+        expects_data = candidates or not all(map(self._is_own, wanted))
+        if self._survey.silent and expects_data and not is_chosen and not is_bound:
+            self._result.refusals.append(
+                f"{_listed(self._survey.silent)} did not answer, and may have data for {wanted[0].unit}; try again "
+                "when it is back, or name the machine whose data counts with --adopt-from"
+            )
+        if machine:
+            new = (volume for spec in group for volume in spec.volumes if not volumes.copies(volume))
+            self._result.homes |= dict.fromkeys(new, machine)
+
+    def _obstacle(self, group: list[UnitSpec], machine: str) -> str:
+        if self._search.machines and machine not in self._search.machines:
+            return "--adopt-from names another machine"
+        refusals = (lasting_refusal(spec, self._state.machines[machine], self._state.volumes) for spec in group)
+        return next(filter(None, refusals), "")
+
+    def _choose(self, candidates: list[_Candidate]) -> str:
+        """The machine that has all of the data; empty if there is none, or no single one."""
+        by_source: dict[str, list[_Candidate]] = {}
+        for one in candidates:
+            if not one.finding.is_empty or one.use.source in self._search.required:
+                by_source.setdefault(one.use.source, []).append(one)
+        machines = {one.machine for one in candidates}
+        for found in by_source.values():
+            filled = [one for one in found if not one.finding.is_empty]
+            holders = {one.machine for one in filled or found}
+            # such as certificates or logs, which each machine has for itself
+            is_common = len(holders) == len(self._survey.answers) and all(one.use.only_reads_path for one in found)
+            is_ambiguous = len({one.finding.identity for one in filled}) > 1 and not is_common
+            machines &= set() if is_ambiguous else holders
+        if candidates and not machines:
+            places = sorted({self._where(one) for found in by_source.values() for one in found})
+            self._result.refusals.append(
+                f"{candidates[0].use.unit} could get its data from several machines: {_listed(places)}; "
+                "choose one with --adopt-from MACHINE"
+            )
+        used = set(self._result.homes.values())
+        return min(machines, key=lambda one: (self._state.machines[one].draining, one not in used, one), default="")
+
+    def _take(self, one: _Candidate) -> None:
+        result, volume = self._result, one.use.source
+        if self._state.volumes.copies(volume):
+            return
+        if one.project or not self._is_own(one.use):
+            result.adopted.append(self._where(one))
+        if one.project:
+            result.copies.append(Copy(volume, one.source, self._name(one.machine), one.finding.stamp))
+            result.notes.append(f"{self._where(one)} is copied into {volume}, and kept; --no-adopt starts without it")
+        else:
+            result.notes.append(f"{one.use.unit} uses {self._where(one)}{', which is empty' * one.finding.is_empty}")
+
+    def _leave(self, one: _Candidate, obstacle: str, is_meant: bool) -> None:
+        text = f"{one.use.unit} does not get {self._where(one)}: {obstacle}"
+        if obstacle and is_meant:
+            self._result.warnings.append(text)
+        elif obstacle:
+            self._result.refusals.append(f"{text}. Let it run there, or confirm another machine with --adopt-from")
+
+    def _miss(self, use: Use, machine: str) -> None:
+        if self._is_own(use):
+            return
+        result = self._result
+        where = f"is not on {self._name(machine)}" if machine else f"was found on no machine that can run {use.unit}"
+        problems = result.warnings if self._survey.older else result.refusals
+        if use.source in self._search.required:
+            problems.append(f"the external volume {use.source} {where}; 'docker volume create' makes it there")
+        elif use.is_path and folders.looks_like_file(use.source, use.target):
+            problems.append(f"the file {use.source} {where}; create it, or a folder of that name if it is one")
+        else:
+            result.warnings.append(f"{use.source} {where}, so it starts empty")
+
+    def _check_users(self, one: _Candidate) -> None:
+        for user in one.finding.users:
+            if one.source.startswith("/") and (one.use.only_reads_path or not user.writes):
+                continue
+            if user.is_running:
+                how = "stop it first, for example with 'docker compose stop'"
+                self._result.refusals.append(f"the container {user.name} uses {self._where(one)}; {how}")
+            else:
+                (self._result.warnings if one.project else self._result.refusals).append(
+                    f"the container {user.name} starts again with its engine, and then uses {self._where(one)}; "
+                    f"run 'docker update --restart=no {user.name}' there"
+                )
+
+    def _is_own(self, use: Use) -> bool:
+        return use.source.startswith(scoped(self._application, "")) and use.source not in self._search.required
+
+    def _where(self, one: _Candidate) -> str:
+        return f"{one.what} on {self._name(one.machine)}"
+
+    def _name(self, machine: str) -> str:
+        return self._state.machines[machine].name
+
+
+def _best(candidates: list[_Candidate]) -> list[_Candidate]:
+    """On each machine, one source for each volume: itself, else Compose's by its name, else an anonymous one."""
+    first: dict[tuple[str, str], str] = {}
+    ordered = sorted(candidates, key=lambda one: bool(one.project))
+    return [one for one in ordered if first.setdefault((one.machine, one.use.source), one.source) == one.source]
+
+
+def _listed(names: Sequence[str]) -> str:
+    more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
+    return ", ".join(names[:_NAMED_MAX]) + more

@@ -1,0 +1,36 @@
+"""What a client tells a host about a project's existing data, and the copies that the host asks for in return."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+
+class Search(Struct, frozen=True, omit_defaults=True):
+    """What the unit files do not say about existing data.  Volumes have their names in the cluster."""
+
+    #: the Compose project whose volumes are copied, and others whose volumes are only named
+    project: str = ""
+    other_projects: tuple[str, ...] = ()
+    #: the key of each volume in the Compose file; by service, its unit's name without instance and suffix
+    keys: dict[str, str] = {}
+    services: dict[str, str] = {}
+    #: volumes with ``external: true``, which must exist
+    required: tuple[str, ...] = ()
+    #: by volume, the client's folder that it starts with
+    imports: dict[str, str] = {}
+    #: ``--adopt-from``: the machines whose data counts
+    machines: tuple[str, ...] = ()
+
+    @property
+    def projects(self) -> tuple[str, ...]:
+        """All Compose projects that are looked for."""
+        return tuple(dict.fromkeys(filter(None, (self.project, *self.other_projects))))
+
+
+class Copy(Struct, frozen=True):
+    """A volume of Compose that is copied into a new one before a release; ``stamp``: see ``Finding``."""
+
+    volume: str
+    source: str
+    machine: str
+    stamp: str

@@ -1,0 +1,50 @@
+"""A search for existing data on one machine: the question, and the answer."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+
+class Question(Struct, frozen=True):
+    """Volumes of the engine, absolute paths, and Compose projects whose containers' mounts are wanted."""
+
+    volumes: tuple[str, ...] = ()
+    paths: tuple[str, ...] = ()
+    projects: tuple[str, ...] = ()
+
+
+class User(Struct, frozen=True):
+    """A container that is no unit of this cluster.  If it is not running, the engine's next start will start it."""
+
+    name: str
+    is_running: bool = True
+    writes: bool = True
+
+
+class Finding(Struct, frozen=True):
+    """A volume or a path that exists."""
+
+    #: the same on machines that share it
+    identity: str
+    is_empty: bool = False
+    users: tuple[User, ...] = ()
+    #: of a volume: the Compose project that has created it, and a digest that changes with its files
+    project: str = ""
+    stamp: str = ""
+
+
+class ComposeMount(Struct, frozen=True):
+    """An anonymous volume or a folder to which a container of Compose may write."""
+
+    project: str
+    service: str
+    target: str
+    source: str
+    replica: str = "1"
+
+
+class Findings(Struct, frozen=True):
+    """``found``: by name or path, what was asked for and the sources of ``mounts``."""
+
+    found: dict[str, Finding] = {}
+    mounts: tuple[ComposeMount, ...] = ()

@@ -1,0 +1,137 @@
+"""Looks for existing data on this machine, and for the containers that use it.  It changes nothing."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+from collections import deque
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path
+from typing import NamedTuple
+
+from kernel.findings import ComposeMount, Finding, Findings, Question, User
+
+from ..containers.engine import QUERY_S_MAX, Engine, Missing
+from ..containers.record import CLUSTER
+
+#: The most entries of a volume that its stamp covers; those nearest to the top come first.
+STAMP_ENTRIES_MAX = 10_000
+_PROJECT, _SERVICE, _NUMBER, _ONE_OFF = (
+    f"com.docker.compose.{key}" for key in ("project", "service", "container-number", "oneoff")
+)
+_ANONYMOUS = re.compile(r"[0-9a-f]{64}")
+_STOPPED = ("created", "exited", "dead")
+
+
+class _Mount(NamedTuple):
+    """A mount of a container that is no unit of this cluster."""
+
+    container: str  # its id
+    user: User
+    labels: dict[str, str]
+    volume: str  # empty for a path
+    path: str
+    target: str
+
+
+def search(engine: Engine, cluster: str, question: Question) -> Findings:
+    """What this machine has of what is asked for; raises the engine's errors."""
+    mounts = list(_foreign_mounts(engine, cluster))
+    of_projects = tuple(
+        ComposeMount(
+            one.labels[_PROJECT],
+            one.labels.get(_SERVICE, ""),
+            one.target,
+            one.volume or one.path,
+            one.labels.get(_NUMBER, "1"),
+        )
+        for one in mounts
+        if one.labels.get(_PROJECT) in question.projects and one.labels.get(_ONE_OFF) != "True" and one.user.writes
+        if _ANONYMOUS.fullmatch(one.volume) or not one.volume
+    )
+    found = {}
+    for name in dict.fromkeys((*question.volumes, *question.paths, *(one.source for one in of_projects))):
+        with suppress(Missing, FileNotFoundError, NotADirectoryError):
+            found[name] = (_of_path if name.startswith("/") else _of_volume)(engine, name, mounts)
+    return Findings(found, of_projects)
+
+
+def stamp_of(folder: str) -> str:
+    """A digest of the times at which the entries of a folder were last changed."""
+    digest = 0
+    for info in islice(_entries(folder), STAMP_ENTRIES_MAX):
+        digest += int.from_bytes(hashlib.sha256(f"{info.st_ino} {info.st_size} {info.st_ctime_ns}".encode()).digest())
+    return f"{digest % 2**64:016x}"
+
+
+def _entries(top: str) -> Iterator[os.stat_result]:
+    folders = deque([top])
+    while folders:
+        with suppress(OSError), os.scandir(folders.popleft()) as entries:  # it may be in use
+            for entry in entries:
+                yield entry.stat(follow_symlinks=False)
+                if entry.is_dir(follow_symlinks=False):
+                    folders.append(entry.path)
+
+
+def _foreign_mounts(engine: Engine, cluster: str) -> Iterator[_Mount]:
+    for container in engine.call(QUERY_S_MAX, lambda client: client.containers(all=True)):
+        labels, name = container.get("Labels") or {}, min(container["Names"] or [container["Id"]], key=len).lstrip("/")
+        for mount in container.get("Mounts") or () if labels.get(CLUSTER) != cluster else ():
+            if mount["Type"] in ("volume", "bind"):
+                user = User(name, container["State"] not in _STOPPED, mount["RW"])
+                path = os.path.realpath(mount["Source"]) if mount["Type"] == "bind" else ""
+                yield _Mount(container["Id"], user, labels, mount.get("Name", ""), path, mount["Destination"])
+
+
+def _of_volume(engine: Engine, name: str, mounts: list[_Mount]) -> Finding:
+    info = engine.call(QUERY_S_MAX, lambda client: client.inspect_volume(name))
+    users = _users(engine, [one for one in mounts if one.volume == name])
+    project, options = (info.get("Labels") or {}).get(_PROJECT, ""), info.get("Options") or {}
+    if info["Driver"] != "local" or options.get("type") in ("nfs", "nfs4", "cifs"):
+        return Finding(f"{info['Driver']}:{options.get('device', name)}", False, users, project)
+    folder = info["Mountpoint"]
+    if options.get("device") or not os.access(folder, os.R_OK):  # it is not mounted now, or out of this host's sight
+        return Finding(f"{_boot()}:{folder}:{info.get('CreatedAt')}", False, users, project)
+    return Finding(_identity(folder), _is_empty(folder), users, project, stamp_of(folder))
+
+
+def _of_path(engine: Engine, path: str, mounts: list[_Mount]) -> Finding:
+    inside = f"{os.path.realpath(path)}/"
+    users = _users(engine, [one for one in mounts if f"{one.path}/".startswith(inside)])
+    try:
+        return Finding(_identity(path), _is_empty(path), users)
+    except PermissionError:  # the engine is root, and may well find data there
+        return Finding(f"{_boot()}:{path}", False, users)
+
+
+def _users(engine: Engine, mounts: list[_Mount]) -> tuple[User, ...]:
+    return tuple(dict.fromkeys(one.user for one in mounts if one.user.is_running or _returns(engine, one.container)))
+
+
+def _returns(engine: Engine, container: str) -> bool:
+    """With ``restart: always``, even a container that was stopped by hand starts with the engine."""
+    try:
+        info = engine.call(QUERY_S_MAX, lambda client: client.inspect_container(container))
+    except Missing:
+        return False
+    return bool(info["HostConfig"]["RestartPolicy"]["Name"] == "always")
+
+
+def _is_empty(path: str) -> bool:
+    if not os.path.isdir(path):
+        return False
+    with os.scandir(path) as entries:
+        return all(entry.name == "lost+found" for entry in entries)
+
+
+def _identity(path: str) -> str:
+    info = os.stat(path)
+    return f"{_boot()}:{info.st_dev}:{info.st_ino}"
+
+
+def _boot() -> str:
+    return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
