@@ -53,6 +53,7 @@ from fleet.records import (
     UPDATE_POLICY,
     UPDATES,
     VERSIONS,
+    VOLUMES,
     AliveRecord,
     EndpointRecord,
     MachineRecord,
@@ -113,7 +114,14 @@ def check_range(agent: str, key: Any, end: Any) -> None:
         return
     if end is None and version_in(key):  # see uses_file()
         return
-    for prefix in (*_SHARED, *ingress_rights.READABLE, *keys, *prefixes, key_of(PLACES, agent) + b"/"):
+    for prefix in (
+        *_SHARED,
+        *ingress_rights.READABLE,
+        *keys,
+        *prefixes,
+        key_of(PLACES, agent, ""),
+        key_of(VOLUMES, agent, ""),
+    ):
         if key.startswith(prefix) and (end is None or key < end <= prefix_end(prefix)):
             return
     raise NotAllowed(f"machine {agent} may not read {key.decode('utf-8', 'replace')}")

@@ -99,6 +99,8 @@ class Pass:
         self.recovering: dict[str, float] = {}
         #: placed units that the next pass need not check, unless something else changes first
         self.final: set[str] = set()
+        #: whether it has begun to move volumes; only one operation begins at a time
+        self.moves_volumes = False
         self.placed = 0
         #: the machines on which units were placed
         self.targets: set[str] = set()

@@ -14,6 +14,7 @@ from fleet.scheduling import placement
 from . import sidecars
 from .decisions import Pass
 from .inventory import FAILED_THERE
+from .movable import move_along
 from .relations import must_linger
 from .view import View
 
@@ -53,24 +54,32 @@ def drain(turn: Pass) -> None:
             if is_late or not must_stay(view, unit, machine):
                 reason = f"its machine is drained ({order.reason})" if order.reason else "its machine is drained"
                 turn.leave(unit, machine, reason, "drain")
+            elif not _too_many_down(view, unit):
+                move_along(turn, view.specs[unit], machine)
         leaving = here.leaving.get(machine, set())
         if not movable and all((spec := view.specs.get(unit)) is not None and spec.is_global for unit in leaving):
             for unit in units:
                 turn.remove(unit, machine)
 
 
-def must_stay(view: View, unit: str, machine: str) -> str:
-    """Why a unit cannot leave a machine yet; empty if it can."""
-    spec = view.specs.get(unit)
-    assert spec is not None
+def _too_many_down(view: View, unit: str) -> str:
+    """Why MaxUnavailable= keeps a unit running for now; empty if it does not."""
+    spec = view.specs[unit]
     if spec.name.template and view.units[unit].desired is Desired.LAUNCHED and view.is_well(unit):
         down = view.unavailable(spec.name.template)
         if down is None:
             return f"MaxUnavailable={spec.max_unavailable}: the other instances are being checked"
         if len(down) >= spec.max_unavailable:
             return f"MaxUnavailable={spec.max_unavailable}: {', '.join(islice(down, 3))} must run first"
+    return ""
+
+
+def must_stay(view: View, unit: str, machine: str) -> str:
+    """Why a unit cannot leave a machine yet; empty if it can."""
+    if why := _too_many_down(view, unit):
+        return why
     view.unassume(unit, machine)
-    target, refusals = placement.choose(spec, view.placements)
+    target, refusals = placement.choose(view.specs[unit], view.placements)
     view.assume(unit, target if target and target != machine else machine)
     if not target or target == machine:
         return "no other machine qualifies: " + "; ".join(sorted(set(refusals.values()))[:3])

@@ -7,6 +7,7 @@ from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements, matching
 from fleet.unitfile.spec import UnitSpec
 
+from . import movable
 from .decisions import Pass
 
 
@@ -68,6 +69,9 @@ def place_missing(turn: Pass, stuck: int = 0) -> None:
             continue
         missing = len(view.missing.get(spec.name.template, ()))  # includes jobs that are done
         target, refusals = series.choose(spec, 0 if spec.is_job else missing - stuck)
+        if not target and (begun := movable.free(turn, spec)):
+            turn.unplaced[unit] = begun
+            continue
         if not target:
             turn.unplaced[unit] = _why_refused(spec, refusals, view.placements)
             if refusals:

@@ -23,6 +23,7 @@ from brain.store import Item
 from fleet.records import (
     ALIVE,
     DONE,
+    LAST_VOLUME_OPERATION,
     MACHINES,
     MOVES,
     ORDERS,
@@ -104,6 +105,7 @@ class Scheduler(LeaderActor):
         REBALANCE,
         VOLUMES,
         VOLUME_OPERATIONS,
+        LAST_VOLUME_OPERATION,
     )
     STANDS_BY: ClassVar[bool] = True
 

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
-from fleet.records import VOLUME_OPERATIONS, VolumeOperation, VolumePhase, key_of
+from fleet.records import ALIVE, VOLUME_OPERATIONS, VOLUMES, VolumeOperation, VolumePhase, key_of
 from fleet.volumes import operations
 from fleet.volumes.operations import KEPT_MAX, KEPT_S, Update, Work
 from fleet.volumes.usage import is_awaited
@@ -31,6 +31,7 @@ from ..volume_worker import Workers
 from . import volume_records
 from .inventory import volume_operations as stored_operations
 from .leader_actor import WRITE_S, LeaderActor, NotWritten
+from .old_copies import OldCopies
 from .volume_records import Stored
 from .volume_work import VolumeWork
 
@@ -51,23 +52,31 @@ class _Outdated(Exception):
 class VolumeOperations(LeaderActor):
     """Has one task for each operation that is not finished."""
 
-    PREFIXES: ClassVar[tuple[bytes, ...]] = (VOLUME_OPERATIONS,)
+    PREFIXES: ClassVar[tuple[bytes, ...]] = (VOLUME_OPERATIONS, VOLUMES, ALIVE)
 
     def __init__(self, machine: str, ports: Ports, raft_ref: Ref, router: Router) -> None:
         super().__init__(ports, raft_ref)
         self.workers = Workers(self, router, machine)
         self._runs: dict[str, _Run] = {}
+        self._old_copies = OldCopies(self, self.workers)
 
     def on_start(self) -> None:
         """Wait for leadership."""
         super().on_start()
-        self.every(FORGET_S, self.on_mirror_ready)
+        self.every(FORGET_S, self._resume)
+        self.every(RETRY_S, self._old_copies.poll)
 
     def on_lead(self) -> None:
         """The tasks of another term end by themselves."""
         self._runs = {}
 
     def on_mirror_ready(self) -> None:
+        """Continue the work of the previous leader."""
+        for key, item in self.items(VOLUMES).items():
+            self._old_copies.note(key, item)
+        self._resume()
+
+    def _resume(self) -> None:
         """Resume unfinished operations, and delete expired ones."""
         finished = []
         for operation in stored_operations(self.items):
@@ -85,8 +94,10 @@ class VolumeOperations(LeaderActor):
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """An operation may have begun or ended."""
-        if item is not None:
-            self.on_mirror_ready()
+        if key.startswith(VOLUMES):
+            self._old_copies.note(key, item)
+        elif item is not None and key.startswith(VOLUME_OPERATIONS):
+            self._resume()
 
     def is_current(self, run: _Run) -> bool:
         """Whether a task should continue."""

@@ -17,9 +17,11 @@ from fleet.records import (
     TRUST,
     UPDATE_POLICY,
     UPDATES,
+    VOLUMES,
     Orders,
     StateRecord,
     UpdateStatus,
+    VolumeCopy,
     key_of,
     name_in,
     names_in,
@@ -42,6 +44,8 @@ class UpdateMirror:
         self._placements, self._states = key_of(PLACES, identity.id, ""), key_of(STATES, identity.id, "")
         prefixes = (RELEASES, ROLLOUTS_OF_RELEASES, TRUST, UPDATE_POLICY, UPDATES, ALIVE)
         self._mirrors = {prefix: follow(prefix) for prefix in (*prefixes, self._orders, self._placements, self._states)}
+        # It does not count for ``is_ready``: voters before 0.4.0 refuse it to an agent, and move no volume along.
+        self._volumes = follow(key_of(VOLUMES, identity.id, ""))
 
     @property
     def is_ready(self) -> bool:
@@ -76,8 +80,10 @@ class UpdateMirror:
         return UpdateStatus.load(item.value) if item is not None else None
 
     def units_left(self) -> tuple[str, ...]:
-        """Units that are placed on this machine, or still have a state on it."""
+        """Units that are placed on this machine, still have a state on it, or whose data is being moved from it."""
         placed = {names_in(PLACES, key)[1] for key in self.items(self._placements)}
+        copies = (VolumeCopy.load(item.value) for item in self._volumes.items.values())
+        placed.update(unit for copy in copies if copy.target for unit in copy.units)
         return tuple(sorted(placed | {names_in(STATES, key)[1] for key in self.items(self._states)}))
 
     def blocking_unit(self, patterns: tuple[str, ...]) -> str:

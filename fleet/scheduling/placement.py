@@ -300,7 +300,10 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
 def lasting_refusal(spec: UnitSpec, machine: Candidate, volumes: Volumes) -> str:
     """Why a unit could not run on a machine even if it were alone there; empty if it could."""
     alone = Placements(volumes=volumes)
-    return _rules_refusal(replace(spec, machine_of=[]), machine, alone) or room_refusal(spec, machine, alone)
+    fixed = tuple([volume for volume in spec.volumes if volume not in spec.movable_volumes])
+    return _rules_refusal(replace(spec, machine_of=[], volumes=fixed), machine, alone) or room_refusal(
+        spec, machine, alone
+    )
 
 
 def _pod_departure(spec: UnitSpec, machine: Candidate, state: Placements) -> str:

@@ -54,6 +54,17 @@ def move(
     return plan
 
 
+def move_exactly(state: Placements, group: set[str], source: str, target: str, among: Collection[str]) -> Plan:
+    """Plan the move of these volumes of the engine to a machine that takes their units; ``state`` stays as it is."""
+    users = _users(state, group, source, among)
+    for spec in users:
+        if any(state.volumes.home(volume, spec.name.full) == source for volume in set(spec.volumes) - group):
+            raise Failed(f"{spec.name.full} has further volumes on {state.machines[source].name}")
+    if len(group) > VOLUMES_MAX:
+        raise BadRequest(f"volumes_max: {VOLUMES_MAX} volumes move together, not {len(group)}")
+    return _plan(state, group, sorted(group), users, (source, target))
+
+
 def restore(
     state: Placements,
     wanted: Container[str],
@@ -152,7 +163,7 @@ def _plan(
 def _check_other_volumes(state: Placements, group: set[str], users: list[UnitSpec], target: str) -> None:
     """Other volumes of the same units must be on the target, or on a lost machine: they are restored next."""
     for spec in users:
-        for volume in sorted(set(spec.volumes) - group):
+        for volume in sorted(set(spec.volumes).difference(group, spec.movable_volumes)):
             home = state.volumes.home(volume, spec.name.full)
             if home != target and home in state.machines:
                 name = state.machines[home].name
@@ -167,6 +178,9 @@ def _check_target(state: Placements, group: set[str], users: list[UnitSpec], sou
     machine = state.machines[target]
     if machine.cannot_write:
         raise Failed(f"{machine.name} is refused: {placement.CANNOT_WRITE}")
+    for volume in sorted(group):
+        if state.volumes.awaits_renaming(volume, target):
+            raise Failed(f"{machine.name} is setting an old copy of {volume} aside; try again")
     for volume in sorted(state.volumes.on(target)):
         if any(contains(outer, volume) for outer in group):
             raise BadRequest(f"{machine.name} has a volume {volume} of its own; 'volume forget' it first")

@@ -8,12 +8,14 @@ same machine; an instance of the same template may start a copy of its own elsew
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 
 from ..container.section import named_volumes
 from ..records import VolumeCopy, VolumeOperation, VolumePhase
 from ..unitfile import names
 from ..unitfile.spec import DIRECTORY_ROOTS, UnitSpec
+from . import old_copies
 
 #: The parent of state directories.
 STATE_ROOT = DIRECTORY_ROOTS["state"]
@@ -52,6 +54,8 @@ class Volumes:
         self._homes: dict[tuple[str, str], str] = {}  # by volume and unit: the machine with that unit's data
         self._operations: dict[str, list[VolumeOperation]] = {}  # by volume
         self._operations_on: dict[str, list[VolumeOperation]] = {}  # by machine
+        self._all_operations: list[VolumeOperation] = []
+        self._outdated: dict[tuple[str, str], str] = {}  # by volume and machine: the old copy that still has its name
 
     def copies(self, volume: str) -> dict[str, VolumeCopy]:
         """A volume's copies by machine; callers must not modify the result."""
@@ -75,6 +79,9 @@ class Volumes:
         """Set a machine's copy of a volume, or remove it (None); returns the units that have data in it."""
         copies = self._copies.setdefault(volume, {})
         before = copies.pop(machine, None)
+        self._outdated.pop((old_copies.former_name(before), machine), None)
+        if former := old_copies.former_name(copy):
+            self._outdated[former, machine] = volume
         for unit in before.units if before is not None else ():
             if self.home(volume, unit) == machine:
                 del self._homes[volume, unit]
@@ -84,6 +91,22 @@ class Volumes:
         if not copies:
             del self._copies[volume]
         return {unit for one in (before, copy) if one is not None for unit in one.units}
+
+    @contextmanager
+    def without(self, volumes: Mapping[str, Iterable[str]]) -> Iterator[None]:
+        """Pretend that machines do not have these volumes."""
+        hidden = [(one, machine, self.copies(one)[machine]) for machine in volumes for one in volumes[machine]]
+        for volume, machine, _ in hidden:
+            self.set(volume, machine, None)
+        try:
+            yield
+        finally:
+            for volume, machine, copy in hidden:
+                self.set(volume, machine, copy)
+
+    def awaits_renaming(self, volume: str, machine: str) -> bool:
+        """Whether this is the former or the new name of an old copy that a machine has not set aside yet."""
+        return (volume, machine) in self._outdated or bool(old_copies.former_name(self.copies(volume).get(machine)))
 
     def bind(self, spec: UnitSpec, machine: str, name: str) -> dict[str, VolumeCopy]:
         """Give a unit's volumes a home on a machine of this name, unless they have one; returns the changed copies."""
@@ -97,11 +120,16 @@ class Volumes:
     def set_operations(self, operations: Iterable[VolumeOperation]) -> None:
         """Replace the known operations with the stored ones."""
         self._operations, self._operations_on = {}, {}
-        for operation in sorted(operations, key=lambda operation: operation.began):
+        self._all_operations = sorted(operations, key=lambda operation: operation.began)
+        for operation in self._all_operations:
             for volume in operation.volumes:
                 self._operations.setdefault(volume, []).append(operation)
             for machine in {operation.source, operation.target}:
                 self._operations_on.setdefault(machine, []).append(operation)
+
+    def all_operations(self) -> list[VolumeOperation]:
+        """The stored operations, the newest last."""
+        return self._all_operations
 
     def operations(self, volume: str) -> list[VolumeOperation]:
         """The stored operations on a volume, the newest last."""
@@ -162,6 +190,8 @@ class Volumes:
         copies, operations = self.copies(volume), self.operations(volume)
         running = [operation for operation in operations if not operation.phase.is_over]
         does = _DOINGS[running[-1].kind if running else "move"]
+        if self.awaits_renaming(volume, machine):
+            return "waits there until an old copy is set aside"
         if machine in copies:
             return f"{does} {copies[machine].target}" if copies[machine].target else ""
         if running and not copies:

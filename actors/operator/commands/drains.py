@@ -5,12 +5,14 @@ from __future__ import annotations
 from msgspec import Struct
 from msgspec.structs import replace
 
-from fleet.records import ORDERS, Drain
+from fleet.records import ORDERS, Drain, VolumeOperation, VolumePhase
 from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements
 from fleet.unitfile.spec import UnitSpec
+from fleet.volumes import movable
 from kernel.errors import BadRequest, Failed
 
+from ...leader import inventory
 from ...replica.messages import TIMED_OUT, ReplicaError
 from ..arguments import MachineArguments
 from ..call import Call
@@ -54,7 +56,8 @@ async def _wait_until_empty(call: Call, machine: str, revision: int, deadline: f
     fleet, pause = call.fleet, STUCK_CHECK_S
 
     def is_empty() -> bool | None:
-        return (not fleet.has_units(machine) and fleet.revision(ORDERS) >= revision) or None
+        is_busy = fleet.has_units(machine) or _moving(fleet, machine)
+        return (not is_busy and fleet.revision(ORDERS) >= revision) or None
 
     while not await call.until(is_empty, min(pause, deadline - call.actor.now())):
         began = call.actor.now()
@@ -63,9 +66,24 @@ async def _wait_until_empty(call: Call, machine: str, revision: int, deadline: f
             return
         if began >= deadline:
             raise ReplicaError(TIMED_OUT, _still_draining(fleet, machine, staying))
-        if staying and fleet.units_on(machine) == staying.keys():
+        if staying and fleet.units_on(machine) == staying.keys() and not _moving(fleet, machine):
             raise Failed(_still_draining(fleet, machine, staying))
         pause = max(STUCK_CHECK_S, STUCK_CHECK_REST * (call.actor.now() - began))
+
+
+def _moving(fleet: FleetMirror, machine: str) -> list[str]:
+    """The volumes that are following their units from a machine."""
+    operations = inventory.volume_operations(fleet.items)
+    return [
+        one.volume for one in operations if one.is_automatic and one.source == machine and not _is_settled(fleet, one)
+    ]
+
+
+def _is_settled(fleet: FleetMirror, operation: VolumeOperation) -> bool:
+    """Whether an operation is over, and no unit is about to return to the source because it has failed."""
+    if operation.phase is not VolumePhase.FAILED:
+        return operation.phase.is_over
+    return fleet.has_units(operation.source) or fleet.wall() - operation.since > STUCK_CHECK_S
 
 
 async def undrain(call: Call, args: MachineArguments) -> Drained:
@@ -91,14 +109,19 @@ async def _staying(call: Call, machine: str) -> dict[str, str]:
 async def _why_stuck(spec: UnitSpec, unit: str, machine: str, snapshot: Placements, pace: Pace) -> str:
     """Why a unit can run on no other machine; empty if it can."""
     for volume in spec.volumes:
-        if snapshot.volumes.home(volume, unit) == machine:
+        if snapshot.volumes.home(volume, unit) == machine and volume not in spec.movable_volumes:
             how = f"'argosy volume move {volume} MACHINE' takes both to another machine"
             return f"stays with its volume {volume} ({how})"
+    for volume in movable.by_machine(spec, snapshot).get(machine, ()):
+        if why := movable.failure(volume, snapshot):
+            return f"stays with its volume {volume}, whose move has failed and will be repeated ({why})"
     refusals = []
     for other in snapshot.machines.values():
         if other.id != machine:
             await pace.count(len(snapshot.on.get(other.id, ())))
-            if not (refusal := placement.refusal(spec, other, snapshot)):
+            with snapshot.volumes.without(movable.by_machine(spec, snapshot)):
+                refusal = placement.refusal(spec, other, snapshot)
+            if not refusal:
                 return ""
             refusals.append((other.name, refusal))
     shown = "; ".join(f"{name}: {refusal}" for name, refusal in sorted(refusals)[:REFUSALS_SHOWN])
@@ -109,6 +132,7 @@ def _still_draining(fleet: FleetMirror, machine: str, staying: dict[str, str]) -
     """The units that a machine still has, why they stay, and what an operator may do."""
     name = fleet.machine_name(machine)
     units = [f"{unit} {staying.get(unit, 'is about to leave')}" for unit in sorted(fleet.units_on(machine))]
+    units += [f"the volume {volume} is being moved" for volume in _moving(fleet, machine)]
     more = [f"and {len(units) - UNITS_SHOWN} more"] if len(units) > UNITS_SHOWN else []
     return (
         f"{name} is still draining: {', '.join(units[:UNITS_SHOWN] + more)}; 'argosy machine undrain {name}' ends the "

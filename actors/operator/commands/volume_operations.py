@@ -200,6 +200,7 @@ def _planned(fleet: FleetMirror, view: FleetView, draft: VolumeOperation) -> Vol
             raise Failed(f"files of the last {one.kind} of {one.volume} are still being deleted; try again")
     # Its position in the order of operations must not depend on this host's clock.
     began = max([draft.began, *(one.began + 0.001 for one in stored)])
+    movable = {volume for unit in plan.units for volume in view.state.units[unit].movable_volumes}
     return replace(
         draft,
         volumes=plan.volumes,
@@ -208,6 +209,7 @@ def _planned(fleet: FleetMirror, view: FleetView, draft: VolumeOperation) -> Vol
         placed=plan.placed,
         private=plan.private,
         began=began,
+        sets_aside=draft.source not in ("", draft.target) and movable.issuperset(plan.copied),
     )
 
 

@@ -10,7 +10,17 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.commands import Compare, Operation
-from fleet.records import VOLUME_OPERATIONS, VOLUMES, VolumeCopy, VolumeOperation, VolumePhase, key_of, names_in
+from fleet.records import (
+    MACHINES,
+    VOLUME_OPERATIONS,
+    VOLUMES,
+    VolumeCopy,
+    VolumeOperation,
+    VolumePhase,
+    key_of,
+    names_in,
+)
+from fleet.volumes import old_copies
 from fleet.volumes import operations as volume_operations
 from fleet.volumes.usage import is_awaited
 from kernel._aliases import keep_old_names
@@ -73,7 +83,7 @@ def refuse_busy(operations: list[VolumeOperation]) -> None:
 class VolumeRow(Struct):
     """A volume on a machine.
 
-    ``state``: ready, lost, moving, restoring or missing; ``moving_to``: the name of its next machine;
+    ``state``: ready, old, lost, moving, restoring or missing; ``moving_to``: the name of its next machine;
     ``operation``: a move or restore that is under way, or the last one if that has failed.
     """
 
@@ -112,6 +122,8 @@ def _row(fleet: FleetMirror, volume: str, machine: str, copy: VolumeCopy, last: 
         state, text = "moving", f"a client began a move to {target}; 'argosy volume cancel {volume}' ends it"
     elif last is not None and last.phase is VolumePhase.FAILED:
         text = volume_operations.summary(last)
+    elif former := old_copies.origin(copy):
+        state, text = "old", f"an old copy of {former.volume}; no unit uses it"
     units = [unit for unit in copy.units if fleet.unit(unit) is not None]
     return VolumeRow(volume, copy.machine, state if fleet.is_alive(machine) else "lost", target, units, text)
 
@@ -141,6 +153,9 @@ async def forget(call: Call, args: VolumeArguments) -> Forgotten:
         return Forgotten(args.volume, failed[-1].target_name, [])
     machine, copy = find_copy(call.fleet, args.volume, args.machine)
     refuse_busy([one for one in running_on(call.fleet, args.volume) if call.fleet.is_alive(one.target)])
+    if (former := old_copies.former_name(copy)) and key_of(MACHINES, machine) in call.fleet.items(MACHINES):
+        how = f"wait until it is back and has renamed it, or 'argosy machine remove {copy.machine}' first"
+        raise Failed(f"{copy.machine} still has this data under the name {former}, where a unit would find it; {how}")
     using = units_using(call.fleet, machine, copy) if call.fleet.is_alive(machine) else []
     if using:
         raise BadRequest(f"{', '.join(using)} uses it on {copy.machine}: 'argosy unit unload {using[0]}' first")

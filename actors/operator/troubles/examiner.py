@@ -13,22 +13,25 @@ from fleet.records import (
     ROLLOUTS,
     STATES,
     UNITS,
+    VOLUMES,
     Desired,
     MachineRecord,
     PlaceRecord,
     RolloutRecord,
     StateRecord,
     UnitRecord,
+    VolumeCopy,
     key_of,
     name_in,
     names_in,
 )
 from fleet.scheduling.members import Members, keep
 from fleet.troubles import machines, releases, units
+from fleet.troubles.old_copies import left_behind
 from fleet.troubles.trouble import Trouble
 from fleet.troubles.units import Copy
 from fleet.unitfile import names, parser
-from fleet.volumes import backups
+from fleet.volumes import backups, old_copies
 
 from ..commands.edits import is_timer
 from ..completion import Completion
@@ -70,6 +73,8 @@ class Examiner:
             return self._of_unit(name_in(UNITS, key))
         if key.startswith(MACHINES):
             return self._of_machine(name_in(MACHINES, key))
+        if key.startswith(VOLUMES):
+            return self._of_volume(key)
         if key.startswith(APPS):
             record = self._fleet.find(AppRecord, APPS, name := name_in(APPS, key))
             found = releases.of_app(name, record, now) if record is not None else None
@@ -142,6 +147,13 @@ class Examiner:
             if not self._timed[before]:
                 del self._timed[before]
         return {before, now} - {""} if before != now else set()
+
+    def _of_volume(self, key: bytes) -> Verdict:
+        copy = self._fleet.find(VolumeCopy, VOLUMES, name_in(VOLUMES, key))
+        if copy is None or (former := old_copies.origin(copy)) is None or former.was_restored:
+            return _FINE
+        user = self.copy(former.units[0])._replace(machine=copy.machine)
+        return Verdict([left_behind(names_in(VOLUMES, key)[1], former, user)])
 
     def _of_machine(self, machine: str) -> Verdict:
         fleet = self._fleet

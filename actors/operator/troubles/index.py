@@ -14,7 +14,20 @@ from itertools import islice
 from msgspec.structs import replace
 
 from fleet.apps.records import APPS
-from fleet.records import ALIVE, DONE, MACHINES, ORDERS, PLACES, ROLLOUTS, STATES, UNITS, key_of, name_in, names_in
+from fleet.records import (
+    ALIVE,
+    DONE,
+    MACHINES,
+    ORDERS,
+    PLACES,
+    ROLLOUTS,
+    STATES,
+    UNITS,
+    VOLUMES,
+    key_of,
+    name_in,
+    names_in,
+)
 from fleet.scheduling.members import keep
 from fleet.troubles import units
 from fleet.troubles.ledger import Entry, Ledger
@@ -30,7 +43,7 @@ from .examiner import Examiner
 TURN_KEYS, POLL_S = 200, 0.01
 #: If more changes than this wait, and one more for every tenth unit, nobody is asking: they are forgotten.
 BACKLOG_MIN = 10_000
-_FOLLOWED = (MACHINES, ALIVE, ORDERS, APPS, ROLLOUTS, UNITS, STATES, PLACES, DONE)
+_FOLLOWED = (MACHINES, ALIVE, ORDERS, APPS, ROLLOUTS, UNITS, STATES, PLACES, DONE, VOLUMES)
 
 
 class TroubleIndex:
@@ -108,7 +121,7 @@ class TroubleIndex:
 
     def _all_keys(self) -> Iterator[bytes]:
         """A copy that has a state has a placement, or no trouble."""
-        for prefix in (MACHINES, APPS, ROLLOUTS, UNITS):
+        for prefix in (MACHINES, APPS, ROLLOUTS, UNITS, VOLUMES):
             yield from scan(self._fleet.items(prefix))
         for key in scan(self._fleet.items(PLACES)):
             yield STATES + key[len(PLACES) :]

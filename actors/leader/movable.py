@@ -1,0 +1,112 @@
+"""Frees units with ``MovableVolumes=`` from a machine: their data moves along, or stays behind if it is lost."""
+
+from __future__ import annotations
+
+import logging
+
+from msgspec.structs import replace
+
+from brain import commands
+from brain.commands import Compare
+from fleet.container.section import named_volumes
+from fleet.records import ALIVE, LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VOLUMES, VolumePhase, key_of
+from fleet.scheduling import placement
+from fleet.unitfile.spec import UnitSpec
+from fleet.volumes import movable, old_copies
+
+from .decisions import Pass
+from .view import View
+
+logger = logging.getLogger("argosy.scheduler")
+
+
+def free(turn: Pass, spec: UnitSpec) -> str:
+    """Help a unit that no machine takes because of where its movable volumes are; returns what was begun for it."""
+    for machine, volumes in sorted(movable.by_machine(spec, turn.view.placements).items()):
+        if machine in turn.view.alive:
+            if move_along(turn, spec, machine):
+                return f"its volume {volumes[0]} is being moved"
+        elif _leave_behind(turn, spec, machine, volumes):
+            return f"its volume {volumes[0]} is left on a lost machine"
+    return ""
+
+
+def move_along(turn: Pass, spec: UnitSpec, source: str) -> bool:
+    """Begin to move the volumes of a unit from a live machine to one that takes the unit, if that can be done now."""
+    view, state, unit = turn.view, turn.view.placements, spec.name.full
+    volumes = movable.by_machine(spec, state).get(source)
+    if not volumes or turn.moves_volumes or not movable.may_begin(spec, volumes, source, state):
+        return False
+    for failed in (one for one in state.volumes.operations(volumes[0]) if one.phase is VolumePhase.FAILED):
+        state.failed_on.setdefault(unit, set()).add(failed.target)
+    last = view.kept(LAST_VOLUME_OPERATION, "")
+    revision = last.mod if last is not None else 0
+    operation = movable.move(f"after-{revision}", volumes, source, _target(view, spec), state)
+    if operation is None:
+        return False
+    guards = [commands.modified_at(LAST_VOLUME_OPERATION, revision)]
+    steps = [
+        commands.put(key_of(VOLUME_OPERATIONS, operation.id), operation.dump()),
+        commands.put(LAST_VOLUME_OPERATION, operation.id.encode()),
+    ]
+    for volume in operation.volumes:
+        guards.append(_unchanged(view, VOLUMES, f"{source}/{volume}"))
+        if not operation.placed:  # no unit keeps the machine from rebooting meanwhile
+            held = replace(state.volumes.copies(volume)[source], target=operation.target_name)
+            steps.append(commands.put(key_of(VOLUMES, source, volume), held.dump()))
+    turn.steps.add(guards, steps)
+    turn.moves_volumes = True
+    logger.info("%s takes %s along to %s", unit, ", ".join(volumes), operation.target_name)
+    return True
+
+
+def _leave_behind(turn: Pass, spec: UnitSpec, machine: str, volumes: list[str]) -> bool:
+    """Turn the volumes on a lost machine into old copies, if the unit can then start on another."""
+    view, known = turn.view, turn.view.placements.volumes
+    if turn.losses.braking or (view.is_known(machine) and turn.losses.age(machine) < spec.lost_after):
+        return False
+    if not all(_is_dispensable(view, volume, machine) for volume in volumes) or not _target(view, spec):
+        return False
+    guards, steps = [commands.absent(key_of(ALIVE, machine)), _unchanged(view, LAST_VOLUME_OPERATION, "")], []
+    for volume in volumes:
+        name, old = old_copies.of(volume, known.copies(volume)[machine], view.now)
+        guards.append(_unchanged(view, VOLUMES, f"{machine}/{volume}"))
+        steps += [
+            commands.delete(key_of(VOLUMES, machine, volume)),
+            commands.put(key_of(VOLUMES, machine, name), old.dump()),
+        ]
+        logger.warning(
+            "%s starts with an empty %s; %s is lost, and keeps %s", spec.name.full, volume, old.machine, name
+        )
+    turn.steps.add(guards, steps)
+    return True
+
+
+def _is_dispensable(view: View, volume: str, machine: str) -> bool:
+    """Whether no operation may still deliver a volume, and all containers that mount it agree to start empty."""
+    known = view.placements.volumes
+    users = (view.specs.get(unit) for unit in known.copies(volume)[machine].units)
+    verdicts = {
+        volume in user.movable_volumes and user.on_volume_loss == "start-empty"
+        for user in users
+        if user is not None and user.container is not None and volume in named_volumes(user.container)
+    }
+    return verdicts == {True} and all(one.phase.is_over for one in known.operations(volume))
+
+
+def _target(view: View, spec: UnitSpec) -> str:
+    """The machine that a unit would get if its movable volumes were new; empty if none takes it."""
+    state, unit = view.placements, spec.name.full
+    places = sorted(state.where.get(unit, ()))
+    for machine in places:
+        view.unassume(unit, machine)
+    with state.volumes.without(movable.by_machine(spec, state)):
+        target = placement.choose(spec, state).machine
+    for machine in places:
+        view.assume(unit, machine)
+    return target
+
+
+def _unchanged(view: View, prefix: bytes, name: str) -> Compare:
+    item = view.kept(prefix, name)
+    return commands.modified_at(key_of(prefix, name), item.mod if item is not None else 0)

@@ -1,0 +1,29 @@
+"""The trouble of data that a unit has left on a lost machine."""
+
+from __future__ import annotations
+
+from ..records import FormerVolume
+from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
+from .units import Copy
+
+
+def left_behind(volume: str, former: FormerVolume, copy: Copy) -> Trouble:
+    """A unit has started empty.  ``volume``: the old copy, on ``copy.machine``."""
+    mounted = volume.removeprefix(f"{copy.app}.")
+    when = "To go back to the old data" if former.is_set_aside else f"Start {copy.machine}. To go back to the old data"
+    return Trouble(
+        id=id_of(Kind.VOLUME_LEFT, volume),
+        kind=Kind.VOLUME_LEFT,
+        severity=Severity.WARNING,
+        subject=Subject.VOLUME,
+        name=volume,
+        app=copy.app,
+        unit=copy.unit,
+        machine=copy.machine,
+        summary=f"{copy.unit} has started anew with an empty volume {former.volume}",
+        reason=f"{copy.machine} was lost; the old data is kept there as the volume {volume}",
+        since=former.since,
+        remedy=f"{when}, mount the volume {mounted} in its place and deploy; to go on without it",
+        fix=argosy("volume", "forget", volume),
+        details=argosy("volume", "list"),
+    )
