@@ -438,6 +438,9 @@ class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
     stamp: str = ""  # and the state in which that was found
     is_automatic: bool = False  # the scheduler has begun it, for a unit with MovableVolumes=
     sets_aside: bool = False  # a restore on another machine: the data on the source becomes an old copy
+    application: str = ""  # whose restore it is a part of
+    is_held: bool = False  # it stops no unit until that restore lets it proceed,
+    is_staged: bool = False  # although its data has arrived
 
 
 # -- machines ---------------------------------------------------------------------------------------

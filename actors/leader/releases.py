@@ -211,7 +211,7 @@ class Releases(IndexedActor):
             part = new.parts.get(part_name)
             if part is None or not part.has_image or change not in (Change.CREATE, Change.UPDATE):
                 continue
-            if part.is_job and part.units and newest.restores:
+            if part.is_job and part.units and newest.is_proven:
                 continue  # it does not run
             homes = {unit: self.machines_of(PLACES, unit) for unit in seen[part_name].runs}
             if not any(homes.values()) and (machine := record.deployment.fetch_on.get(part_name)):

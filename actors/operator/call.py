@@ -108,6 +108,11 @@ class Call:
         return self._who is not None and self._who.access.role is Role.ADMINISTRATOR
 
     @property
+    def is_local(self) -> bool:
+        """Whether root or the host's own user has sent the command, through this host's Unix socket."""
+        return self._who is not None and self._who.proof == "user"
+
+    @property
     def caller(self) -> str:
         """The name of who sent the command."""
         return self._who.name if self._who is not None else "a host"

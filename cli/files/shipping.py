@@ -96,10 +96,14 @@ class Shipment:
     def send(self, session: ClientSession) -> None:
         """Store the pieces that the cluster lacks; exits on an error."""
         for owner, digest in self._wanted:
-            data = self._archives[digest]
-            pieces = archive.split(data)
-            for number in session.call(file_verbs.OFFER(owner, len(data), _hashes(data))):
-                session.call(file_verbs.PUT(owner, digest, number, pieces[number]))
+            send_archive(session, owner, digest, self._archives[digest])
+
+
+def send_archive(session: ClientSession, owner: str, digest: str, data: bytes) -> None:
+    """Store the pieces of an archive that the cluster lacks."""
+    pieces = archive.split(data)
+    for number in session.call(file_verbs.OFFER(owner, len(data), _hashes(data))):
+        session.call(file_verbs.PUT(owner, digest, number, pieces[number]))
 
 
 def _hashes(data: bytes) -> list[str]:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from pathlib import Path
+from typing import Protocol
 
 import msgspec
 from msgspec import Struct
@@ -19,10 +20,21 @@ from fleet.images import names
 from ..output import show
 from ..session import ClientSession, warn
 from . import docker
-from .archive import Archive, open_archive
+from .archive import open_archive
 
 #: Seconds that the cluster has to begin a push: it may have to remove unused images first.
 BEGIN_S = 180.0
+
+
+class Source(Protocol):
+    """An image to push; its blobs are read in the order of ``blobs``."""
+
+    manifest: bytes
+    platform: str
+    blobs: dict[str, int]
+
+    def parts(self, digest: str, size: int) -> Iterator[tuple[int, bytes, bool]]:
+        """A blob in parts of a given size: the offset of each, its data, and whether it is the last."""
 
 
 class Outcome(Struct, frozen=True):
@@ -54,15 +66,16 @@ def push_from_engine(session: ClientSession, source: str, name: str, dry_run: bo
             return push(session, archive, name, source, shows_progress)
 
 
-def push(session: ClientSession, archive: Archive, name: str, source: str, shows_progress: bool) -> Outcome:
+def push(session: ClientSession, archive: Source, name: str, source: str, shows_progress: bool) -> Outcome:
     """Push the image of an archive as ``name``."""
     answer = session.call(image_verbs.BEGIN(name, archive.manifest, archive.platform), max(session.timeout, BEGIN_S))
     begun = msgspec.convert(answer, Begun)
     for warning in begun.warnings:
         warn(warning)
-    total = sum(archive.blobs[digest] for digest in begun.missing)
+    missing = [digest for digest in archive.blobs if digest in begun.missing]
+    total = sum(archive.blobs[digest] for digest in missing)
     with show.progress(name, total) if shows_progress and total else nullcontext(lambda size: None) as advance:
-        sent = sum(_send(session, archive, name, begun, digest, advance) for digest in begun.missing)
+        sent = sum(_send(session, archive, name, begun, digest, advance) for digest in missing)
     arguments = PushArguments(name, archive.manifest, archive.platform, begun.ticket, begun.machines, source)
     while not session.call(image_verbs.COPY.of(arguments)):  # each call waits for some seconds
         pass
@@ -71,7 +84,7 @@ def push(session: ClientSession, archive: Archive, name: str, source: str, shows
 
 
 def _send(
-    session: ClientSession, archive: Archive, name: str, begun: Begun, digest: str, advance: Callable[[int], None]
+    session: ClientSession, archive: Source, name: str, begun: Begun, digest: str, advance: Callable[[int], None]
 ) -> int:
     sent = 0
     for offset, data, is_last in archive.parts(digest, LAYER.piece_bytes_max):

@@ -87,6 +87,12 @@ class Release(Record, frozen=True, omit_defaults=True):
     failure: str = ""  # why it was undone
     culprit: str = ""  # the unit that failed
     is_given_up: bool = False  # it has failed, and the live release was deployed again
+    backup: str = ""  # the id of the backup that it restores
+
+    @property
+    def is_proven(self) -> bool:
+        """Whether its contents were live before, so that it needs neither its jobs nor canaries."""
+        return bool(self.restores or self.backup)
 
     @property
     def undone(self) -> set[str]:

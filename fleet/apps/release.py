@@ -237,7 +237,7 @@ class _Turn:
         elif surplus := seen.surplus(part):
             self._change(name, [Delete(unit) for unit in surplus], Stage.BEGUN, Stage.BEGUN)
         elif _needs_rollout(name, part, seen):
-            policy = replace(part.policy, canary=0) if self._release.restores else part.policy
+            policy = replace(part.policy, canary=0) if self._release.is_proven else part.policy
             self._change(name, [Roll(name, part, policy)], Stage.BEGUN, Stage.ROLLING)
         elif not is_at_work(part, seen) or self._now - self._release.began > part.policy.deadline:
             edits = _puts(name, part, seen, self._skips(part), retries=not has_rolled)
@@ -291,7 +291,7 @@ class _Turn:
 
     def _skips(self, part: Part) -> bool:
         """Whether a job gets its file without running: it is an old one, or it runs only when something starts it."""
-        return part.is_job and (bool(self._release.restores) or not part.units)
+        return part.is_job and (self._release.is_proven or not part.units)
 
     # -- backwards --------------------------------------------------------------------------------
 

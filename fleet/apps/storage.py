@@ -35,7 +35,7 @@ def uses(spec: UnitSpec) -> list[Use]:
     if not spec.volumes and not spec.machine_id:
         return []
     return [
-        use for use in _mounts(spec) if (_is_data_path(spec, use.source) if use.is_path else use.source in spec.volumes)
+        use for use in mounts(spec) if (_is_data_path(spec, use.source) if use.is_path else use.source in spec.volumes)
     ]
 
 
@@ -44,7 +44,8 @@ def _is_data_path(spec: UnitSpec, path: str) -> bool:
     return not is_managed and not folders.is_of_every_machine(path)
 
 
-def _mounts(spec: UnitSpec) -> Iterator[Use]:
+def mounts(spec: UnitSpec) -> Iterator[Use]:
+    """All volumes and paths that a unit's container mounts."""
     if (inner := spec.container) is not None:
         for source, target, options, *_ in (f"{bind}:".split(":") for bind in inner.binds):
             yield Use(spec.name.full, source, target, "ro" not in options.split(","))
@@ -72,7 +73,7 @@ def groups(specs: Sequence[UnitSpec]) -> Iterator[list[UnitSpec]]:
 def warnings(specs: Sequence[UnitSpec], live: Sequence[UnitSpec], volumes: Volumes) -> list[str]:
     """About the data that a release leaves behind or gets back, and about options that it cannot apply."""
     before, after = _kept(live), _kept(specs)
-    new = [use for spec in specs for use in _mounts(spec) if use.source not in before]
+    new = [use for spec in specs for use in mounts(spec) if use.source not in before]
     successors = {("", use.target): use for use in new} | {(use.unit, use.target): use for use in new}
     remaining, found = {spec.name.full for spec in specs}, []
     for source, old in before.items():
@@ -113,7 +114,7 @@ def _kept(specs: Sequence[UnitSpec]) -> dict[str, Use]:
     for spec in specs:
         named = set(named_volumes(spec.container)) if spec.container is not None else set()
         found |= {path: Use(spec.name.full, path, path, True) for path in spec.volumes if path.startswith("/")}
-        for use in _mounts(spec):
+        for use in mounts(spec):
             if use.source in named or (use.is_path and use.writes and _is_data_path(spec, use.source)):
                 found.setdefault(use.source, use)
     return found

@@ -44,6 +44,8 @@ NO_ENGINE_ANYWHERE = (
     "no machine has an engine for containers: install Docker on one (Debian: apt-get install docker.io), "
     "or name its engine with the key engine of its configuration"
 )
+#: The detected property of the machines that are not agents.
+STORE_FACT = "argosy.store"
 
 
 class Choice(NamedTuple):
@@ -88,11 +90,14 @@ class Candidate:
     drain_deadline: float = 0.0
     #: see :data:`fleet.network.attachments.READY`
     network: str = attachments.READY
+    #: whether it has a copy of the store: it is no agent
+    has_store: bool = False
 
     @property
     def facts(self) -> dict[str, str]:
         """Its metadata, merged over its name and its detected properties."""
         found = {"architecture": self.architecture, "engine": self.engine_version or "", "systemd": self.systemd}
+        found[STORE_FACT] = "yes" * self.has_store
         return {MACHINE_KEY: self.name, **{key: value for key, value in found.items() if value}, **dict(self.metadata)}
 
 

@@ -29,6 +29,8 @@ KEPT_MAX, KEPT_S = 100, 7 * 24 * 3600.0
 MACHINE_WAIT_S, STOP_WAIT_S = 15.0, 900.0
 #: Seconds for which an import waits for the next piece.
 CLIENT_WAIT_S = 90.0
+#: Seconds for which a staged restore waits for the rest of its application.
+HELD_S = 24 * 3600.0
 CANCELED = "it was canceled"
 
 CHECKING, STOPPING, COPYING, SWITCHING, UNDOING, DONE, FAILED = VolumePhase
@@ -95,6 +97,16 @@ def awaits_client(operation: VolumeOperation) -> bool:
     return operation.kind == "import" and operation.phase is COPYING and not operation.copy_of
 
 
+def is_waiting(operation: VolumeOperation) -> bool:
+    """Whether its data is staged, and waits for the other volumes of its application."""
+    return operation.is_staged and operation.phase is COPYING
+
+
+def proceed(operation: VolumeOperation) -> VolumeOperation:
+    """A restore that no longer waits.  It repeats its copy, which only confirms that the data is staged."""
+    return replace(operation, is_held=False, is_staged=False)
+
+
 def received(operation: VolumeOperation, size: int, is_staged: bool, now: float) -> VolumeOperation:
     """An import after a sign of life from its client; ``is_staged``: all data is on the target's disk."""
     return replace(operation, phase=STOPPING if is_staged else COPYING, since=now, done_bytes=size)
@@ -106,7 +118,7 @@ def decide(operation: VolumeOperation, facts: Facts) -> Update | Work:
         return _tidy(operation, facts)
     if reason := _obstacle(operation, facts):
         return _end(operation, facts, reason)
-    if _absent(operation, facts) or awaits_client(operation):
+    if _absent(operation, facts) or awaits_client(operation) or is_waiting(operation):
         return Work.WAIT
     if operation.phase is STOPPING:
         return Work.WAIT if facts.users else advance(operation, facts)
@@ -119,6 +131,8 @@ def advance(operation: VolumeOperation, facts: Facts) -> Update:
         return _end(operation, facts, operation.reason)
     if operation.phase is SWITCHING:
         return _complete(operation, facts)
+    if operation.phase is COPYING and operation.is_held:
+        return Update(replace(operation, is_staged=True, since=facts.now, done_bytes=operation.total_bytes))
     order = _ORDER[operation.kind]
     following = replace(operation, phase=order[order.index(operation.phase) + 1], since=facts.now)
     if operation.phase is COPYING:
@@ -173,6 +187,8 @@ def _obstacle(operation: VolumeOperation, facts: Facts) -> str:
         return f"{absent} was lost" if facts.absent_s >= MACHINE_WAIT_S and not must_wait else ""
     if awaits_client(operation) and facts.now - operation.since >= CLIENT_WAIT_S:
         return f"the client has sent nothing for {CLIENT_WAIT_S:.0f} s"
+    if is_waiting(operation) and facts.now - operation.since >= HELD_S:
+        return f"the restore of {operation.application} has not continued for {HELD_S / 3600:g} hours"
     if operation.phase is STOPPING and facts.users and facts.now - operation.since >= STOP_WAIT_S:
         return f"{', '.join(facts.users[:3])} did not stop within {STOP_WAIT_S / 60:.0f} minutes"
     return ""
@@ -239,6 +255,8 @@ def summary(operation: VolumeOperation) -> str:
 
 def activity(operation: VolumeOperation) -> str:
     """A description of an operation's current phase."""
+    if is_waiting(operation):
+        return f"waiting for the rest of {operation.application}"
     return {
         STOPPING: "stopping the units",
         SWITCHING: "putting the data in place",

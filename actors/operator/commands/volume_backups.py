@@ -45,7 +45,7 @@ async def list_backups(call: Call, args: BackupArguments) -> list[Snapshot]:
     machine = fleet.find_machine(args.machine) if args.machine else next(iter(homes), call.host.machine)
     if is_too_old(fleet, machine):
         raise Failed(f"{fleet.machine_name(machine)} cannot list backups before version {OPERATES_VOLUMES}")
-    return [one for one in await _snapshots(call, machine, address, create=False) if one.volume == args.volume]
+    return [one for one in await read_snapshots(call, machine, address, create=False) if one.volume == args.volume]
 
 
 async def initialize(call: Call, args: BackupArguments) -> None:
@@ -55,10 +55,11 @@ async def initialize(call: Call, args: BackupArguments) -> None:
     machine, _ = find_copy(fleet, args.volume, args.machine)
     if not is_too_old(fleet, machine):  # otherwise the first backup does both
         leader = (await call.status()).leader
-        await _snapshots(call, machine, address, True, leader if fleet.is_alive(leader) else "")
+        await read_snapshots(call, machine, address, True, leader if fleet.is_alive(leader) else "")
 
 
-async def _snapshots(call: Call, machine: str, address: str, create: bool, through: str = "") -> list[Snapshot]:
+async def read_snapshots(call: Call, machine: str, address: str, create: bool, through: str = "") -> list[Snapshot]:
+    """The snapshots that a machine sees; ``through``: the leader, which lets one at a time create a repository."""
     name = call.fleet.machine_name(machine)
     if not call.fleet.is_alive(machine):
         raise Failed(f"{name} is lost")

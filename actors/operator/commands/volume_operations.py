@@ -69,6 +69,7 @@ class OperationRow(Struct):
     cleaning: bool = False
     starting: tuple[str, ...] = ()
     failing: tuple[str, ...] = ()
+    is_waiting: bool = False  # for the other volumes of its application
 
 
 async def move(call: Call, args: StartMoveArguments) -> OperationRow:
@@ -106,6 +107,7 @@ async def restore(call: Call, args: RestoreArguments) -> OperationRow:
         raise Failed(f"{volume} is on {fleet.machine_name(source)}, which is lost; --machine names another machine")
     await open_repository(call.actor, address)
     draft = draft_operation(call, "restore", volume, source, target or source)
+    draft = replace(draft, application=args.application, is_held=bool(args.application))
     replaces = args.overwrite or is_in_place(draft)
     return await begin_operation(
         call, replace(draft, repository=address, snapshot=args.snapshot, replaces=replaces, awaited=not source)
@@ -165,7 +167,8 @@ async def begin_operation(call: Call, draft: VolumeOperation) -> OperationRow:
 
 
 def _request(operation: VolumeOperation) -> tuple[str, ...]:
-    return operation.kind, operation.source, operation.target, operation.repository, operation.snapshot
+    backup = operation.repository, operation.snapshot, operation.application
+    return operation.kind, operation.source, operation.target, *backup
 
 
 class _Wanted:
@@ -185,7 +188,7 @@ def _planned(fleet: FleetMirror, view: FleetView, draft: VolumeOperation) -> Vol
     running = [one for one in stored if not one.phase.is_over]
     running = [one for one in running if not is_in_place(one) or may_cancel(one) or fleet.is_alive(one.target)]
     refuse_busy([one for one in running if draft.volume in one.volumes])
-    if len(running) >= RUNNING_MAX:
+    if sum(not operations.is_waiting(one) for one in running) >= RUNNING_MAX:
         raise Failed(
             f"operations_max: {RUNNING_MAX} volumes are being moved or restored; 'argosy volume list' shows them"
         )
@@ -282,6 +285,7 @@ async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
         cleaning=any(map(fleet.is_alive, operation.leftovers)),
         starting=tuple(await in_short(call, starting[:_EXPLAINED_MAX])),
         failing=tuple(await in_short(call, failing[:_EXPLAINED_MAX])),
+        is_waiting=operations.is_waiting(operation),
     )
 
 

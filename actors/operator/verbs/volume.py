@@ -88,6 +88,7 @@ class RestoreArguments(Arguments, frozen=True):
     machine: str = ""
     source: str = ""
     overwrite: bool = False
+    application: str = ""  # whose restore decides when the staged data is put in place
 
 
 class ImportArguments(FilesArguments, frozen=True):
