@@ -12,11 +12,14 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import msgspec
+from msgspec.structs import replace
 
 from fleet.apps.project import Project, ProjectError, check_name
+from fleet.compose.context import slug
 from fleet.compose.model import EXTENSION
 from fleet.compose.source import Source, unescaped
 from fleet.compose.translation import translate
+from fleet.deploy.pruning import digest
 from fleet.unitfile.names import FILE_SUFFIXES
 
 from .disk import LocalDisk
@@ -55,6 +58,7 @@ class _Content(msgspec.Struct):
 class _Document(msgspec.Struct):
     """The parts of Compose's output that are read here."""
 
+    name: str = ""
     services: dict[str, _Service] = {}
     secrets: dict[str, _Content] = {}
     configs: dict[str, _Content] = {}
@@ -93,9 +97,11 @@ def read_compose(
     command = [*find_program(), *(f"--env-file={one.resolve()}" for one in env_files)]
     program = _Program(command, directory, str(file))
     options = [f"--file={one.parent.resolve() / one.name}" for one in named]
+    unnamed = [*options]
     options += ["--project-name", check_name(name)] if name else []
     options += [f"--profile={profile}" for profile in profiles]
     with ThreadPoolExecutor() as pool:
+        usual = pool.submit(lambda: _usual_name(program, unnamed) if name else "")
         runs = (["--format", "json"], ["--no-path-resolution"], ["--profiles"])
         (config, warnings), (written, _), (listed, _) = pool.map(lambda run: program.config(options, run), runs)
     known, active = listed.decode().split(), _active_profiles(config)
@@ -119,7 +125,21 @@ def read_compose(
         [*warnings, *(_unread_overrides(file) if len(named) == 1 else ())],
         is_upgraded,
     )
-    return translate(source, name, _text(origin.resolve()) if origin else "")
+    project = translate(source, name, _text(origin.resolve()) if origin else "")
+    return replace(
+        project,
+        search=replace(project.search, other_projects=(usual.result(),)),
+        digest=digest([one.read_bytes() for one in named or [file] if one.is_file()]),
+        has_own_name=slug(project.search.project).replace("-", "") != slug(directory.name).replace("-", ""),
+    )
+
+
+def _usual_name(program: _Program, options: list[str]) -> str:
+    """What Compose calls a project if it is given no name; empty if it needs one."""
+    try:
+        return program.decode(program.config(options, ["--format", "json"])[0]).name
+    except ProjectError:
+        return ""
 
 
 def _unread_overrides(file: Path) -> list[str]:

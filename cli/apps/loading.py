@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
+import msgspec
+
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs.app import DeployArguments
@@ -18,6 +20,7 @@ from ..files.shipping import Shipment
 from ..images.project import fix_images
 from ..session import USAGE, ClientSession, die, warn
 from .compose import compose_file, read_compose
+from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
 from .folder import Units, read_folder, units_of
 
 
@@ -72,11 +75,17 @@ def older_machines(session: ClientSession) -> list[str]:
 
 
 def prepare(
-    session: ClientSession, project: Project, units: Units, is_named: bool, dry_run: bool, pull: bool
+    session: ClientSession,
+    project: Project,
+    units: Units,
+    is_named: bool,
+    dry_run: bool,
+    pull: bool,
+    adopt: AdoptOptions = AdoptOptions(),
 ) -> tuple[DeployArguments, list[str]]:
     """The release with the versions of its shipped files, images and secrets, and notes about imports for its plan.
 
-    Folders are imported, and secrets set, only when the release has passed all checks.  Files and secrets are sent
+    Data is copied, and secrets set, only when the release has passed all checks.  Files and secrets are sent
     last: builds and imports may take longer than the cluster keeps what no unit names.  A dry run stores nothing.
     """
     shipment = Shipment(project.name)
@@ -84,19 +93,23 @@ def prepare(
         session, shipment.read(units.files), project.name, dry_run, refresh=pull, secrets=project.secrets
     )
     values = {scoped(project.name, name): value for name, value in project.secrets.items()}
+    imports, checkout = imports_of(project, files), checkout_of(project)
+    search = search_of(project, imports, adopt)
 
     def release(is_plan: bool) -> DeployArguments:
         if not is_plan:
             shipment.send(session)
         pinned = pin_secrets(session, files, project.name, is_plan, values)
-        return DeployArguments(pinned, project.name, units.replicas, is_named)
+        return DeployArguments(pinned, project.name, units.replicas, is_named, search, checkout)
 
-    if not dry_run and not values and not project.imports:
+    if not dry_run and not values and not imports and not search.project:
         return release(is_plan=False), []
     planned = release(is_plan=True)
-    if not dry_run:
-        session.call(app_verbs.PLAN.of(planned))
-    imported = import_folders(session, planned.files, imports_of(project, planned.files), dry_run)
+    data = DataPlan() if dry_run else msgspec.convert(session.call(app_verbs.PLAN.of(planned)), DataPlan)
+    if adopt.project and not dry_run and not data.copies:
+        warn("--adopt-project copies nothing: it fills only volumes that do not exist yet")
+    copy_volumes(session, planned.files, data.copies)
+    imported = import_folders(session, planned.files, imports, dry_run, data.homes)
     return planned if dry_run else release(is_plan=False), [f"note: {note}" for note in imported]
 
 

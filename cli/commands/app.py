@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -18,6 +18,9 @@ from ..session import FAILED, USAGE, ClientSession, die, print_json, warn
 from . import complete
 from .lazy import LazyGroup
 from .options import answers, as_json_option, lists, no_block_option, pass_session
+
+if TYPE_CHECKING:
+    from ..apps.data import AdoptOptions
 
 _APP_COLUMNS: show.Columns = [
     ("APP", "app"),
@@ -66,6 +69,35 @@ def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
     return click.argument("path", type=click.Path(exists=True, path_type=Path))(command)
 
 
+def adopt_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """The options about data that the machines have already."""
+    for option in (
+        click.option("--no-adopt", is_flag=True, help="Start without the data in Docker Compose's volumes."),
+        click.option("--adopt-project", default="", metavar="NAME", help="Copy the volumes of this Compose project."),
+        click.option(
+            "--adopt-from",
+            multiple=True,
+            metavar="MACHINE",
+            shell_complete=complete.machines,
+            help="Use only the existing data on this machine; may be repeated.",
+        ),
+    ):
+        command = option(command)
+    return command
+
+
+def _adopt_choice(choices: dict[str, Any]) -> AdoptOptions:
+    """Take those options out of a command's arguments."""
+    from ..apps.data import AdoptOptions
+
+    chosen = AdoptOptions(
+        choices.pop("adopt_from", ()), choices.pop("adopt_project", ""), choices.pop("no_adopt", False)
+    )
+    if chosen.project and chosen.is_declined:
+        die("--adopt-project and --no-adopt exclude each other", USAGE)
+    return chosen
+
+
 @app.command("convert")
 @project_options
 @click.option("--out", required=True, type=click.Path(path_type=Path), metavar="DIR", help="A new or empty folder.")
@@ -90,6 +122,7 @@ def app_convert(path: Path, name: str, out: Path, **choices: Any) -> None:
 
 @app.command("plan")
 @project_options
+@adopt_options
 @pull_option
 @as_json_option
 @pass_session
@@ -100,13 +133,14 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
     """
     from ..apps import loading
 
+    adopt = _adopt_choice(choices)
     try:
         project, units = loading.load(path, name, session=session, **choices)
-        release, imported = loading.prepare(session, project, units, bool(name), dry_run=True, pull=pull)
+        release, imported = loading.prepare(session, project, units, bool(name), dry_run=True, pull=pull, adopt=adopt)
         plan = session.call(app_verbs.PLAN.of(release))
     except SystemExit as ended:
         raise SystemExit(USAGE if ended.code == FAILED else ended.code) from None
-    plan["notes"] = loading.notes(project) + imported
+    plan["notes"] = loading.notes(project) + imported + plan.get("notes", [])
     print_json(plan) if as_json else _show_plan(plan)
     if plan["changes"]:
         raise SystemExit(FAILED)
@@ -114,6 +148,7 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
 
 @app.command("deploy")
 @project_options
+@adopt_options
 @pull_option
 @no_block_option
 @as_json_option
@@ -128,10 +163,11 @@ def app_deploy(
     """
     from ..apps import loading
 
+    adopt = _adopt_choice(choices)
     project, units = loading.load(path, name, session=session, **choices)
-    release, imported = loading.prepare(session, project, units, bool(name), dry_run=False, pull=pull)
+    release, imported = loading.prepare(session, project, units, bool(name), dry_run=False, pull=pull, adopt=adopt)
     plan = session.call(app_verbs.DEPLOY.of(release))
-    plan["notes"] = loading.notes(project) + imported
+    plan["notes"] = loading.notes(project) + imported + plan.get("notes", [])
     _release(session, plan, no_block, as_json)
 
 

@@ -47,11 +47,16 @@ def imports_of(project: Project, files: list[UnitFile]) -> dict[str, Path]:
 
 
 def import_folders(
-    session: ClientSession, files: list[UnitFile], imports: Mapping[str, Path], dry_run: bool
+    session: ClientSession,
+    files: list[UnitFile],
+    imports: Mapping[str, Path],
+    dry_run: bool,
+    homes: Mapping[str, str] | None = None,
 ) -> list[str]:
     """Fill each volume that no machine has with its folder; returns notes for the plan, and exits on an error.
 
     ``imports``: by the volumes' names in the cluster.  ``files``: the units that will use them.
+    ``homes``: the machines of those that belong beside existing data.
     """
     known = {row["volume"]: row for row in session.call(volume_verbs.LIST())} if imports else {}
     notes, sizes = [], {}
@@ -63,7 +68,7 @@ def import_folders(
             sizes[volume] = size
     if sizes and not dry_run:
         for volume, size in sizes.items():
-            _import(session, files, volume, imports[volume], size)
+            _import(session, files, volume, imports[volume], size, (homes or {}).get(volume, ""))
     return notes
 
 
@@ -89,10 +94,10 @@ def _measure(folder: Path, volume: str) -> int | None:
     return None if is_empty else size
 
 
-def _import(session: ClientSession, files: list[UnitFile], volume: str, folder: Path, size: int) -> None:
+def _import(session: ClientSession, files: list[UnitFile], volume: str, folder: Path, size: int, machine: str) -> None:
     failure = f"{folder} was not imported into the volume {volume}"
     try:
-        row = volume_progress.read(session.try_call(volume_verbs.IMPORT(files, volume, size)))
+        row = volume_progress.read(session.try_call(volume_verbs.IMPORT(files, volume, size, machine)))
         row = volume_progress.follow(session, _fill(session, row, folder, size))
     except RemoteError as error:
         cause = "its machine has restarted; repeat the command" if error.code == "not_now" else error

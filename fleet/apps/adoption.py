@@ -94,7 +94,10 @@ class Adopter:
         for use in wanted:
             by_unit.setdefault(use.unit, []).append(use)
         candidates: dict[str, list[_Candidate]] = {}
-        for one in (*self._by_name(wanted), *self._by_container(specs, wanted)):
+        found, project = [*self._by_name(wanted), *self._by_container(specs, wanted)], self._search.project
+        if self._search.expects_project and wanted and not any(one.project == project for one in found):
+            self._result.refusals.append(f"--adopt-project: no machine has data of {project} for the new volumes")
+        for one in found:
             if self._may_adopt(one):
                 candidates.setdefault(one.use.unit, []).append(one)
         for group in groups(specs):
@@ -193,6 +196,8 @@ class Adopter:
         machine = self._choose([one for one in candidates if not obstacles[one.machine]])
         if len(self._result.refusals) > refused:
             return
+        if not machine:
+            machine = next((one for one in self._search.machines if not self._obstacle(group, one)), "")
         taken = {one.use.source: one for one in candidates if one.machine == machine}
         for one in candidates:
             other = taken.get(one.use.source)

@@ -20,6 +20,8 @@ class Search(Struct, frozen=True, omit_defaults=True):
     imports: dict[str, str] = {}
     #: ``--adopt-from``: the machines whose data counts
     machines: tuple[str, ...] = ()
+    #: the operator has named the project, so it must have data
+    expects_project: bool = False
 
     @property
     def projects(self) -> tuple[str, ...]:

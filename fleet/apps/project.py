@@ -9,6 +9,8 @@ import re
 
 from msgspec import Struct
 
+from .data_search import Search
+
 #: Longest name of an application.  It is a label in the DNS, and a part of its units' names.
 NAME_CHARS_MAX = 40
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?")
@@ -45,6 +47,11 @@ class Project(Struct, frozen=True):
     secrets: dict[str, bytes] = {}
     imports: list[Import] = []
     notes: list[Note] = []
+    #: where Compose may have left its data
+    search: Search = Search()
+    #: of its Compose file: a digest, and whether that gives it another name than its folder's
+    digest: str = ""
+    has_own_name: bool = False
 
 
 def check_name(name: str) -> str:

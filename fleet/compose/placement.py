@@ -82,11 +82,7 @@ def _place(group: list[Unit], needs: Mapping[str, Needs]) -> None:
             if machines:
                 unit.text.note("volumes", f"{path} is a path of {machines[0]}; nothing is copied there")
             else:
-                unit.text.warn(
-                    "volumes",
-                    f"{path} is a path of the machine, so the service stays where it first runs; nothing is copied "
-                    "there. The constraint 'node.hostname == NAME' in deploy.placement chooses the machine",
-                )
+                unit.text.note("volumes", f"{path} is a path of one machine, and the service stays on that machine")
 
 
 def _add_rules(unit: Unit, rules: list[tuple[str, str]]) -> None:

@@ -13,7 +13,8 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from ..apps.project import Import
+from ..apps.data_search import Search
+from ..apps.project import Import, scoped
 from . import contents, folders
 from .context import Context, Unit, is_within, slug
 from .model import BindOptions, Mount, Volume
@@ -56,6 +57,19 @@ class Storage:
                 self._users.setdefault(mount.source, set()).add(name)
                 if self._is_data(name, mount):
                     self._data.add(mount.source)
+
+    def search(self) -> Search:
+        """Where Compose keeps the data of the services that were translated."""
+        model, application = self._context.model, self._context.application
+        declared = {name: (key, model.volumes[key]) for name, key in self._named.items() if key in model.volumes}
+        return Search(
+            model.name,
+            keys={
+                scoped(application, name): pair[0] for name, pair in declared.items() if not model.has_own_name(*pair)
+            },
+            services={name: f"{application}-{unit.stem}" for name, unit in self._context.units.items()},
+            required=tuple(volume.name or key for key, volume in declared.values() if volume.external),
+        )
 
     def _is_data(self, name: str, mount: Mount) -> bool:
         place = ("services", name, _ORIGIN)
@@ -254,7 +268,7 @@ class Storage:
         text.add("name", "VolumeName", volume.name or key if is_shared else name)
         text.add_switch("external", "X-Argosy.External", is_shared)
         if is_shared:
-            text.warn("", f"is the cluster's volume {volume.name or key}; if no machine has it, it starts empty")
+            text.note("", f"is the cluster's volume {volume.name or key}; its services run on the machine that has it")
         text.add("driver", "Driver", volume.driver)
         for option, value in volume.driver_opts.items():
             if option not in _DRIVER_OPTIONS:

@@ -58,6 +58,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         context.secrets,
         context.imports,
         report.notes(),
+        storage.search(),
     )
 
 

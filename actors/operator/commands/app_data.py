@@ -41,6 +41,8 @@ async def plan_data(call: Call, name: str, new: Contents, old: Contents, search:
         search = _checked(call, name, search)
         if wanted or (search.projects and not live):
             survey = await _survey(call, adoption.question(search, wanted))
+            for machine in (one for one in search.machines if one not in survey.answers):
+                raise Failed(f"--adopt-from: {fleet.machine_name(machine)} could not be searched; see 'argosy doctor'")
     state = placements(fleet.items, {}, call.wall())
     result = Adopter(name, search, survey, state).decide(specs, wanted) if search is not None else Adoption()
     if result.adopted and call.keeps_rights:

@@ -9,7 +9,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
-from fleet.apps import parts, release
+from fleet.apps import identity, parts, release, storage
+from fleet.apps.adoption import Adoption
+from fleet.apps.data_search import Copy, Search
 from fleet.apps.parts import Seen
 from fleet.apps.project import ProjectError
 from fleet.apps.records import (
@@ -20,6 +22,7 @@ from fleet.apps.records import (
     UNITS_MAX,
     AppRecord,
     Change,
+    Checkout,
     Contents,
     Part,
     Phase,
@@ -41,6 +44,7 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..pace import Pace
 from ..verbs.app import DeployArguments, RollbackArguments
+from .app_data import homes_transaction, plan_data
 from .app_records import catch_up, contents, find_app, unit_states
 from .edits import (
     EDIT_TRIES,
@@ -67,6 +71,10 @@ class AppPlan(Struct, frozen=True):
     rows: list[PlanRow]
     changes: int
     warnings: list[str]
+    notes: list[str] = []
+    #: existing data: what must be copied before the release, and the machines of new volumes that belong beside it
+    copies: list[Copy] = []
+    homes: dict[str, str] = {}
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +91,7 @@ class _Draft:
     waits: dict[str, tuple[str, ...]] = field(default_factory=dict)
     #: by part that gets a new file: the ids of the machines that could take it
     machines: dict[str, list[str]] = field(default_factory=dict)
+    data: Adoption = field(default_factory=Adoption)
 
     @property
     def is_new(self) -> bool:
@@ -102,13 +111,13 @@ class _Draft:
 async def plan(call: Call, args: DeployArguments) -> AppPlan:
     """Show what ``app.deploy`` would change."""
     files, new = await _read(call, args, is_plan=True)
-    return await _plan(call, await _draft(call, args.name, files, new), files)
+    return await _plan(call, await _draft(call, args.name, files, new, args.search), files)
 
 
 async def deploy(call: Call, args: DeployArguments) -> AppPlan:
     """Begin a release with these files, unless the application has them."""
     files, new = await _read(call, args)
-    return await _begin(call, args.name, files, new)
+    return await _begin(call, args.name, files, new, search=args.search, checkout=args.checkout)
 
 
 async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
@@ -182,6 +191,8 @@ async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tup
             f"the application {name} seems to be another project: this would destroy {', '.join(gone[:10])}. "
             f"If it is, choose another --name; if not, '--name {name}' replaces it"
         )
+    if record is not None and not args.is_named:
+        _refuse_other_project(args, record, files, live)
     files.warnings.extend(
         f"{unit}: on-failure {spec.update.on_failure} has no effect: a release succeeds as a whole, or is undone"
         for unit, spec in files.services.items()
@@ -201,6 +212,18 @@ async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tup
     return files, new
 
 
+def _refuse_other_project(
+    args: DeployArguments, record: AppRecord, files: CheckedFiles, live: Mapping[str, Part]
+) -> None:
+    ours, theirs, texts = args.checkout, record.checkout, {unit: part.content for unit, part in live.items()}
+    if ours and theirs and not ours.has_own_name and not identity.is_same_project(ours, theirs, files.texts, texts):
+        raise BadRequest(
+            f"the application {args.name} was deployed from {theirs.place}, and {ours.place} seems to be another "
+            f"project, which would replace it and get its data. If it is, choose another --name; if not, "
+            f"'--name {args.name}' deploys it"
+        )
+
+
 def _refuse_large(known: StoredUnits, files: CheckedFiles, replicas: Mapping[str, int]) -> None:
     """Apply the limits of ``unit scale`` to the instances of a release, before they are parsed."""
     counts = {unit: min(count, UNITS_MAX) for unit, count in replicas.items() if unit in files.services}
@@ -209,7 +232,7 @@ def _refuse_large(known: StoredUnits, files: CheckedFiles, replicas: Mapping[str
     refuse_many_dependencies(known, sum(n * count_dependencies([files.services[unit]]) for unit, n in more.items()))
 
 
-async def _draft(call: Call, name: str, files: CheckedFiles, new: Contents) -> _Draft:
+async def _draft(call: Call, name: str, files: CheckedFiles, new: Contents, search: Search | None) -> _Draft:
     """Compare a release with the application as it is now; raises whatever prevents it."""
     fleet = call.fleet
     await parse_related(call, fleet.stored_units(), [])
@@ -250,7 +273,8 @@ async def _draft(call: Call, name: str, files: CheckedFiles, new: Contents) -> _
     waits = parts.order(new, changes, seen, is_first=record is None or not record.current)
     given = [unit for unit in waits if changes[unit] in (Change.CREATE, Change.UPDATE) and not is_timer(unit)]
     machines = await _qualified(call, {unit: new.parts[unit] for unit in given})
-    return _Draft(name, record, revision, new, seen, changes, reservation, waits, machines)
+    data = await plan_data(call, name, new, old, search) if changes else Adoption()
+    return _Draft(name, record, revision, new, seen, changes, reservation, waits, machines, data)
 
 
 async def _qualified(call: Call, given: Mapping[str, Part]) -> dict[str, list[str]]:
@@ -264,6 +288,7 @@ async def _qualified(call: Call, given: Mapping[str, Part]) -> dict[str, list[st
         if refusals and not found[name] and (part.units or not names.parse(name).is_template):
             reasons = sorted(set(refusals.values()))
             why = NO_ENGINE_ANYWHERE if reasons == [NO_ENGINE] else "; ".join(reasons[:3])
+            why = "; ".join(filter(None, (why, storage.split_remedy(spec, snapshot.volumes))))
             raise Failed(f"{name}: no machine can take it: {why}; nothing was changed")
         await pace.spend(len(part.content) + 20 * len(refusals))
     return found
@@ -280,9 +305,17 @@ def _fetch_on(fleet: FleetMirror, draft: _Draft, rows: list[PlanRow]) -> dict[st
     return found
 
 
-async def _begin(call: Call, name: str, files: CheckedFiles, new: Contents, restores: int = 0) -> AppPlan:
+async def _begin(
+    call: Call,
+    name: str,
+    files: CheckedFiles,
+    new: Contents,
+    restores: int = 0,
+    search: Search | None = None,
+    checkout: Checkout | None = None,
+) -> AppPlan:
     for _ in range(EDIT_TRIES):
-        draft = await _draft(call, name, files, new)
+        draft = await _draft(call, name, files, new, search)
         answer = await _plan(call, draft, files, is_rollback=bool(restores))
         if not draft.is_new:
             await _give_up(call, draft)
@@ -290,8 +323,10 @@ async def _begin(call: Call, name: str, files: CheckedFiles, new: Contents, rest
         entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores)
         begun = release.begin(draft.record, entry, draft.waits, _fetch_on(call.fleet, draft, answer.rows))
         key = key_of(APPS, name)
-        guards = [commands.modified_at(key, draft.revision)]
-        steps = [commands.put(key, begun.dump()), commands.put(release_key(name, draft.number), new.dump())]
+        begun = replace(begun, checkout=checkout or begun.checkout)
+        guards, steps = homes_transaction(call, draft.data)
+        guards += [commands.modified_at(key, draft.revision)]
+        steps += [commands.put(key, begun.dump()), commands.put(release_key(name, draft.number), new.dump())]
         if draft.reservation is not None:
             guards, steps = [*guards, draft.reservation.guard], [*steps, draft.reservation.step]
         if revision := await call.transaction(guards, steps):
@@ -329,7 +364,7 @@ async def _plan(call: Call, draft: _Draft, files: CheckedFiles, is_rollback: boo
         owner = {unit: name for name, part in draft.new.parts.items() if name in draft.changes for unit in part.units}
         gone = [unit for name in draft.changes if name not in draft.new.parts for unit in draft.seen[name].runs]
         placed = [PlanRow(unit, "update") for unit in owner]
-        await predict(call, [*placed, *(PlanRow(unit, "destroy") for unit in gone)], files)
+        await predict(call, [*placed, *(PlanRow(unit, "destroy") for unit in gone)], files, draft.data.homes)
         for one in placed:
             row = rows[owner[one.unit]]
             row.machine = ",".join(sorted({*row.machine.split(","), one.machine} - {""}))
@@ -340,4 +375,16 @@ async def _plan(call: Call, draft: _Draft, files: CheckedFiles, is_rollback: boo
         for job, services in parts.outdated_for(draft.new, draft.changes, draft.waits).items()
         if not is_rollback
     ]
-    return AppPlan(draft.name, draft.number, list(rows.values()), len(draft.changes), files.warnings + warnings)
+    data = draft.data
+    notes = [*(f"note: {note}" for note in data.notes), *(f"warning: {warning}" for warning in data.warnings)]
+    homes = {volume: fleet.machine_name(machine) for volume, machine in data.homes.items()}
+    return AppPlan(
+        draft.name,
+        draft.number,
+        list(rows.values()),
+        len(draft.changes),
+        files.warnings + warnings,
+        notes,
+        data.copies,
+        homes,
+    )

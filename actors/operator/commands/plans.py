@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from pathlib import PurePosixPath
@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from brain import commands
 from fleet.apps.records import owner_of
 from fleet.deploy import pruning
-from fleet.records import ROLLOUTS, UNITS, Desired, Origin, RolloutPhase, UnitRecord, key_of, name_in
+from fleet.records import ROLLOUTS, UNITS, Desired, Origin, RolloutPhase, UnitRecord, VolumeCopy, key_of, name_in
 from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements
 from fleet.unitfile import diff, names, parser, readings
@@ -299,9 +299,11 @@ def _about_kept(units: StoredUnits, verdict: pruning.Verdict, group: str, is_old
     return [f"--prune: {text}"]
 
 
-async def predict(call: Call, rows: list[PlanRow], files: CheckedFiles) -> None:
-    """Note in each row where its unit will run, by the scheduler's own rules."""
+async def predict(call: Call, rows: list[PlanRow], files: CheckedFiles, homes: Mapping[str, str] | None = None) -> None:
+    """Note in each row where its unit will run, by the scheduler's own rules; ``homes``: machines of new volumes."""
     async with view_of(call) as view:
+        for volume, machine in (homes or {}).items():
+            view.state.volumes.set(volume, machine, VolumeCopy(call.fleet.machine_name(machine), ()))
         await _predict(call.fleet, rows, files, view.state, Pace(call.actor))
 
 
@@ -318,6 +320,8 @@ async def _predict(
         content = files.texts.get(row.unit) or files.texts.get(parsed.template)
         if content is not None and not parsed.is_template and not is_timer(row.unit) and row.change != "destroy":
             specs[row.unit] = files.services.get(row.unit) or parser.load_shared(row.unit, content)
+            if specs[row.unit].volumes:  # they affect where others create theirs
+                snapshot.set_spec(row.unit, specs[row.unit])
             await pace.spend(len(content))
     by_unit = {row.unit: row for row in rows}
     for unit in sorted(specs, key=lambda unit: (bool(specs[unit].machine_of), -specs[unit].priority, unit)):

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from fleet.apps.data_search import Search
+from fleet.apps.records import Checkout
+
 from ..arguments import Arguments, FilesArguments
 from ..verb import Verb
 
@@ -20,11 +23,14 @@ class DeployArguments(FilesArguments, frozen=True):
     """``files`` are in the application's namespace; ``replicas``: the number of instances of templates.
 
     ``is_named``: the operator has chosen the name; one that comes from a folder may be another project's too.
+    ``search``: with it, the machines are searched for existing data.
     """
 
     name: str
     replicas: dict[str, int] = {}
     is_named: bool = True
+    search: Search | None = None
+    checkout: Checkout | None = None
 
     def named_application(self) -> str:
         """The application in the arguments."""

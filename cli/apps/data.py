@@ -1,0 +1,64 @@
+"""Brings a project's existing data into its volumes before a release."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from actors.operator.arguments import UnitFile
+from actors.operator.verbs import volume as volume_verbs
+from fleet.apps.data_search import Copy, Search
+from fleet.apps.project import Project
+from fleet.apps.records import Checkout
+from fleet.deploy.pruning import REMOTE
+
+from ..output import volume_progress
+from ..session import FAILED, ClientSession, die, warn
+from ..units.origins import origin_of
+
+
+class AdoptOptions(NamedTuple):
+    """``--adopt-from``, ``--adopt-project`` and ``--no-adopt``."""
+
+    machines: tuple[str, ...] = ()
+    project: str = ""
+    is_declined: bool = False
+
+
+class DataPlan(Struct, frozen=True):
+    """The part of a host's plan that the client acts on; hosts before 0.4.0 have none."""
+
+    copies: list[Copy] = []
+    homes: dict[str, str] = {}
+
+
+def search_of(project: Project, imports: Mapping[str, Path], options: AdoptOptions) -> Search:
+    """What the machines are searched for."""
+    return replace(
+        project.search,
+        project="" if options.is_declined else options.project or project.search.project,
+        other_projects=project.search.projects,
+        imports={volume: str(folder) for volume, folder in imports.items()},
+        machines=options.machines,
+        expects_project=bool(options.project),
+    )
+
+
+def checkout_of(project: Project) -> Checkout:
+    """Where a project comes from."""
+    origin = origin_of([Path(project.directory)], named=False)
+    return Checkout(origin.place, origin.lineage, origin.kind == REMOTE, project.digest, project.has_own_name)
+
+
+def copy_volumes(session: ClientSession, files: list[UnitFile], copies: list[Copy]) -> None:
+    """Let the cluster copy volumes of Compose, and wait for that; exits on an error."""
+    for copy in copies:
+        warn(f"copying Compose's volume {copy.source} on {copy.machine} into {copy.volume}")
+        command = volume_verbs.IMPORT(files, copy.volume, 0, copy.machine, copy.source, copy.stamp)
+        row = volume_progress.follow(session, volume_progress.read(session.call(command)))
+        if row.phase != "done":
+            die(f"{copy.source} was not copied, and nothing was deployed: {row.summary}", FAILED)

@@ -1,0 +1,42 @@
+"""Tells another checkout of an application's project from another project whose folder has the same name.  Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from ..unitfile import syntax
+from ..unitfile.dialect import unmarked
+from .records import Checkout
+
+#: Keys in which two installations of the same files differ, and those that change with each version or checkout.
+_OF_INSTALLATION = ("SecretVersion", "Route", "PublishPort")
+_OF_VERSION = ("FileVersion", "X-Directory")
+
+
+def is_same_project(ours: Checkout, theirs: Checkout, new: Mapping[str, str], live: Mapping[str, str]) -> bool:
+    """``new``, ``live``: the texts of the units.  Git decides if both come from it; otherwise the content does."""
+    if ours.place == theirs.place:
+        return True
+    if ours.lineage and theirs.lineage:
+        return ours.lineage == theirs.lineage and not (ours.has_remote and theirs.has_remote)
+    before, after = _settings(live), _settings(new)
+    if any(key in _OF_INSTALLATION for _, key, _ in before - after):
+        return False
+    is_namesake = ours.place.split("/")[-2:] == theirs.place.split("/")[-2:]
+    has_unchanged = bool(live.keys() - {unit for unit, _, _ in before ^ after})
+    has_same_file = bool(ours.digest) and ours.digest == theirs.digest
+    return has_same_file or (bool(before) and before <= after) or (is_namesake and has_unchanged)
+
+
+def _settings(texts: Mapping[str, str]) -> set[tuple[str, str, str]]:
+    return {
+        (unit, one.key, _repository(one.value) if one.key == "Image" else one.value)
+        for unit, text in texts.items()
+        for one in syntax.read("", unmarked(text)).settings
+        if one.key not in _OF_VERSION
+    }
+
+
+def _repository(image: str) -> str:
+    registry, _, name = image.partition("@")[0].rpartition("/")
+    return f"{registry}/{name.partition(':')[0]}"
