@@ -143,6 +143,7 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     hold: str | None = None  # why it may not start yet
     blocked: bool | None = None  # whether waiting does not help; stored with ``hold``
     withdraws: bool = False  # it leaves the traffic, but runs on until the units after it have stopped
+    writes: tuple[str, ...] = ()  # the storage that it may be started with; see ``fleet/volumes/writers.py``
 
     def __post_init__(self) -> None:
         """Placements of units with the same file share its text in memory."""
@@ -263,6 +264,7 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     starting: bool | None = None  # it is not healthy, and not expected to be yet
     announce: dict[str, str] = {}  # keys of the store and their values, while the unit is up
     endpoint: EndpointRecord | None = None  # also stored under its own key; hosts before 0.3.0 write neither
+    writes: tuple[str, ...] = ()  # the storage of this run, until it has ended
 
     @property
     def run_id(self) -> RunId:
@@ -642,14 +644,14 @@ class RolloutRecord(Record, frozen=True, kw_only=True, omit_defaults=True):
     old: str = field(name="from")  # the hashes of both files
     new: str = field(name="to")
     kind: RolloutKind
-    targets: tuple[str, ...]
+    targets: tuple[str, ...]  # the first ones by name; see ``counts``
     policy: RolloutPolicy
     phase: RolloutPhase
     resume: str  # the phase to return to after a pause; empty if there was none
     reason: str
     began: float
     ended: float  # 0 while it is under way
-    changed: dict[str, float]  # when each target was changed
+    changed: dict[str, float]  # when each target was changed, until it has passed its monitoring or failed
     ailing: tuple[str, ...]  # targets that were already unhealthy when they were changed
     failed: tuple[str, ...]
     surge: int  # instances that run beside the targets meanwhile (start-first)
@@ -664,6 +666,16 @@ class RolloutRecord(Record, frozen=True, kw_only=True, omit_defaults=True):
     launches: tuple[str, ...] = ()  # units that are started when they have
     skips_old: bool = False  # it is of a job whose old version has completed: a rollback does not run that again
     is_given_up: bool = False  # it has failed, and an update has asked for the file that the unit has
+    healthy: tuple[str, ...] = ()  # those of ``changed`` that have been healthy since
+    is_proven: bool = False  # a target has passed its monitoring
+    is_undo: bool = False  # ``new`` is the version that a failed release returns to
+    #: if ``targets`` lacks some: how many there are, and how many of them have the version that they are to get
+    counts: tuple[int, int] | None = None
+
+    @property
+    def goal(self) -> str:
+        """The version that the targets are to get."""
+        return self.old if self.cause or self.phase is RolloutPhase.ROLLING_BACK else self.new
 
 
 class UnitVersion(Record, frozen=True):

@@ -139,6 +139,8 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     is_canceled: bool = False  # by an operator: jobs are not waited for
     #: by part: a machine that fetches its image if none of its units is placed, as between the runs of a job
     fetch_on: dict[str, str] = {}
+    #: the parts that an unfinished rollback has left to this release; they return, too, if it fails
+    inherited: tuple[str, ...] = ()
 
 
 class Checkout(Record, frozen=True, omit_defaults=True):
