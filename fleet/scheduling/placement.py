@@ -21,6 +21,7 @@ from ..records import PlannedMove
 from ..sizes import format_size
 from ..unitfile.native import needs_systemd
 from ..unitfile.spec import UnitSpec
+from ..volumes.neighbours import Neighbours
 from ..volumes.usage import Links, Volumes
 from . import globs
 from .host_ports import first_conflict, fixed_ports
@@ -127,6 +128,8 @@ class Placements:
     _binding: dict[str, set[str]] = field(default_factory=dict)
     #: by machine; computed on first use
     _loads: dict[str, Load] = field(default_factory=dict)
+    #: computed on first use
+    _neighbours: Neighbours | None = None
 
     def rules(self, unit: str) -> UnitSpec | None:
         """A unit's spec, perhaps with the name of another instance."""
@@ -138,6 +141,7 @@ class Placements:
         if self._links is None:
             self._links = Links(self.units.values())
         self._members_of_pods()
+        self._of_applications()
         for machine in machines:
             self.load(machine)
             self.binding(machine)
@@ -201,6 +205,8 @@ class Placements:
         if self._links is not None and spec is not None:
             self._links.add(spec)
         for known, is_member in ((before, False), (spec, True)):
+            if self._neighbours is not None and known is not None:
+                self._neighbours.count(known, 1 if is_member else -1)
             if self._pods is not None and known is not None and known.container is not None and known.container.pod:
                 keep(self._pods, known.container.pod, unit, is_member)
         for machine in self.where.get(unit, ()):
@@ -226,6 +232,22 @@ class Placements:
         if self._links is None:
             self._links = Links(self.units.values())
         return {machine for machine in self._links.machines(spec, self.volumes) if machine in self.machines}
+
+    def beside_application(self, spec: UnitSpec) -> list[str]:
+        """Live machines that have the other volumes of a unit's application, or will; the best first."""
+        found: list[str] = []
+        for wanted in self._of_applications().machines(spec, self.volumes) if spec.volumes else []:
+            found += (
+                [wanted] if wanted in self.machines else [m for m, one in self.machines.items() if one.name == wanted]
+            )
+        return [machine for machine in found if machine not in self.failed_on.get(spec.name.full, ())]
+
+    def _of_applications(self) -> Neighbours:
+        if self._neighbours is None:
+            self._neighbours = Neighbours()
+            for spec in self.units.values():
+                self._neighbours.count(spec, 1)
+        return self._neighbours
 
     def in_pod(self, spec: UnitSpec) -> list[UnitSpec]:
         """The containers of a pod; none for any other unit."""
@@ -546,6 +568,7 @@ def _best_first(spec: UnitSpec, state: Placements) -> Iterable[str]:
     linked = state.linked(spec)
     if linked:
         yield from sorted(linked, key=_ranking(spec, state))
+    yield from state.beside_application(spec)
     if _has_preferences(spec):
         yield from sorted(state.machines, key=_ranking(spec, state))
         return

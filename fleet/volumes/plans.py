@@ -106,6 +106,8 @@ def first_home(state: Placements, specs: list[UnitSpec], volume: str) -> str:
         raise BadRequest(f"no unit keeps {volume} on one machine: it is unused, shared, or of a global unit")
     for member in group:  # it grows
         group += [spec for spec in specs if not any(spec is one for one in group) and _are_tied(spec, member)]
+    for spec in specs:  # the volume belongs beside the others of its application
+        state.set_spec(spec.name.full, spec)
     inside = {spec.name.full for spec in group}
     group = [replace(spec, machine_of=[peer for peer in spec.machine_of if peer not in inside]) for spec in group]
     preferred, reasons = placement.choose(group[0], state).machine, []

@@ -80,6 +80,8 @@ def _checked(call: Call, name: str, search: Search) -> Search:
     if len(search.projects) > PROJECTS_MAX:
         raise BadRequest(f"projects_max: a deployment looks for at most {PROJECTS_MAX} Compose projects")
     if call.keeps_rights:
+        if search.expects_project:
+            raise Forbidden("only administrators adopt data with --adopt-project")
         own = tuple(one for one in search.projects if one.replace("_", "-") == name)
         search = replace(search, project=search.project if search.project in own else "", other_projects=own)
     return replace(search, machines=tuple(map(call.fleet.find_machine, search.machines)))
