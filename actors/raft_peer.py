@@ -16,7 +16,7 @@ from typing import Any
 
 from brain.journal import Opened
 from brain.protocol import EXTERNAL
-from brain.raft import Config, Message, Raft, Role
+from brain.raft import Config, Kind, Message, Raft, Role
 from brain.snapshot import Meta
 from brain.store import Store
 from brain.wal import DamagedLogError
@@ -35,6 +35,7 @@ from .replica.committed import DIVERGED, Committed, CompareLog, Mark
 from .replica.compaction import Compaction
 from .replica.comparison import COMPARE_S, Comparison
 from .replica.expiry import Expiry
+from .replica.handover import Handover
 from .replica.log_writer import LogWriter
 from .replica.membership import Membership
 from .replica.messages import (
@@ -132,6 +133,7 @@ class RaftPeer(Actor):
         self.applier = Applier(self.replica, self.proposals, self.reads, self.watches, self.expiry)
         self.comparison = Comparison(self.replica, self, self.quarantine)
         self.committed = Committed(self.replica, self, ports.disk) if ports.etcd is not None else None
+        self._handover = Handover()
         self._is_pumping = False
         self._last_tick = self._measured_at = 0.0
         self._transferred_at = 0.0  # when a slow disk last made this peer transfer leadership
@@ -221,6 +223,7 @@ class RaftPeer(Actor):
         self.compaction.tick(now)
         self.packing.tick(now)
         self._check_disk(now)
+        self._check_lateness(now)
         if self.committed is not None:
             self.committed.tick(now)
         if now - self._measured_at >= MEASURE_S:
@@ -252,6 +255,16 @@ class RaftPeer(Actor):
             self._transferred_at = now
             logger.warning("the disk has not answered for %g s: transferring leadership", DISK_STALL_S)
             self._on_transfer(TransferLeadership())
+
+    def _check_lateness(self, now: float) -> None:
+        """Transfer leadership after sustained lateness; but first end leases that the successor would start afresh."""
+        self._handover.note_run(self.replica.pumped_at, self.replica.leads)
+        successor = self._handover.successor(self.replica.raft, now)
+        if successor and not self.expiry.misses_machine():
+            self._handover.note_attempt(now)
+            name = self.replica.names().get(successor, successor)
+            logger.warning("this host is too busy to lead: transferring leadership to %s", name)
+            self._on_transfer(TransferLeadership(successor))
 
     # -- the main loop ------------------------------------------------------------------------
 
@@ -301,6 +314,8 @@ class RaftPeer(Actor):
         if self.committed is not None and not self.committed.admits(message):
             return
         self.replica.counters.received(message, self.now())
+        if message.kind == Kind.HEARTBEAT_REPLY:
+            self._handover.note_reply(message, self.now())
         self.replica.raft.step(message)
         self.kick()
 

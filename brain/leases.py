@@ -6,11 +6,16 @@ Keepalives stay in the leader's memory and never enter the log; only revocations
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections import deque
+from collections.abc import Collection, Iterable
 from typing import Final
 
 #: How much faster or slower than real time the log's time may pass, to meet the leader's wall clock.
 SLEW: Final = 0.001
+#: Seconds without a chance to renew from which leases are extended.
+PAUSE_S: Final = 0.5
+#: Pauses that still extend a lease after its TTL has passed.  A renewal that has waited is read between two of them.
+LATE_PAUSES_MAX: Final = 3
 
 
 class LeaseKeeper:
@@ -23,6 +28,10 @@ class LeaseKeeper:
         self._earliest = math.inf  # no deadline is before it
         self._ending: set[int] = set()
         self._proposed: set[int] = set()  # of those, the ones whose revocation has no outcome yet
+        self._unextended: dict[int, float] = {}  # deadlines as they were before pauses extended them
+        self._pauses: deque[float] = deque(maxlen=LATE_PAUSES_MAX + 1)  # when the last ones began
+        self._covered_at = -math.inf
+        self._covered_s = self._counted_s = 0.0  # in which another thread renewed leases: in all, and at the last tick
 
     def lead(self, leases: Iterable[tuple[int, int]], now: float) -> None:
         """Start leading: every ``(lease, ttl_ms)`` gets its full TTL again."""
@@ -32,6 +41,7 @@ class LeaseKeeper:
     def arm(self, lease: int, ttl_ms: int, now: float) -> None:
         """Note that a lease was granted or renewed."""
         self._ending.discard(lease)
+        self._unextended.pop(lease, None)
         self._set(lease, now + ttl_ms / 1000)
 
     def _set(self, lease: int, deadline: float) -> None:
@@ -56,10 +66,32 @@ class LeaseKeeper:
         """Whether a lease's revocation has been proposed, so that it can no longer be renewed."""
         return lease in self._ending
 
-    def forgive(self, seconds: float) -> None:
-        """Extend all deadlines by the length of a pause of this process."""
-        for lease in self._deadlines:
-            self._deadlines[lease] += seconds
+    def cover(self, now: float) -> None:
+        """Note, from another thread, that it has answered the renewals that it serves."""
+        if now - self._covered_at <= PAUSE_S:
+            self._covered_s += now - self._covered_at
+        self._covered_at = now
+
+    def take_covered_s(self) -> float:
+        """Seconds since the last call in which another thread answered renewals."""
+        before, self._counted_s = self._counted_s, self._covered_s
+        return self._counted_s - before
+
+    def forgive(
+        self, seconds: float, now: float = 0.0, served: Collection[int] = frozenset(), covered_s: float = 0.0
+    ) -> None:
+        """Extend deadlines by a pause of this process that ends now; no series of pauses keeps a lease for ever.
+
+        The leases in ``served`` could be renewed for ``covered_s`` of that time.
+        """
+        self._pauses.append(now - seconds)
+        for lease, deadline in self._deadlines.items():
+            lost_s = seconds - covered_s if lease in served else seconds
+            if lease in self._ending or (lease in served and lost_s <= PAUSE_S):
+                continue
+            promised = self._promised.get(lease, -math.inf)
+            if max(self._unextended.setdefault(lease, deadline), promised) > self._pauses[0]:
+                self._deadlines[lease] = max(deadline, promised) + lost_s
 
     def due(self, now: float) -> list[int]:
         """Leases to revoke now; each is returned once until :meth:`settled`."""
@@ -92,6 +124,7 @@ class LeaseKeeper:
                 self._ending.discard(lease)
                 self._deadlines.pop(lease, None)
                 self._promised.pop(lease, None)
+                self._unextended.pop(lease, None)
 
 
 class LogClock:

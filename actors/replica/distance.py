@@ -32,10 +32,15 @@ def leases_to_extend(store: Store, ttl_ms: int) -> list[int]:
     """The leases of machines with a shorter TTL; none while a voter's version cannot extend them."""
     if ttl_ms <= LEASE_S * 1000:
         return []
-    short = [item.lease for item in _items(store, ALIVE) if item.lease and store.leases[item.lease].ttl_ms < ttl_ms]
+    short = [lease for lease in machine_leases(store) if store.leases[lease].ttl_ms < ttl_ms]
     if short and older_voters((item.value for item in _items(store, MACHINES)), EXTENDS_LEASES):
         return []
     return short
+
+
+def machine_leases(store: Store) -> list[int]:
+    """The leases that keep machines alive."""
+    return [item.lease for item in _items(store, ALIVE) if item.lease]
 
 
 def _items(store: Store, prefix: bytes) -> list[Item]:

@@ -10,16 +10,18 @@ from typing import Any, Final
 
 from brain import commands
 from brain.commands import Command
-from brain.leases import LeaseKeeper
+from brain.leases import PAUSE_S, LeaseKeeper
 from brain.store import StoreError
 
+from ..local.lease import KEEP_ALIVE_SHARE
+from .distance import machine_leases
 from .messages import NO_LEADER, Propose, ReplicaError, StateHash
 from .proposals import Proposals
 from .reads import Reads
 from .state import Replica, Runtime
 
-#: A gap between ticks longer than this is a pause of the process, which does not count against leases.
-PAUSE_S: Final = 0.5
+#: Seconds by which a machine's renewal is overdue when the machine may be lost.
+SILENT_S: Final = 0.5
 #: Seconds that a quorum has to confirm the leader before leases are kept alive.
 KEEP_ALIVE_S: Final = 2.0
 #: Timeout, in seconds, of the commands that the leader proposes itself.
@@ -44,10 +46,11 @@ class Expiry:
 
     def tick(self, gap: float) -> None:
         """Propose what is due; ``gap`` is the time since the last tick, in seconds."""
-        if gap > PAUSE_S:  # this process was paused, and could not renew leases
-            self._leases.forgive(gap)
         if not self._replica.leads:
             return
+        covered_s = self._leases.take_covered_s()
+        if gap > PAUSE_S:  # only the stand-in could renew leases, and only those of machines
+            self._leases.forgive(gap, self._runtime.now(), set(machine_leases(self._replica.store)), covered_s)
         due = [] if self._is_revoking else self._leases.due(self._runtime.now())
         if due:
             self._runtime.start_task(self._revoke_leases(due))
@@ -122,8 +125,11 @@ class Expiry:
         """Renew leases; their TTLs in milliseconds, 0 for one that has expired.  Leader only.
 
         A quorum confirms first that this peer still leads: a deposed leader could promise time that
-        its successor does not give.
+        its successor does not give.  The leases do not end meanwhile.
         """
+        for lease in leases:
+            if not self._leases.is_ending(lease):
+                self.arm(lease)
         term = self._replica.raft.term
         await self._reads.confirmed(KEEP_ALIVE_S)
         if not self._replica.leads or self._replica.raft.term != term:  # another leader tracks the leases now
@@ -151,6 +157,10 @@ class Expiry:
             for lease, held in leases
             if held.ttl_ms * (1 - share) - self._leases.left_ms(lease, now) >= seconds * 1000
         }
+
+    def misses_machine(self) -> bool:
+        """Whether a machine that still has its lease has stopped renewing it."""
+        return not self.overdue(SILENT_S, KEEP_ALIVE_SHARE).isdisjoint(machine_leases(self._replica.store))
 
     # -- the log's time --------------------------------------------------------------------------
 

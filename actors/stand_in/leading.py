@@ -78,6 +78,7 @@ class Leading:
             return
         del self._rounds[number]
         self._doubted_at = None
+        one.keeper.cover(now)
         for renewal in one.renewals:
             renewal.done({str(lease): _renew(replica, one.keeper, lease, now) for lease in renewal.leases})
 

@@ -22,6 +22,7 @@ from ..agent.agent import Voters
 from ..agent.server import is_known
 from ..host_actors import HostActors
 from ..local.lease import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, MachineLease
+from ..replica.handover import ALL_RECEIVED
 from ..replica.state import Replica
 from . import frames
 from .frames import Answer, Request, Send, Ttls
@@ -38,8 +39,6 @@ LINGER_S = 0.5
 HUNG_S = 15.0
 #: Renewals of other machines that are taken in one tick.
 RENEWALS_MAX = 5_000
-#: ``index`` of a reply to a heartbeat: all appends before it have arrived, so the leader need not repeat them.
-_ALL_RECEIVED = 2**62
 _AGENT = agent_sender("")
 
 
@@ -181,7 +180,7 @@ class StandIn:
         if message.kind == Kind.HEARTBEAT_REPLY:
             self._leading.confirmed(replica, message, self._now())
         elif EXTERNAL not in replica.raft.config.voters:
-            fields = replica.machine, message.frm, message.term, _ALL_RECEIVED
+            fields = replica.machine, message.frm, message.term, ALL_RECEIVED
             self._send(message.frm, frames.of_message(Message(Kind.HEARTBEAT_REPLY, *fields, context=message.context)))
 
     def _on_request(self, replica: Replica, sender: str, request: Request) -> None:
