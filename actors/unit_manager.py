@@ -157,6 +157,8 @@ class UnitManager(Actor):
         runner = self._runner
         if runner is not None:
             self.workload.open(runner, self._obeys_lease, self.in_turn(self._on_event))
+            if self._spec is not None and self._spec.application and self._spec.type != "oneshot":
+                self.workload.handle.keep_volumes()
         elif self.placement is None:
             self._owner.offer(Gone(self.unit))
         else:

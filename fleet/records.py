@@ -371,7 +371,7 @@ class FormerVolume(Record, frozen=True):
     volume: str
     units: tuple[str, ...]
     since: float  # seconds since 1970
-    was_restored: bool = False  # the units have a backup in its place, not an empty volume
+    was_restored: bool = False  # a backup or a copy has taken its place, not an empty volume
     is_set_aside: bool = False  # until then, its machine has the data under the former name
 
 
@@ -439,7 +439,7 @@ class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
     copy_of: str = ""  # of an import: the volume on the target that it copies, instead of a client's data,
     stamp: str = ""  # and the state in which that was found
     is_automatic: bool = False  # the scheduler has begun it, for a unit with MovableVolumes=
-    sets_aside: bool = False  # a restore on another machine: the data on the source becomes an old copy
+    sets_aside: bool = False  # the volumes are movable: data that stays on the source becomes an old copy
     application: str = ""  # whose restore it is a part of
     is_held: bool = False  # it stops no unit until that restore lets it proceed,
     is_staged: bool = False  # although its data has arrived

@@ -261,6 +261,10 @@ class Handle(Protocol):
     def remember(self, notes: dict[str, Any]) -> None:
         """Keep notes for the next host process; a new ``invocation`` among them begins a new run."""
 
+    def keep_volumes(self) -> None:
+        """Hand volumes without a name from each container to the next; processes have none."""
+        return
+
     def find_main(self, pid_file: str, guess: bool) -> None:
         """Search for the main process of a forking service; ``MainFound`` follows."""
 

@@ -6,6 +6,7 @@ A driver only translates between the unit and its runner; it keeps no state.  Th
 
 from __future__ import annotations
 
+import dataclasses
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -155,9 +156,10 @@ class ContainerDriver(Driver):
         if not action.step.startswith("start."):
             return Inside(action.command.expand(environment), environment)
         labels = {"argosy.generation": str(context.notes.fence)}
-        return arguments.run_arguments(
+        run = arguments.run_arguments(
             container, context.unit, environment, labels, ports, context.container_secrets, of_service
         )
+        return dataclasses.replace(run, movable_volumes=tuple(self.spec.movable_volumes))
 
     def _on_machine(self, service: Service, action: Run, context: CommandContext) -> Process:
         """A command of [Service]; the control group's limits are the container's."""

@@ -79,6 +79,11 @@ class UpdateMirror:
         item = self.items(UPDATES).get(key_of(UPDATES, self._identity.id))
         return UpdateStatus.load(item.value) if item is not None else None
 
+    @property
+    def has_volumes(self) -> bool:
+        """Whether units keep data on this machine."""
+        return bool(self._volumes.items)
+
     def units_left(self) -> tuple[str, ...]:
         """Units that are placed on this machine, still have a state on it, or whose data is being moved from it."""
         placed = {names_in(PLACES, key)[1] for key in self.items(self._placements)}

@@ -20,6 +20,7 @@ from fleet.records import BY_UPDATER, LOCKS, ORDERS, UPDATES, Drain, UpdateResul
 from fleet.updates import states, waves
 from fleet.updates.release import Statement
 from fleet.updates.states import Decision, Facts, State, Step
+from fleet.volumes.movable import SETTLE_S
 from fleet.withdrawal import CONFIRM_S_MAX
 from kernel._aliases import keep_old_names
 from kernel.actor import Ref, handles
@@ -88,6 +89,7 @@ class Updater(StoreClient):
         self._again_at = 0.0  # Unix time of the next attempt after a drain that did not finish
         self._no_quorum = ""
         self._publishing = False
+        self._last_units: tuple[tuple[str, ...], float] = (), 0.0  # on this machine, and when they were seen
 
     @property
     def has_slots(self) -> bool:
@@ -194,6 +196,12 @@ class Updater(StoreClient):
             self._group = self._stored.subscription().group
         return next((claim for claim in claims if claim.group == self._group), Claim(self._group, "", ""))
 
+    def _units_left(self) -> tuple[str, ...]:
+        if left := self._stored.units_left():
+            self._last_units = left, self.now()
+        units, seen = self._last_units
+        return units if self._stored.has_volumes and self.now() - seen < SETTLE_S else left
+
     def _facts(self, claim: Claim) -> Facts:
         now, policy, (orders, _) = self._ports.clock.wall(), self._stored.policy(), self._stored.orders()
         target, running, last = self._target(), self._slots.running, self._boot.last
@@ -213,7 +221,7 @@ class Updater(StoreClient):
             else "",
             draining=orders.drain is not None,
             drained_by_operator=orders.drain is not None and orders.drain.by != BY_UPDATER,
-            left=self._stored.units_left(),
+            left=self._units_left(),
             drained_for=self.now() - self._drain_began,
             drain_limit=policy.drain_limit + STOP_S,
             leads=self._health.leads,

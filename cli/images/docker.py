@@ -69,6 +69,14 @@ def present(images: list[str]) -> dict[str, Present]:
     return {names.canonical(tag): one for one in found for tag in one.repo_tags or ()}
 
 
+def volumes(image: str) -> list[str]:
+    """The paths that an image declares with VOLUME."""
+    done = _run("image", "inspect", "--format={{json .Config}}", "--", image)
+    if done.returncode:
+        raise ImageError(f"{image} cannot be examined: {done.stdout.strip()}")
+    return list((msgspec.json.decode(done.stdout.splitlines()[-1]) or {}).get("Volumes") or ())
+
+
 def save(image: str, path: Path) -> None:
     """Write an image to an archive."""
     done = _run("image", "save", f"--output={path}", "--", image)

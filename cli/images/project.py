@@ -38,12 +38,14 @@ def fix_images(
     dry_run: bool,
     refresh: bool = False,
     secrets: Mapping[str, bytes] | None = None,
+    sources: dict[str, str] | None = None,
 ) -> list[UnitFile]:
     """The files of an application with the digests of all images, as far as they can be found; exits on an error.
 
     Built images get tags of the application, and so do those that are in the client's engine and in no registry.  A
     stored unit keeps its digest for the tag of a registry, unless ``refresh`` or its ``Pull=`` asks for the newest.
-    ``secrets``: the project's, for the arguments of builds.
+    ``secrets``: the project's, for the arguments of builds.  ``sources`` receives, for each image that comes from the
+    client's engine, its name there.
     """
     builder = _Builder(session, application, dry_run, secrets or {})
     files = [builder.built(file) for file in files]
@@ -55,7 +57,9 @@ def fix_images(
             pins[one.unit] = built
         else:
             wanted.append(Wanted(one.unit, one.image, _pull(one.container.pull, refresh)))
-    pins |= _resolve(session, application, wanted, dry_run) if wanted else {}
+    pins |= _resolve(session, application, wanted, dry_run, builder.sources) if wanted else {}
+    if sources is not None:
+        sources |= builder.sources
     return [with_pins(file, own, lambda one: pins.get(one.unit, "")) for file, own in zip(files, named, strict=True)]
 
 
@@ -63,13 +67,16 @@ def _pull(policy: str, refresh: bool) -> Pull:
     return Pull.NEVER if policy == "never" else Pull.ALWAYS if refresh or policy != "missing" else Pull.MISSING
 
 
-def _resolve(session: ClientSession, application: str, wanted: list[Wanted], dry_run: bool) -> dict[str, str]:
+def _resolve(
+    session: ClientSession, application: str, wanted: list[Wanted], dry_run: bool, sources: dict[str, str]
+) -> dict[str, str]:
     """The image of each unit."""
     seconds = max(session.timeout, RESOLVE_S * len({one.image for one in wanted}))
     found = msgspec.convert(session.call(image_verbs.RESOLVE(application, wanted), seconds), Resolution)
     answers = dict(zip(wanted, found.images, strict=True))
     local = {one.image for one, got in answers.items() if "@" not in got.image or names.is_borrowed(got.image)}
     own = _borrow(session, application, sorted(local), found.architectures, dry_run) if local else {}
+    sources |= {pinned: image for image, pinned in own.items()}
     answers |= {one: Resolved(own[one.image]) for one in wanted if one.image in own}
     for image, answer in dict.fromkeys((one.image, answer) for one, answer in answers.items() if answer.reason):
         if "@" in answer.image:
@@ -113,6 +120,8 @@ class _Builder:
         self._by_file: dict[Path, str] = {}
         #: the built images by their ImageTag=
         self.by_tag: dict[str, str] = {}
+        #: their names in the client's engine
+        self.sources: dict[str, str] = {}
 
     def built(self, file: UnitFile) -> UnitFile:
         """The file with the images that it has built."""
@@ -143,6 +152,8 @@ class _Builder:
             default = build_file.default_tag(name)
             tag = image_prefix(self._application) + default.removeprefix("localhost/")
             local = [tag, *(one for one in wanted.tags if one != default)]
-        outcome = _push(self._session, name, docker.build(name, wanted, folder, local), tag, self._dry_run)
+        source = docker.build(name, wanted, folder, local)
+        outcome = _push(self._session, name, source, tag, self._dry_run)
+        self.sources[outcome.pinned] = source
         self.by_tag |= dict.fromkeys(map(names.canonical, local), outcome.pinned)
         return outcome.pinned

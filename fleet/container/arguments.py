@@ -254,6 +254,7 @@ class ContainerRun:
     secrets: tuple[tuple[secrets.Secret, bytes], ...] = ()  # as files
     preparation: Preparation = Preparation()
     networking: Networking = Networking()
+    movable_volumes: tuple[str, ...] = ()
 
 
 def run_arguments(

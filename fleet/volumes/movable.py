@@ -13,6 +13,9 @@ from .operations import RUNNING_MAX
 
 #: Seconds after which a move that has failed is tried again; each attempt may stop the unit.
 AGAIN_S = 120.0
+#: Seconds for which a drained machine that still has volumes must stay empty: the move for a unit that has followed
+#: another begins only after its stop, and a unit returns after a move that has failed.
+SETTLE_S = 2.0
 
 
 def by_machine(spec: UnitSpec, state: Placements) -> dict[str, list[str]]:

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import hashlib
 import re
+from collections.abc import Iterable
 
+from ..images import names
 from ..unitfile.spec import UnitSpec
 
 #: The most volumes of one image that get names.
@@ -16,6 +18,40 @@ PATHS_MAX = 16
 _PATH_CHARS_MAX = 60
 #: What ``Volume=`` takes literally.
 _PATH = re.compile(r"(/[\w.+@=~-]+( [\w.+@=~-]+)*){1,32}")
+#: Folders whose files a new container does not need.
+_SCRATCH = re.compile(r"(/var)?/(tmp|run)(/.*)?|/var/cache(/.*)?|.*/node_modules")
+#: Databases, by the names of their images, and by the folders of images derived from them.
+_DATABASE = re.compile(
+    r"(.*/)?(postgres(ql)?|postgis|pgvector|timescaledb(-ha)?|mysql(-server)?|mariadb|percona(-server)?|mongo(db)?"
+    r"|couchdb|couchbase|influxdb|cassandra|scylla|neo4j|clickhouse(-server)?|arangodb|rethinkdb|minio)([:@].*)?"
+)
+_DATABASE_PATH = re.compile(
+    r"(/var/lib/(postgresql|mysql|cassandra|clickhouse|influxdb2?)|/bitnami/(postgresql|mysql|mariadb|mongodb)"
+    r"|/opt/couchdb/data|/var/opt/mssql|/data/db)(/.*)?"
+)
+#: Volumes of databases without their data; MongoDB uses the first only in the configuration servers of shards.
+_INCIDENTAL = re.compile(r"/data/configdb|/logs|/var/log(/.*)?|/docker-entrypoint-\w+\.d")
+
+
+def is_scratch(path: str) -> bool:
+    """Whether a volume at this path holds no data, so that each container gets a new one."""
+    return _SCRATCH.fullmatch(path) is not None
+
+
+def is_database(image: str, paths: Iterable[str]) -> bool:
+    """Whether volumes at these paths are known to hold a database, for which an empty start is worse than none."""
+    is_known = _DATABASE.fullmatch(image.rpartition("/")[0] if names.is_borrowed(image) else image) is not None
+    return any(_DATABASE_PATH.fullmatch(path) or (is_known and not _INCIDENTAL.fullmatch(path)) for path in paths)
+
+
+def fate(waits: bool) -> str:
+    """What becomes of a movable volume, for a plan."""
+    if waits:
+        return "a drain moves it along; if its machine is lost, the service waits for that, or for a restore"
+    return (
+        "a drain moves it along; if its machine is lost, the service starts empty on another "
+        "(a named volume would make it wait)"
+    )
 
 
 def can_name(path: str) -> bool:

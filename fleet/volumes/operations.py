@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from ..records import VolumeCopy, VolumeOperation, VolumePhase
 from ..sizes import format_size
+from . import old_copies
 from .usage import contains
 
 #: The maximum number of concurrent operations, and of volumes in one operation.
@@ -79,6 +80,8 @@ class Work(Enum):
 def holds(operation: VolumeOperation) -> bool:
     """Whether an operation prevents units from using its volumes on the source."""
     order = _ORDER[operation.kind]
+    if operation.is_automatic and not operation.placed:
+        return not operation.phase.is_over
     return operation.phase in (*order[order.index(STOPPING) :], UNDOING)
 
 
@@ -220,9 +223,20 @@ def _complete(operation: VolumeOperation, facts: Facts) -> Update:
                 copies[operation.source, volume] = None
     if operation.kind == "move":
         done = replace(done, leftovers=(operation.source, operation.target))
+    elif operation.sets_aside:
+        old = _old_copies(operation)
+        copies |= old
+        done = replace(done, notes=tuple(f"{operation.source_name} keeps the old data as {name}" for _, name in old))
     elif operation.source and not operation.replaces:  # what is overwritten may be shared with the source
         done = replace(done, notes=(f"the old data on {operation.source_name} is not deleted, and no unit uses it",))
     return Update(done, copies)
+
+
+def _old_copies(operation: VolumeOperation) -> dict[tuple[str, str], VolumeCopy | None]:
+    """The records of what stays on the source: a movable volume may return there, and must not find it."""
+    left = VolumeCopy(operation.source_name, operation.units)
+    named = (old_copies.of(volume, left, operation.began, was_restored=True) for volume in operation.copied)
+    return {(operation.source, name): copy for name, copy in named}
 
 
 def _tidy(operation: VolumeOperation, facts: Facts) -> Update | Work:
@@ -240,7 +254,8 @@ def _tidy(operation: VolumeOperation, facts: Facts) -> Update | Work:
         if machine == operation.target:
             return Work.TIDY_TARGET
         if operation.target not in facts.alive:
-            return tidied(operation, machine, f"{operation.target_name}, which has the new copy, was lost")
+            kept = tidied(operation, machine, f"{operation.target_name}, which has the new copy, was lost")
+            return Update(kept.operation, _old_copies(operation) if operation.sets_aside else {})
         return Work.TIDY_SOURCE
     return Work.WAIT
 

@@ -243,10 +243,10 @@ class Engine:
         """Send a signal to a container."""
         self.call(SIGNAL_S_MAX, lambda client: client.kill(container, number))
 
-    def remove(self, container: str, force: bool) -> None:
-        """Remove a container and its anonymous volumes; one that does not exist is no error."""
+    def remove(self, container: str, force: bool, keeps_volumes: bool = False) -> None:
+        """Remove a container and, by default, its anonymous volumes; one that does not exist is no error."""
         try:
-            self.call(CHANGE_S_MAX, lambda client: client.remove_container(container, v=True, force=force))
+            self.call(CHANGE_S_MAX, lambda client: client.remove_container(container, v=not keeps_volumes, force=force))
         except Missing:
             return
         except Refused as error:

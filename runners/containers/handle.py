@@ -40,6 +40,7 @@ from ..units.sessions import UnitSession
 from .engine import ContainerState, EngineUnavailable, Refused
 from .engine_calls import BackOff
 from .engine_log import Tail, write_note
+from .kept_volumes import KeptVolumes
 from .machine_commands import MachineCommands, Owner
 from .record import REMOVED, UNIT, ContainerContext, ContainerRecord, RunningContainer
 from .session import ContainerSession
@@ -66,6 +67,7 @@ class ContainerHandle(Handle):
         self._ready = False  # Hello was reported; until then there is nothing to command
         self._folder = context.folder(unit)
         self._record = ContainerRecord.read(self._folder).in_boot(context.boot_id)
+        self._volumes = KeptVolumes(self._engine, unit, self._folder)
         self._current: ContainerState | None = None
         self._stale: list[str] = []  # running containers of other runs
         self._start: ContainerStart | None = None
@@ -89,7 +91,14 @@ class ContainerHandle(Handle):
             self._commands.run(step, command)
         elif self._start is None:  # else the answer to that start is the answer to this one
             self._start = ContainerStart(
-                self._context, self.unit, step, command, self._record, self.is_fenced, weakly(self._report)
+                self._context,
+                self.unit,
+                step,
+                command,
+                self._record,
+                self.is_fenced,
+                weakly(self._report),
+                self._volumes,
             )
             self._spawn(self._run_container(self._start))
 
@@ -135,6 +144,9 @@ class ContainerHandle(Handle):
             self._record.ends = {}
         self._record.notes = dict(notes)
         self._record.save(self._folder)
+
+    def keep_volumes(self) -> None:
+        self._volumes.enable()
 
     def find_main(self, pid_file: str, guess: bool) -> None:
         """The main process of a container is its first."""
@@ -301,7 +313,7 @@ class ContainerHandle(Handle):
     async def _remove(self, container: str) -> None:
         """Remove a container that ended; what cannot be removed now does not matter before the next start."""
         try:
-            await self._call(lambda: self._engine.remove(container, False))
+            await self._call(lambda: self._volumes.remove_container(container, False))
         except Refused:
             pass
 
@@ -433,7 +445,7 @@ class ContainerHandle(Handle):
         for container in [current.id] if current is not None else list(self._stale):
             try:
                 if current is None and number == signal.SIGKILL:
-                    await self._call(partial(self._engine.remove, container, True))
+                    await self._call(partial(self._volumes.remove_container, container, True))
                     self._stale.remove(container)
                 else:
                     own = current.stop_signal if current is not None and number == signal.SIGTERM else ""
@@ -450,7 +462,7 @@ class ContainerHandle(Handle):
             try:
                 async with self._calls.lock(self.unit):
                     for seen in await self._call(lambda: self._engine.labelled(self._labels)):
-                        await self._call(partial(self._engine.remove, seen.id, True))
+                        await self._call(partial(self._volumes.remove_container, seen.id, True))
                 break
             except (EngineUnavailable, Refused):
                 await back_off.pause()

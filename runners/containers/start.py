@@ -14,6 +14,7 @@ from fleet.workloads import EngineSilent, Event, Pulled, Pulling
 from ..images.pull import Cancelled, ImagePull, shown
 from .engine import INVOCATION, STEP, ContainerState, EngineUnavailable, Missing, Refused
 from .engine_calls import BackOff
+from .kept_volumes import KeptVolumes
 from .networking import Connector
 from .preparation import Preparer
 from .record import FENCED, GENERATION, MACHINE, UNIT, ContainerContext, ContainerRecord
@@ -40,6 +41,7 @@ class ContainerStart:
         record: ContainerRecord,
         fenced: bool,
         report: Callable[[Event], None],
+        volumes: KeptVolumes | None = None,
     ) -> None:
         self.step = step
         self.cancelled = 0  # by this signal
@@ -56,6 +58,7 @@ class ContainerStart:
         self._report = report
         self._image = ImagePull(context.calls, context.images, unit)
         self._preparer = Preparer(self._engine, wanted, self._unit_labels)
+        self._volumes = volumes or KeptVolumes(self._engine, unit, context.folder(unit))
         self._connector = Connector(context, unit, wanted.networking)
 
     def cancel(self, number: int) -> None:
@@ -148,7 +151,7 @@ class ContainerStart:
                 kept = seen
                 continue
             try:
-                self._engine.remove(seen.id, force=not ours)
+                self._volumes.remove_container(seen.id, force=not ours)
             except Refused as error:  # it runs after all
                 if error.status != 409:
                     raise
@@ -170,7 +173,8 @@ class ContainerStart:
         options = dict(create.get("HostConfig", {}))
         options["SecurityOpt"] = [_with_profile(option) for option in options.get("SecurityOpt", [])]
         mounts = self._context.secrets.write(self._unit, self._wanted.secrets)
-        options["Mounts"] = [*options.get("Mounts", []), *mounts]
+        kept = self._volumes.mounts(create, self._wanted.movable_volumes)
+        options["Mounts"] = [*options.get("Mounts", []), *mounts, *kept]
         return {**create, "Labels": labels, "Env": env, "HostConfig": options}
 
     def _check_owner(self, name: str) -> None:

@@ -124,7 +124,8 @@ class PulledImages(EngineImages):
         known = _of_repository(image, found.get("RepoDigests"))
         digest = names.split(min(known))[2] if known else ""
         was_pulled = _Entry(names.canonical(image), found["Id"]) in self._entries()
-        return LocalImage(digest, is_in_registry=digest != found["Id"] or was_pulled)
+        volumes = tuple((found.get("Config") or {}).get("Volumes") or ())
+        return LocalImage(digest, is_in_registry=digest != found["Id"] or was_pulled, volumes=volumes)
 
     def registry_digest(self, image: str, login: dict[str, str] | None) -> str:
         def ask(client: Any) -> str:

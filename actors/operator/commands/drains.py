@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 from msgspec.structs import replace
 
-from fleet.records import ORDERS, Drain, VolumeOperation, VolumePhase
+from fleet.records import ORDERS, VOLUMES, Drain, key_of
 from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements
 from fleet.unitfile.spec import UnitSpec
@@ -48,7 +48,12 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
     order = Drain(round(now, 3), round(now + deadline_s, 3), args.reason)
     revision = await change_orders(call, machine, lambda orders: replace(orders, drain=order))
     if not args.no_block:
-        await _wait_until_empty(call, machine, revision, call.actor.now() + args.within)
+        deadline, own = call.actor.now() + args.within, key_of(VOLUMES, machine, "")
+        await _wait_until_empty(call, machine, revision, deadline)
+        while any(key.startswith(own) for key in fleet.items(VOLUMES)) and await call.until(
+            lambda: _is_busy(fleet, machine) or None, movable.SETTLE_S
+        ):
+            await _wait_until_empty(call, machine, revision, deadline)
     return Drained(fleet.machine_name(machine), sorted(call.fleet.units_on(machine)))
 
 
@@ -56,8 +61,7 @@ async def _wait_until_empty(call: Call, machine: str, revision: int, deadline: f
     fleet, pause = call.fleet, STUCK_CHECK_S
 
     def is_empty() -> bool | None:
-        is_busy = fleet.has_units(machine) or _moving(fleet, machine)
-        return (not is_busy and fleet.revision(ORDERS) >= revision) or None
+        return (not _is_busy(fleet, machine) and fleet.revision(ORDERS) >= revision) or None
 
     while not await call.until(is_empty, min(pause, deadline - call.actor.now())):
         began = call.actor.now()
@@ -71,19 +75,14 @@ async def _wait_until_empty(call: Call, machine: str, revision: int, deadline: f
         pause = max(STUCK_CHECK_S, STUCK_CHECK_REST * (call.actor.now() - began))
 
 
+def _is_busy(fleet: FleetMirror, machine: str) -> bool:
+    return fleet.has_units(machine) or bool(_moving(fleet, machine))
+
+
 def _moving(fleet: FleetMirror, machine: str) -> list[str]:
     """The volumes that are following their units from a machine."""
     operations = inventory.volume_operations(fleet.items)
-    return [
-        one.volume for one in operations if one.is_automatic and one.source == machine and not _is_settled(fleet, one)
-    ]
-
-
-def _is_settled(fleet: FleetMirror, operation: VolumeOperation) -> bool:
-    """Whether an operation is over, and no unit is about to return to the source because it has failed."""
-    if operation.phase is not VolumePhase.FAILED:
-        return operation.phase.is_over
-    return fleet.has_units(operation.source) or fleet.wall() - operation.since > STUCK_CHECK_S
+    return [one.volume for one in operations if one.is_automatic and one.source == machine and not one.phase.is_over]
 
 
 async def undrain(call: Call, args: MachineArguments) -> Drained:

@@ -124,6 +124,24 @@ class Resolution(Struct, frozen=True):
     architectures: list[str]  # of the machines
 
 
+class VolumesArguments(ApplicationArguments, frozen=True, kw_only=True):
+    """Find the volumes that the image of some units declares."""
+
+    image: Annotated[str, Meta(pattern=r"^[\w./:@\[\]-]{1,1000}\Z")]
+    units: Annotated[list[str], Meta(max_length=NAMES_MAX)] = []
+    may_pull: bool = True
+    platform: Annotated[str, Meta(pattern=r"^[\w./-]{0,100}\Z")] = ""
+
+
+class Declared(Struct, frozen=True):
+    """The answer to ``image.volumes``."""
+
+    paths: list[str] = []
+    pulled_by: str = ""  # the machine that is still pulling the image: ask again
+    reason: str = ""  # why the image cannot be examined,
+    deployed: dict[str, list[str]] = {}  # and then by unit, the mount points of its movable volumes
+
+
 class NamesArguments(Arguments, frozen=True):
     """Images by their names in an engine."""
 
@@ -159,6 +177,7 @@ PUSH = Verb("image.push", PushArguments)
 LIST = Verb("image.list", ApplicationArguments)
 PRUNE = Verb("image.prune", PruneArguments)
 RESOLVE = Verb("image.resolve", ResolveArguments)
+VOLUMES = Verb("image.volumes", VolumesArguments)
 UNUSED = Verb("image.unused", NamesArguments)
 SURVEY_HERE = Verb("host.survey-image", ClaimArguments)
 CLAIM_HERE = Verb("host.claim-image", ClaimArguments)

@@ -12,6 +12,7 @@ from fleet.volumes.movable import AGAIN_S
 from kernel.backups import Snapshot
 from kernel.sim import Faults, World
 
+from ..fleet import Fleet
 from ..notify.test_notifier import Scene
 from .test_volume_operations import fail_in
 
@@ -35,6 +36,10 @@ class Site(Scene):
         super().__init__(world, 3, 2)
         self.fleet.do("machine.metadata", machine="a1", metadata={"pool": "yes", "first": "yes"})
         self.fleet.do("machine.metadata", machine="a2", metadata={"pool": "yes"})
+
+    def _equip(self, fleet: Fleet) -> None:
+        super()._equip(fleet)
+        fleet.has_engines = True
 
     def define(self, name: str, text: str) -> None:
         self.fleet.do("unit.submit", files=[{"name": name, "content": text}], replace=True)

@@ -1,0 +1,87 @@
+"""Gives the volumes that the images of an application declare their names, with a drop-in for each unit."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+
+import msgspec
+from msgspec.structs import replace
+
+from actors.images.pins import Named, named_images
+from actors.operator.arguments import DropIn, UnitFile
+from actors.operator.verbs import image as image_verbs
+from actors.operator.verbs.image import Declared
+from fleet.apps import image_volumes
+from fleet.apps.project import Note
+from fleet.images import names
+from fleet.unitfile import secrets
+
+from ..session import FAILED, TIMED_OUT, ClientSession, die, warn
+from . import docker
+
+#: The name of the drop-in.
+DROP_IN = "~image-volumes"
+#: Seconds for one answer of the cluster, and for the pull of one image.
+ANSWER_S, PULL_S = 60.0, 3600.0
+
+
+def keep_volumes(
+    session: ClientSession, files: list[UnitFile], application: str, sources: Mapping[str, str]
+) -> tuple[list[UnitFile], list[Note]]:
+    """The files with those volumes, and notes for the plan.  ``sources``: see ``fix_images``."""
+    named, notes = [named_images(file) for file in files], list[Note]()
+    users: dict[str, list[Named]] = {}
+    for one in (one for of_file in named for one in of_file.values() if not one.container.is_pod):
+        users.setdefault(one.image, []).append(one)
+    declared = {
+        image: _examine(sources[image]) if image in sources else _ask(session, application, units)
+        for image, units in users.items()
+    }
+
+    def completed(one: Named | None, parts: list[DropIn]) -> list[DropIn]:
+        if one is None or one.container.is_pod:
+            return parts
+        found = declared[one.image]
+        text, said = image_volumes.keep(one.spec, found.deployed.get(one.unit, found.paths), found.reason)
+        notes.extend(said)
+        return [*parts, DropIn(DROP_IN, text)] if text else parts
+
+    changed = [
+        replace(
+            file,
+            dropins=completed(own.get(""), file.dropins),
+            instances={name: completed(own.get(name), parts) for name, parts in file.instances.items()},
+        )
+        for file, own in zip(files, named, strict=True)
+    ]
+    return changed, list(dict.fromkeys(notes))
+
+
+def _examine(image: str) -> Declared:
+    try:
+        return Declared(docker.volumes(image))
+    except docker.ImageError as error:
+        die(str(error), FAILED)
+
+
+def _ask(session: ClientSession, application: str, units: list[Named]) -> Declared:
+    """Ask the cluster about the image of some units, and wait while it pulls that."""
+    image, container = units[0].image, units[0].container
+    if not image:
+        return Declared(reason="its name differs between instances or machines")
+    has_source = names.is_reserved(image) or (container.pull != "never" and secrets.registry_of(image) != "localhost")
+    command = image_verbs.VOLUMES(
+        application, image=image, units=[one.unit for one in units], may_pull=has_source, platform=container.platform
+    )
+    deadline, puller = time.monotonic() + PULL_S, ""
+    while (found := msgspec.convert(session.call(command, max(session.timeout, ANSWER_S)), Declared)).pulled_by:
+        if time.monotonic() > deadline:
+            die(
+                f"{found.pulled_by} has not pulled {image} within {PULL_S / 60:.0f} minutes; nothing was changed",
+                TIMED_OUT,
+            )
+        if found.pulled_by != puller:
+            puller = found.pulled_by
+            warn(f"{puller} is pulling {names.shortened(image)}, to find the volumes that it declares")
+    return found

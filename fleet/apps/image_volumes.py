@@ -1,0 +1,71 @@
+"""Decides which volumes of an image a unit of an application keeps, and explains that for the plan.  Pure."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterable
+
+from ..container.section import mounted_at
+from ..unitfile.spec import UnitSpec
+from ..volumes import of_images
+from .project import Note, scoped
+
+
+def keep(spec: UnitSpec, declared: Iterable[str], why_unknown: str = "") -> tuple[str, list[Note]]:
+    """The drop-in for a container whose image declares these volumes, and notes.
+
+    ``why_unknown``: the image could not be examined, and the volumes are those that the unit has had so far.
+    """
+    container, service = spec.container, spec.name.prefix.removeprefix(f"{spec.application}-")
+    assert container is not None
+    taken = {*mounted_at(container), *(file.target for file in spec.files)}
+    paths = sorted(
+        path for path in set(map(_normal, declared)) - set(map(_normal, taken)) if not of_images.is_scratch(path)
+    )
+    if spec.type == "oneshot":
+        return "", [Note(service, f"it is a job, so each run gets a new volume at {_shown(paths)}")] if paths else []
+    knows_mounts = container.late_keys.isdisjoint(("Volume", "Mount", "Tmpfs"))
+    kept = [path for path in paths if knows_mounts and of_images.can_name(path)][: of_images.PATHS_MAX]
+    notes, only_here = [], "only while the service stays on its machine"
+    if why_unknown:
+        text = f"its image could not be examined ({why_unknown}); a new VOLUME in it is kept {only_here}"
+        notes.append(Note(service, text, is_warning=True))
+    if others := [path for path in paths if path not in kept]:
+        text = f"its image's volume at {_shown(others)} is kept {only_here}; mount a named volume there"
+        notes.append(Note(service, text, is_warning=True))
+    if not kept:
+        return "", notes
+    stem, replica = re.sub(r"[^\w.-]", "-", service), "%i" if "@" in spec.name.full else "1"
+    volumes = {path: scoped(spec.application, of_images.name_of(stem, replica, path)) for path in kept}
+    waits = of_images.is_database(container.image, [*kept, *of_images.mounts(spec)])
+    lines = [
+        "[Container]",
+        *(f"Volume={volume}:{path}" for path, volume in volumes.items()),
+        "[X-Argosy]",
+        f"MovableVolumes={' '.join(volumes.values())}",
+    ]
+    if not spec.on_volume_loss or waits:
+        lines.append(f"OnVolumeLoss={'wait' if waits else 'start-empty'}")
+    names = ", ".join(f"{path} as {volume.replace('%i', 'N')}" for path, volume in volumes.items())
+    each = ", one for each replica" if replica == "%i" else ""
+    fate = _fate(spec, waits or spec.on_volume_loss == "wait")
+    notes.append(Note(service, f"its image's VOLUME is kept ({names}){each}; {fate}"))
+    return "\n".join([*lines, ""]), notes
+
+
+def _fate(spec: UnitSpec, waits: bool) -> str:
+    if spec.is_global:
+        return "each machine has its own"
+    if set(spec.volumes).difference(spec.movable_volumes):
+        return "it stays with the service's other volumes"
+    return of_images.fate(waits)
+
+
+def _normal(path: str) -> str:
+    return posixpath.normpath("/" + path.lstrip("/"))
+
+
+def _shown(paths: list[str]) -> str:
+    """Paths from an image, which may have any characters."""
+    return ", ".join(path if of_images.can_name(path) else ascii(path[:100]) for path in paths[: of_images.PATHS_MAX])

@@ -1,0 +1,123 @@
+"""Hands volumes without a name from one container of a unit to the next, as Compose does.  Everything here blocks.
+
+A deployment gives such volumes names.  This is for those that it has not: the release is older than that feature, or
+its image could not be examined.  When a later release names the volume, the data moves into that.
+"""
+
+from __future__ import annotations
+
+import logging
+import posixpath
+import re
+from collections.abc import Collection
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from fleet.volumes import of_images
+from kernel.atomic_file import write_atomically
+
+from . import engine_volumes
+from .engine import QUERY_S_MAX, Engine, Missing, Refused
+
+logger = logging.getLogger("argosy.containers")
+
+#: In the unit's folder: the volumes by mount point.
+FILE = "volumes.json"
+_UNNAMED = re.compile(r"[0-9a-f]{64}")
+
+
+class KeptVolumes:
+    """The volumes of one unit."""
+
+    def __init__(self, engine: Engine, unit: str, folder: Path) -> None:
+        self._engine = engine
+        self._unit = unit
+        self._path = folder / FILE
+        self._is_enabled = self._path.exists()
+
+    def enable(self) -> None:
+        """Keep the volumes from now on, also if the next host process finds the container without its unit."""
+        if not self._is_enabled:
+            self._is_enabled = True
+            with suppress(OSError):
+                self._path.touch(0o600)
+
+    def remove_container(self, container: str, force: bool) -> None:
+        """Remove a container, and those of its volumes that have neither a name nor data to keep."""
+        unnamed = self._unnamed(container) if self._is_enabled else {}
+        kept = {target: volume for target, volume in unnamed.items() if self._is_worth_keeping(target, volume)}
+        if kept and not kept.items() <= (known := self._read()).items():
+            logger.info("%s: the engine keeps its volumes %s", self._unit, kept)
+            with suppress(OSError):  # a full disk must not prevent a stop
+                self._write(known | kept)
+        self._engine.remove(container, force, keeps_volumes=bool(kept))
+        for target in unnamed.keys() - kept.keys():
+            with suppress(Refused):
+                engine_volumes.remove(self._engine, unnamed[target])
+
+    def _unnamed(self, container: str) -> dict[str, str]:
+        """The volumes that the engine would delete with a container."""
+        try:
+            found = self._engine.call(QUERY_S_MAX, lambda client: client.inspect_container(container))
+        except Missing:
+            return {}
+        given = _sources(found["HostConfig"]).values()
+        mounted = {mount["Destination"]: mount.get("Name", "") for mount in found["Mounts"]}
+        return {target: name for target, name in mounted.items() if _UNNAMED.fullmatch(name) and name not in given}
+
+    def _is_worth_keeping(self, target: str, volume: str) -> bool:
+        try:
+            return not of_images.is_scratch(target) and engine_volumes.has_data(self._engine, volume)
+        except OSError:
+            return True
+
+    def mounts(self, create: dict[str, Any], movable: Collection[str]) -> list[dict[str, str]]:
+        """Give the kept data to the container of this request; returns the mounts that must be added for that."""
+        kept, sources, added = self._read(), _sources(create["HostConfig"]), []
+        fresh = {posixpath.normpath(target) for target in create.get("Volumes", ())}
+        for target, volume in kept.items():
+            if not engine_volumes.exists(self._engine, volume):
+                continue
+            if target in fresh or sources.get(target) == "":  # the file asks for a new one at each start
+                if _UNNAMED.fullmatch(volume):
+                    engine_volumes.remove(self._engine, volume)
+            elif target not in sources and target in self._declared(create["Image"]):
+                added.append({"Type": "volume", "Source": volume, "Target": target})
+            elif sources.get(target) in movable and _UNNAMED.fullmatch(volume):
+                self._name(target, volume, sources[target])
+        return added
+
+    def _name(self, target: str, volume: str, name: str) -> None:
+        """The file keeps the new name, so that a rollback to a release without it finds the data."""
+        try:
+            engine_volumes.rename(self._engine, volume, name)
+        except OSError as error:
+            raise OSError(
+                f"the data of {target} cannot be moved from the volume {volume} into {name} ({error.strerror}); "
+                "keep one of the two, and remove the other with 'docker volume rm'"
+            ) from None
+        self._write(self._read() | {target: name})
+
+    def _declared(self, image: str) -> set[str]:
+        config = self._engine.call(QUERY_S_MAX, lambda client: client.inspect_image(image)).get("Config") or {}
+        return {posixpath.normpath(path) for path in config.get("Volumes") or ()}
+
+    def _read(self) -> dict[str, str]:
+        try:
+            return msgspec.json.decode(self._path.read_bytes(), type=dict[str, str])
+        except (FileNotFoundError, msgspec.DecodeError):
+            return {}
+
+    def _write(self, volumes: dict[str, str]) -> None:
+        write_atomically(self._path, msgspec.json.encode(volumes), mode=0o600, sync=True)
+
+
+def _sources(options: dict[str, Any]) -> dict[str, str]:
+    """What the ``HostConfig`` of a container mounts, by mount point; empty for a volume without a name."""
+    found = {bind.split(":")[1]: bind.split(":")[0] for bind in options.get("Binds") or ()}
+    found |= {mount["Target"]: mount.get("Source", "") for mount in options.get("Mounts") or ()}
+    found |= dict.fromkeys(options.get("Tmpfs") or (), "tmpfs")
+    return {posixpath.normpath(target): source for target, source in found.items()}
