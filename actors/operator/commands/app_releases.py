@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from brain import commands
 from fleet.apps import identity, parts, release, storage
 from fleet.apps.adoption import Adoption
+from fleet.apps.backups.tasks import RestoreRecord
 from fleet.apps.data_search import Copy, Search
 from fleet.apps.parts import Seen
 from fleet.apps.project import ProjectError
@@ -35,6 +36,7 @@ from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements
 from fleet.unitfile import diff, names, parser
 from fleet.unitfile.dialect import unmarked
 from fleet.version import HAS_APPLICATIONS
+from fleet.volumes.usage import Volumes
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader.inventory import placements
@@ -46,6 +48,7 @@ from ..pace import Pace
 from ..verbs.app import DeployArguments, RollbackArguments
 from .app_data import homes_transaction, plan_data
 from .app_records import catch_up, contents, find_app, unit_states
+from .app_tasks import refuse_during_restore
 from .edits import (
     EDIT_TRIES,
     CheckedFiles,
@@ -59,7 +62,7 @@ from .edits import (
     refuse_other_names,
 )
 from .plans import DIFF_LINES_MAX, PlanRow, predict
-from .route_claims import Reservation, reserve
+from .route_claims import Reservation, about_ingress, reserve
 from .shipped import require_stored
 
 
@@ -138,16 +141,37 @@ async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
         raise Failed(f"{name} is changing too fast; nothing was changed, try again")
     _refuse_older_machines(call)
     number = _earlier(fleet, name, record, args.to)
-    old, pace = contents(fleet, name, number), Pace(call.actor)
-    files = CheckedFiles({unit: part.content for unit, part in old.parts.items()}, {}, {}, [])
+    old = contents(fleet, name, number)
+    await require_stored(call, old.texts())
+    return await _begin(call, name, await _files_of(call, old), old, restores=number)
+
+
+async def check_restored(call: Call, name: str, saved: Contents, volumes: Volumes) -> tuple[dict[str, str], list[str]]:
+    """Raise whatever would prevent a backup's release, once the volumes are where ``volumes`` has them.
+
+    Returns a machine for each part that may need another image, and warnings.
+    """
+    files = await _files_of(call, saved)
+    draft = await _draft(call, name, files, saved, None, volumes)
+    fetch_on = {unit: found[0] for unit, found in draft.machines.items() if found and saved.parts[unit].has_image}
+    return fetch_on, await about_ingress(call, files.services)
+
+
+async def begin_restored(call: Call, name: str, saved: Contents, request: RestoreRecord) -> AppPlan:
+    """Begin a release with the contents of a backup."""
+    await require_stored(call, saved.texts())
+    return await _begin(call, name, await _files_of(call, saved), saved, request=request)
+
+
+async def _files_of(call: Call, old: Contents) -> CheckedFiles:
+    files, pace = CheckedFiles({unit: part.content for unit, part in old.parts.items()}, {}, {}, []), Pace(call.actor)
     for unit, text in files.texts.items():
         if is_timer(unit):
             files.timers[unit] = parser.load_timer(unit, text)
         else:
             files.services[unit] = parser.load_shared(unit, text)
         await pace.spend(len(text))
-    await require_stored(call, old.texts())
-    return await _begin(call, name, files, old, restores=number)
+    return files
 
 
 def _refuse_older_machines(call: Call) -> None:
@@ -174,6 +198,7 @@ async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tup
     """Check the files of a release."""
     name = args.name
     await catch_up(call, name)
+    refuse_during_restore(call.fleet, name)  # before the client sets secrets or imports data
     if not 0 < len(args.files) <= PARTS_MAX:
         raise BadRequest(f"app_files_max: an application has 1 to {PARTS_MAX} unit files, not {len(args.files)}")
     if args.size > RELEASE_BYTES_MAX:
@@ -232,7 +257,9 @@ def _refuse_large(known: StoredUnits, files: CheckedFiles, replicas: Mapping[str
     refuse_many_dependencies(known, sum(n * count_dependencies([files.services[unit]]) for unit, n in more.items()))
 
 
-async def _draft(call: Call, name: str, files: CheckedFiles, new: Contents, search: Search | None) -> _Draft:
+async def _draft(
+    call: Call, name: str, files: CheckedFiles, new: Contents, search: Search | None, volumes: Volumes | None = None
+) -> _Draft:
     """Compare a release with the application as it is now; raises whatever prevents it."""
     fleet = call.fleet
     await parse_related(call, fleet.stored_units(), [])
@@ -272,15 +299,16 @@ async def _draft(call: Call, name: str, files: CheckedFiles, new: Contents, sear
     reservation = await reserve(call, claiming, own) if changes else None
     waits = parts.order(new, changes, seen, is_first=record is None or not record.current)
     given = [unit for unit in waits if changes[unit] in (Change.CREATE, Change.UPDATE) and not is_timer(unit)]
-    machines = await _qualified(call, {unit: new.parts[unit] for unit in given})
+    machines = await _qualified(call, {unit: new.parts[unit] for unit in given}, volumes)
     data = await plan_data(call, name, new, old, search) if changes else Adoption()
     return _Draft(name, record, revision, new, seen, changes, reservation, waits, machines, data)
 
 
-async def _qualified(call: Call, given: Mapping[str, Part]) -> dict[str, list[str]]:
+async def _qualified(call: Call, given: Mapping[str, Part], volumes: Volumes | None) -> dict[str, list[str]]:
     """The machines that could take a unit of each part; raises :class:`Failed` if one has none, whatever else runs."""
     found, pace = dict[str, list[str]](), Pace(call.actor)
     snapshot = placements(call.fleet.items, {}, call.wall()) if given else Placements()
+    snapshot.volumes = volumes or snapshot.volumes
     for name, part in given.items():
         spec = parser.load_shared(part.units[0] if part.units else name.replace("@.", "@1."), part.content)
         refusals = {m: lasting_refusal(spec, one, snapshot.volumes) for m, one in sorted(snapshot.machines.items())}
@@ -313,14 +341,19 @@ async def _begin(
     restores: int = 0,
     search: Search | None = None,
     checkout: Checkout | None = None,
+    request: RestoreRecord | None = None,
 ) -> AppPlan:
     for _ in range(EDIT_TRIES):
+        if request is None:
+            refuse_during_restore(call.fleet, name)
         draft = await _draft(call, name, files, new, search)
         answer = await _plan(call, draft, files, is_rollback=bool(restores))
         if not draft.is_new:
             await _give_up(call, draft)
             return answer
         entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores)
+        if request is not None:
+            entry = replace(entry, who=request.who, backup=request.backup)
         begun = release.begin(draft.record, entry, draft.waits, _fetch_on(call.fleet, draft, answer.rows))
         key = key_of(APPS, name)
         begun = replace(begun, checkout=checkout or begun.checkout)

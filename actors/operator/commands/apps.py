@@ -28,6 +28,7 @@ from ..verbs.secret import SecretArguments
 from ..verbs.unit import ChangeArguments, LogsArguments
 from . import secrets, volumes
 from .app_records import catch_up, contents, find_app, unit_states
+from .app_tasks import refuse_during_restore
 from .edits import EDIT_TRIES, change_units, is_timer, want
 from .listings import UnitRow, rows, rows_in_turns
 from .logs import LogStream, show_logs
@@ -72,6 +73,7 @@ class ReleaseRow(Struct):
     restores: int | None
     reason: str
     culprit: str
+    backup: str = ""  # that it has restored
 
 
 class AppStatus(AppRow):
@@ -160,6 +162,7 @@ def _releases(record: AppRecord) -> list[ReleaseRow]:
             one.restores or None,
             one.failure,
             one.culprit,
+            one.backup,
         )
         for one in record.releases
     ]
@@ -306,6 +309,7 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
     is_gone = False
     for _ in range(EDIT_TRIES):
         await catch_up(call, name)
+        refuse_during_restore(fleet, name)
         if is_gone := deletes and key not in fleet.items(APPS):
             break
         record = replace(find_app(fleet, name), deployment=Deployment(Phase.REMOVING))

@@ -1,0 +1,127 @@
+"""Commands that begin and list backups of applications, and begin restores; services carry them out."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from brain import commands
+from fleet.apps.backups import catalog, tasks
+from fleet.apps.backups.catalog import AppBackup
+from fleet.apps.backups.tasks import RESTORES, BackupTask, RestoreRecord
+from fleet.apps.records import APPS, AppRecord
+from fleet.records import key_of
+from fleet.version import GUARDS_DATA
+from fleet.volumes import backups
+from kernel.errors import BadRequest, Failed, Missing
+
+from ..call import Call
+from ..fleet_mirror import FleetMirror
+from ..verbs.app_backup import BackupArguments, RepositoryArguments, RestoreArguments, RestorePlan, Task
+from . import app_tasks
+from .app_exports import live_inventory
+from .app_records import catch_up
+from .volume_backups import read_snapshots
+from .volumes import all_copies
+
+#: The most machines on which a command tries a repository.
+CHECKED_MAX = 16
+
+
+async def back_up(call: Call, args: BackupArguments) -> Task:
+    """Check that a backup can be made, create the repository if needed, and begin one."""
+    fleet, name = call.fleet, args.name
+    address = await _repository(call, args)
+    stored = _stored_task(fleet, name)
+    is_scheduled = fleet.unit(tasks.backup_timer(name)) is not None
+    is_extra = stored is not None and is_scheduled and stored.repository != address and not args.every
+    try:
+        before = stored or BackupTask(name, address)
+        keep = before.keep if args.keep is None else args.keep
+        task = BackupTask(name, address, keep, before.max_pause if args.max_pause is None else args.max_pause)
+        timer = {tasks.backup_timer(name): task.timer(args.every)} if args.every else {}
+    except ValueError as error:
+        raise BadRequest(str(error)) from None
+    texts = await app_tasks.checked(call, {tasks.backup_unit(name, is_extra): task.unit(), **timer})
+    inventory = await live_inventory(call, name)
+    leader = (await call.status()).leader
+    await read_snapshots(call, call.host.machine, address, True, leader if fleet.is_alive(leader) else "")
+    await _check_others(call, address, map(fleet.find_machine, inventory.volumes))
+    return await app_tasks.launch(call, texts)
+
+
+async def list_backups(call: Call, args: RepositoryArguments) -> list[AppBackup]:
+    """An application's backups, the newest last."""
+    address = await _repository(call, args)
+    return catalog.backups_of(await read_snapshots(call, call.host.machine, address, False), args.name)
+
+
+async def plan_restore(call: Call, args: RestoreArguments) -> RestorePlan:
+    """The backup that a restore would take, and the data that it would replace."""
+    address = await _repository(call, args)
+    try:
+        backups.check_snapshot(args.snapshot)
+    except ValueError:
+        raise BadRequest(f"--snapshot: expected 'latest', or an id from 'argosy app backups {args.name}'") from None
+    snapshots = await read_snapshots(call, call.host.machine, address, False)
+    try:
+        backup = catalog.choose(snapshots, args.name, args.snapshot)
+    except ValueError as error:
+        raise Failed(str(error)) from None
+    copies = all_copies(call.fleet).items()
+    present = {volume: copy.machine for (volume, machine), copy in copies if call.fleet.is_alive(machine)}
+    return RestorePlan(backup, {volume: present[volume] for volume in backup.volumes if volume in present})
+
+
+async def restore(call: Call, args: RestoreArguments) -> Task:
+    """Begin a restore, or find the same one under way."""
+    fleet, name, key, unit = call.fleet, args.name, key_of(RESTORES, args.name), tasks.restore_unit(args.name)
+    machine = fleet.find_machine(args.machine) if args.machine else ""
+    backup, address = (await plan_restore(call, args)).backup, await _repository(call, args)
+    await _check_others(call, address, [machine] if machine else [])
+    texts = await app_tasks.checked(call, {unit: tasks.restore_file(name, address)})
+    item = await call.read(lambda store: store.live.get(key))
+    await call.actor.events_taken()
+    if item is not None and RestoreRecord.load(item.value).backup == backup.id and app_tasks.is_restoring(fleet, name):
+        return replace(app_tasks.task_of(fleet, unit), since=call.wall())
+    app_tasks.refuse_during_restore(fleet, name)
+    app = fleet.find(AppRecord, APPS, name)
+    if app is not None and app.deployment is not None:
+        raise Failed(f"{name} is being changed; wait for that, or end it with 'argosy app rollback {name}'")
+    newest = app.releases[-1].number if app is not None else 0
+    options = machine, args.overwrite, args.partial, args.data_only
+    request = RestoreRecord(backup.id, call.caller, newest, round(call.wall(), 3), *options)
+    return await app_tasks.launch(call, texts, commands.put(key, request.dump()))
+
+
+def _stored_task(fleet: FleetMirror, name: str) -> BackupTask | None:
+    record = fleet.unit(tasks.backup_unit(name))
+    return BackupTask.of_unit(record.content) if record is not None else None
+
+
+async def _repository(call: Call, args: RepositoryArguments) -> str:
+    """The repository that was named, or else the one that the application is backed up to."""
+    await catch_up(call, args.name)
+    if older := call.fleet.older_machines(GUARDS_DATA):
+        raise Failed(f"backups of applications need Argosy {GUARDS_DATA} everywhere; upgrade {', '.join(older[:5])}")
+    stored = _stored_task(call.fleet, args.name)
+    if not (address := args.repository or (stored.repository if stored is not None else "")):
+        raise Missing(f"no backups of {args.name} are set up in this cluster: name the repository")
+    try:
+        backups.check_repository(address)
+    except ValueError as error:
+        raise BadRequest(backups.without_password(str(error))) from None
+    return address
+
+
+async def _check_others(call: Call, address: str, machines: Iterable[str]) -> None:
+    """Open a repository on these machines, and on those that may run the service; this one has opened it."""
+    fleet = call.fleet
+    voters = [machine for machine, one in fleet.machines().items() if one.role != "agent" and fleet.is_alive(machine)]
+    for machine in [one for one in dict.fromkeys([*machines, *voters]) if one != call.host.machine][:CHECKED_MAX]:
+        try:
+            await read_snapshots(call, machine, address, False)
+        except Failed as error:
+            share = ", so a directory must be a share that they all mount" * address.startswith("/")
+            raise Failed(f"{error}; the voters and the volumes' machines must open the repository{share}") from None

@@ -1,0 +1,150 @@
+"""Verbs about backups of applications: those of operators, and the steps that the cluster's own services take."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from msgspec import Struct
+
+from fleet.apps.backups.catalog import AppBackup
+from fleet.apps.backups.manifest import Inventory
+from fleet.apps.records import Contents
+
+from ...blobs.pieces import Position
+from ..arguments import Arguments, UnitArguments
+from ..verb import Verb
+from .app import AppArguments
+
+
+class RepositoryArguments(AppArguments, frozen=True):
+    """``repository``: by default that of the application's backups."""
+
+    repository: str = ""
+
+
+class BackupArguments(RepositoryArguments, frozen=True):
+    """``every``: a value of OnCalendar=.  Settings that are not given stay as they are."""
+
+    every: str = ""
+    keep: int | None = None
+    max_pause: float | None = None
+
+
+class RestoreArguments(RepositoryArguments, frozen=True):
+    """See the options of ``argosy app restore``."""
+
+    snapshot: str = "latest"
+    machine: str = ""
+    overwrite: bool = False
+    partial: bool = False
+    data_only: bool = False
+
+
+class RestorePlan(Struct, frozen=True):
+    """``replaces``: the volumes whose present data is deleted, with their machines."""
+
+    backup: AppBackup
+    replaces: dict[str, str]
+
+
+class Task(Struct, frozen=True):
+    """The present run of a service that backs up or restores; ``since``: when the command began it."""
+
+    unit: str
+    state: Literal["waiting", "running", "done", "failed"]
+    reason: str = ""
+    since: float = 0.0
+
+    @property
+    def is_over(self) -> bool:
+        """Whether it has ended."""
+        return self.state in ("done", "failed")
+
+
+class FileArguments(Arguments, frozen=True):
+    """A piece of a shipped file."""
+
+    version: str
+    number: int
+
+
+class LayerArguments(Arguments, frozen=True):
+    """A piece of a blob of the image with this digest."""
+
+    image: str
+    position: Position
+
+
+class StoredSecretArguments(Arguments, frozen=True):
+    """A secret, a version of one or a login, by the name under which it is stored."""
+
+    name: str
+    value: bytes = b""
+
+
+class ImageArguments(Arguments, frozen=True):
+    """An image of a backup, and the tag that it had."""
+
+    digest: str
+    tag: str
+
+
+class CheckArguments(AppArguments, frozen=True):
+    """What a backup holds."""
+
+    inventory: Inventory
+
+
+class Checked(Struct, frozen=True):
+    """Where each volume goes, and a machine that can fetch the image of each unit file; machines by id."""
+
+    homes: dict[str, str]
+    fetch_on: dict[str, str]
+    warnings: list[str]
+
+
+class FetchArguments(UnitArguments, frozen=True):
+    """A unit file whose image a machine is to fetch."""
+
+    content: str
+    machine: str
+
+
+class SwitchArguments(AppArguments, frozen=True):
+    """The ids of the restores of volumes that wait."""
+
+    operations: list[str]
+
+
+class ReleaseArguments(AppArguments, frozen=True):
+    """The release in a backup."""
+
+    contents: Contents
+
+
+class EndArguments(AppArguments, frozen=True):
+    """``may_resume``: the service was interrupted, and may be started elsewhere."""
+
+    may_resume: bool = False
+
+
+BACKUP = Verb("app.backup", BackupArguments)
+BACKUPS = Verb("app.backups", RepositoryArguments)
+PLAN_RESTORE = Verb("app.plan-restore", RestoreArguments)
+RESTORE = Verb("app.restore", RestoreArguments)
+TASK = Verb("app.backup-task", UnitArguments)
+
+INVENTORY = Verb("app.backup-inventory", AppArguments)
+READ_FILE = Verb("app.backup-file", FileArguments)
+READ_LAYER = Verb("app.backup-layer", LayerArguments)
+READ_SECRET = Verb("app.backup-secret", StoredSecretArguments)
+
+RENEW = Verb("app.restore-renew", AppArguments)
+PUT_SECRET = Verb("app.restore-secret", StoredSecretArguments)
+IMAGE_TAG = Verb("app.restore-tag", ImageArguments)
+CHECK = Verb("app.restore-check", CheckArguments)
+FETCH = Verb("app.restore-fetch", FetchArguments)
+STOP = Verb("app.restore-stop", AppArguments)
+SWITCH = Verb("app.restore-switch", SwitchArguments)
+RELEASE = Verb("app.restore-release", ReleaseArguments)
+END = Verb("app.restore-end", EndArguments)

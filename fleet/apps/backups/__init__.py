@@ -1,0 +1,1 @@
+"""Backups of whole applications, without I/O; see docs/decisions/53-application-backups.md."""

@@ -1,0 +1,114 @@
+"""Which data of an application a backup holds, and where a restore puts it.  Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from kernel.errors import Failed
+
+from ...compose import folders
+from ...compose.placement import PATH_VOLUME
+from ...scheduling import placement
+from ...scheduling.placement import Placements
+from ...unitfile.spec import DIRECTORY_ROOTS, UnitSpec
+from ...volumes.usage import STATE_ROOT, Volumes, contains
+from ..project import scoped
+from ..storage import mounts
+
+
+class Coverage(NamedTuple):
+    """The volumes to back up, by the id of their machine, and the data that is left out, in words."""
+
+    volumes: dict[str, list[str]]
+    omitted: list[str]
+
+
+def coverage(specs: Sequence[UnitSpec], known: Volumes) -> Coverage:
+    """Sort the data of an application's units.  A volume that no machine has yet has none."""
+    omitted, homes = dict[str, str](), dict[str, set[str]]()
+    for spec in specs:
+        for source, why in _data_of(spec):
+            if why:
+                omitted.setdefault(source, f"{source} of {spec.name.full}: {why}")
+            else:
+                home = known.home(source, spec.name.full)
+                homes.setdefault(source, set()).update([home] if home else known.copies(source))
+    volumes: dict[str, list[str]] = {}
+    for volume, machines in sorted(homes.items()):
+        if len(machines) > 1:
+            omitted[volume] = f"{volume}: several machines have a volume of this name"
+        elif machines:
+            volumes.setdefault(min(machines), []).append(volume)
+    outermost = {machine: [one for one in own if not _is_inside(one, own)] for machine, own in volumes.items()}
+    return Coverage(outermost, sorted(omitted.values()))
+
+
+def _is_inside(volume: str, others: list[str]) -> bool:
+    return volume.startswith("/") and any(other != volume and contains(other, volume) for other in others)
+
+
+def _data_of(spec: UnitSpec) -> Iterator[tuple[str, str]]:
+    """The volumes and paths with a unit's data, each with the reason if no backup can hold it."""
+    unbound = "it is not tied to one machine"
+    for name in spec.directories.get("state", ()):
+        yield f"{STATE_ROOT}/{name}", "" if f"{STATE_ROOT}/{name}" in spec.volumes else unbound
+    own = [f"{DIRECTORY_ROOTS[kind]}/{name}" for kind, names in spec.directories.items() for name in names]
+    for use in mounts(spec):
+        settings = spec.container.volume_files.get(use.source) if spec.container is not None else None
+        if use.is_path:
+            if not folders.is_of_every_machine(use.source) and not any(contains(one, use.source) for one in own):
+                yield use.source, "it is a path of the machine"
+        elif settings is None or (settings.driver in ("", "local") and "device" not in settings.options):
+            yield use.source, "" if use.source in spec.volumes else unbound
+        elif settings.options.get("type") != "tmpfs":
+            yield use.source, "its driver keeps the data elsewhere"
+
+
+def path_volumes(specs: Sequence[UnitSpec]) -> set[str]:
+    """The volumes without data that keep Compose's services on the machine whose paths they mount."""
+    named = {one for spec in specs for one in spec.volumes if one.startswith(scoped(spec.application, PATH_VOLUME))}
+    return named - {use.source for spec in specs for use in mounts(spec)}
+
+
+def homes(
+    state: Placements, specs: Sequence[UnitSpec], groups: Mapping[str, Sequence[str]], wanted: str
+) -> dict[str, str]:
+    """The id of the machine on which each volume is restored; raises :class:`Failed`.
+
+    A volume of a live machine stays there.  Others that were together (``groups``, by their machine's name) stay
+    together, on ``wanted`` if that is given.  Their units are placed in ``state``.
+    """
+    found: dict[str, str] = {}
+    for origin, volumes in sorted(groups.items()):
+        found |= {one: home for one in volumes for home in state.volumes.copies(one) if home in state.machines}
+        absent, siblings = set(volumes) - found.keys(), {found[one] for one in volumes if one in found}
+        if absent:
+            ranks = {
+                key: (key not in siblings, one.name != origin, len(state.on.get(key, ())), one.name)
+                for key, one in state.machines.items()
+            }
+            users = [replace(spec, volumes=(), machine_of=[]) for spec in specs if not absent.isdisjoint(spec.volumes)]
+            machine = _place(state, users, [wanted] if wanted else sorted(ranks, key=ranks.__getitem__), min(absent))
+            found |= dict.fromkeys(sorted(absent), machine)
+    return found
+
+
+def _place(state: Placements, users: list[UnitSpec], machines: list[str], volume: str) -> str:
+    """Place units on the first machine that takes them all."""
+    reasons = []
+    for machine in machines:
+        for spec in users:
+            for other in list(state.where.get(spec.name.full, ())):
+                state.remove(spec.name.full, other)
+            state.set_spec(spec.name.full, spec)
+        for spec in users:
+            if why := placement.refusal(spec, state.machines[machine], state):
+                reasons.append(f"{spec.name.full} on {state.machines[machine].name}: {why}")
+                break
+            state.place(spec.name.full, machine)
+        else:
+            return machine
+    raise Failed(f"no machine can run the units of the volume {volume}: {'; '.join(reasons[:3])}")

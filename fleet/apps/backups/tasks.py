@@ -1,0 +1,126 @@
+"""The services that back up and restore applications, and what the store keeps of a restore.  Pure.
+
+They run :data:`PROGRAM` on a machine with the store, whose Unix socket they use: see ``cli/apps/backups``.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+from ...records import Record
+from ...scheduling.placement import STORE_FACT
+from ...volumes import backups
+from ...volumes.backup_jobs import PAUSE_S, BackupJob, Unsafe
+
+#: A command that is in no directory: the host replaces it with the program of its own version.
+PROGRAM = "argosy-app-backup"
+#: :class:`RestoreRecord` by application.
+RESTORES = b"/_argosy/app-restores/"
+#: Seconds within which an interrupted restore is resumed.  Later it could replace data that nobody wants to lose.
+RESUME_S = 900.0
+_BACKUP = re.compile(rf"^ExecStart={PROGRAM} backup (\S+) --keep=(\d+) --max-pause=([\d.]+)$", re.MULTILINE)
+
+_UNIT = """[Unit]
+Description={description}
+[Service]
+Type=oneshot
+Environment=RESTIC_REPOSITORY={repository} RESTIC_CACHE_DIR=/var/cache/restic
+KillSignal=SIGINT
+ExecStart={program} {arguments}
+{more}
+[X-Fleet]
+MachineMetadata={fact}=yes
+[X-Argosy]
+{secrets}
+"""
+
+
+class RestoreRecord(Record, frozen=True, omit_defaults=True):
+    """An operator's request for a restore.  Without it the service does nothing, whatever starts it."""
+
+    backup: str
+    who: str
+    after_release: int  # the newest at the time of the request
+    seen: float  # the service's last sign of life
+    machine: str = ""
+    overwrite: bool = False
+    partial: bool = False
+    data_only: bool = False
+    stopped: tuple[str, ...] = ()  # the units to start again if it ends before any data is replaced
+
+
+def backup_unit(application: str, is_extra: bool = False) -> str:
+    """The service that backs an application up; ``is_extra``: once, to another repository than its timer does."""
+    return f"backup.{application}{'.extra' * is_extra}.service"
+
+
+def backup_timer(application: str) -> str:
+    """The timer of :func:`backup_unit`."""
+    return f"backup.{application}.timer"
+
+
+def capture_unit(backup: str, number: int) -> str:
+    """The service that reads the volumes of one machine for the service ``backup``."""
+    return f"{backup.removesuffix('.service')}.{number}.service"
+
+
+def restore_unit(application: str) -> str:
+    """The service that restores an application."""
+    return f"restore.{application}.service"
+
+
+@dataclass(frozen=True, slots=True)
+class BackupTask:
+    """Where an application's backups go; raises ``ValueError``."""
+
+    application: str
+    repository: str
+    keep: int = backups.KEEP
+    max_pause: float = PAUSE_S
+
+    def __post_init__(self) -> None:
+        BackupJob((), self.repository, max_pause=self.max_pause)
+        if self.keep < 1:
+            raise ValueError(f"at least 1 backup is kept, not {self.keep}")
+
+    @classmethod
+    def of_unit(cls, text: str) -> BackupTask | None:
+        """The reverse of :meth:`unit`; None for any other file."""
+        found = _BACKUP.search(text)
+        try:
+            return cls(found[1], backups.repository_in(text), int(found[2]), float(found[3])) if found else None
+        except ValueError:
+            return None
+
+    def unit(self) -> str:
+        """The file of the service."""
+        arguments = f"backup {self.application} --keep={self.keep} --max-pause={round(self.max_pause, 3):g}"
+        statuses = f"SuccessExitStatus={' '.join(str(one.status) for one in Unsafe)}"
+        return _unit(f"Backup of the application {self.application}", self.repository, arguments, statuses)
+
+    def timer(self, when: str) -> str:
+        """The file of its timer; ``when`` is a value of OnCalendar=."""
+        if not when.isprintable() or "\\" in when:
+            raise ValueError(f"--every {when!r}: expected a value of OnCalendar=, such as daily")
+        return f"[Unit]\nDescription=Backups of {self.application}\n[Timer]\nOnCalendar={when}\nPersistent=yes\n"
+
+
+def restore_file(application: str, repository: str) -> str:
+    """The file of the service that carries out an application's :class:`RestoreRecord`."""
+    backups.check_repository(repository)
+    description = f"Restore of the application {application}"
+    return _unit(description, repository, f"restore {application}", "Restart=on-abnormal") + "RemoveAfter=1d\n"
+
+
+def _unit(description: str, repository: str, arguments: str, more: str) -> str:
+    secrets = backups.secrets_of(repository).items()
+    return _UNIT.format(
+        description=description,
+        repository=repository,
+        program=PROGRAM,
+        arguments=arguments,
+        more=more,
+        fact=STORE_FACT,
+        secrets="\n".join(f"Secret={name},type=env,target={variable}" for name, variable in secrets),
+    )
