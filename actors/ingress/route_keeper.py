@@ -6,13 +6,16 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import ClassVar
 
+from msgspec.structs import replace
+
 from brain import commands
 from brain.commands import Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
+from fleet.apps.records import APPS, AppRecord, owner_of
 from fleet.ingress.claims import MARK, Claim, claims_of, record_of
 from fleet.ingress.records import CONFIG, ROUTES, RouteRecord
-from fleet.records import UNITS, key_of, name_in
+from fleet.records import UNITS, Desired, key_of, name_in
 from kernel.actor import Ref
 
 from ..fleet_indexes import TURN_KEYS
@@ -35,10 +38,14 @@ def stored_claims(unit: str, item: Item | None) -> list[Claim]:
     return [claim for content in contents for claim in claims_of(unit, content)]
 
 
+def _is_deploying(app: Item | None) -> bool:
+    return app is not None and AppRecord.load(app.value).deployment is not None
+
+
 class RouteKeeper(LeaderActor):
     """Commands check the claims before they store a unit; this actor publishes the result for the machines."""
 
-    PREFIXES: ClassVar[tuple[bytes, ...]] = (CONFIG, ROUTES)
+    PREFIXES: ClassVar[tuple[bytes, ...]] = (CONFIG, ROUTES, APPS)
 
     def __init__(self, ports: Ports, raft_ref: Ref) -> None:
         super().__init__(ports, raft_ref)
@@ -50,6 +57,8 @@ class RouteKeeper(LeaderActor):
         self._by_unit: dict[str, list[Claim]] = {}
         self._by_route: dict[str, set[Claim]] = {}
         self._created: dict[str, int] = {}  # the revision that created each unit with a claim
+        self._idle: dict[str, str] = {}  # those of them that are not started, each with its application
+        self._deploying: set[str] = set()  # applications
         self._unread: Iterator[tuple[bytes, Item]] | None = None  # units that were not searched for claims yet
         self._units: set[str] = set()  # that have changed
         self._routes: set[str] = set()  # whose records may be wrong
@@ -64,6 +73,11 @@ class RouteKeeper(LeaderActor):
         """Note the units whose routes may have changed."""
         if key == CONFIG:
             self.on_mirror_ready()
+        elif key.startswith(APPS) and _is_deploying(item) != ((app := name_in(APPS, key)) in self._deploying):
+            self._deploying ^= {app}
+            idle = (unit for unit, owner in self._idle.items() if owner == app)
+            self._routes.update(claim.route for unit in idle for claim in self._by_unit[unit])
+            self._wake()
         elif key.startswith(UNITS) and any(one is not None and MARK.encode() in one.value for one in (item, before)):
             self._units.add(name_in(UNITS, key))
             self._wake()
@@ -96,6 +110,7 @@ class RouteKeeper(LeaderActor):
     def _note_all(self) -> None:
         self._is_stale, self._unread = False, scan_items(self.items(UNITS))
         self._units = set(self._by_unit)
+        self._deploying = {name_in(APPS, key) for key, item in self.items(APPS).items() if _is_deploying(item)}
         self._routes |= {*self._by_route, *(name_in(ROUTES, key) for key in self.items(ROUTES))}
 
     def _search(self, unread: Iterator[tuple[bytes, Item]]) -> None:
@@ -110,8 +125,13 @@ class RouteKeeper(LeaderActor):
         item = self.items(UNITS).get(key_of(UNITS, unit))
         old, new = set(self._by_unit.pop(unit, ())), stored_claims(unit, item)
         self._created.pop(unit, None)
+        was_idle = self._idle.pop(unit, None) is not None
         if item is not None and new:
             self._by_unit[unit], self._created[unit] = new, item.create
+            if (record := unit_record(item.value)).desired is not Desired.LAUNCHED:
+                self._idle[unit] = owner_of(record)
+        if was_idle != (unit in self._idle):
+            self._routes.update(claim.route for claim in new)
         for claim in old.symmetric_difference(new):
             claims = self._by_route.setdefault(claim.route, set())
             claims ^= {claim}
@@ -126,7 +146,9 @@ class RouteKeeper(LeaderActor):
         if route not in self._by_route:
             return commands.delete(key) if item is not None else None
         current = RouteRecord.load(item.value) if item is not None else None
-        record = record_of(self._by_route[route], current, self._created)
+        claims = self._by_route[route]
+        is_stopped = all(claim.unit in self._idle and self._idle[claim.unit] not in self._deploying for claim in claims)
+        record = replace(record_of(claims, current, self._created), is_stopped=is_stopped)
         return commands.put(key, record.dump()) if record != current else None
 
     async def _write(self, routes: list[str]) -> None:

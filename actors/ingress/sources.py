@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from brain.store import Item
+from fleet.ingress.handovers import Handovers
 from fleet.ingress.proxy import Layout, Wanted
 from fleet.ingress.records import ROUTES, RouteRecord, Tls
 from fleet.ingress.routes import host_of
@@ -24,6 +25,7 @@ class Sources:
     def __init__(self, owner: StoreClient, table: RouteTable, place: bytes, on_change: Callable[[], None]) -> None:
         """``place``: the key of the placement of HAProxy's unit on this machine."""
         self.table = table
+        self._handovers = Handovers(table)
         self._owner = owner
         self._on_change = on_change
         self._layout: Layout | None = None
@@ -65,7 +67,8 @@ class Sources:
             self._pems = self._pems if pems == self._pems else pems
             self._layout = self._layout if layout == self._layout else layout
             self._is_outdated = False
-        return Wanted(self._layout, self.table.servers(), self._pems)
+        now, handovers = self._owner.now(), self._handovers
+        return Wanted(self._layout, self.table.servers(), self._pems, handovers.held(now), handovers.stopping(now))
 
     def _outdate(self) -> None:
         self._is_outdated = True
@@ -84,11 +87,16 @@ class Sources:
 
     def _on_endpoints(self, items: dict[bytes, Item]) -> None:
         for key in {*self.table.endpoint_keys(), *items}:
-            self.table.set_endpoint(key, routed_endpoint(items.get(key)))
+            before, after = self.table.endpoint(key), routed_endpoint(items.get(key))
+            self.table.set_endpoint(key, after)
+            if before != after and (before is not None or key in self.table.withdrawn):  # not all, at the first reading
+                self._handovers.note(key, before, after, self._owner.now())
         self._on_change()
 
     def _on_endpoint(self, key: bytes, item: Item | None, _: Item | None) -> None:
-        if self.table.set_endpoint(key, routed_endpoint(item)):
+        before, after = self.table.endpoint(key), routed_endpoint(item)
+        if self.table.set_endpoint(key, after):
+            self._handovers.note(key, before, after, self._owner.now())
             self._on_change()
 
 

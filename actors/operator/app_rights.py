@@ -29,7 +29,7 @@ from .pace import Pace
 async def check_release(call: Call, application: str, new: Contents, changed: list[str]) -> None:
     """Raise :class:`Forbidden` unless an operator may give these units their files, and start their instances."""
     fleet, pace = call.fleet, Pace(call.actor)
-    own = {unit for name, part in new.parts.items() for unit in _units(name, part.replicas)}
+    own = {unit for name, part in new.parts.items() for unit in (name, *_units(name, part.replicas))}
     trusted = await _volumes_of_root(call, application)
     for name in changed:
         part, known = new.parts[name], fleet.stored_units()

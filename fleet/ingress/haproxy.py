@@ -7,12 +7,13 @@ Users' host names and paths appear only in map files and in the list of certific
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 
 from kernel.host_port import join_host_port
 
+from . import waiting_room
 from .address import Address
 from .proxy import Layout, Server, short_digest
 from .routes import CHALLENGES, ROUTES_MAX, host_of
@@ -35,7 +36,18 @@ OLD_WORKER_S_MAX = 3600
 #: The reloads that an old worker outlives.
 OLD_WORKERS_MAX = 100
 HTTPS_PORT = 443
-_SUCCESSOR_SOCKET = "successor.sock"
+_SUCCESSOR_SOCKET, _WAITING_SOCKET = "successor.sock", "waiting.sock"
+#: The backup server of each route, and its id.  While enabled, it leads requests that find no instance to their wait.
+HOLD, HOLD_ID = "hold", 1
+_NO_INSTANCE = 'content-type text/plain string "503 Service Unavailable: this route has no healthy instance\\n"'
+#: The table that counts the open WebSockets and event streams by :func:`stream_key`.
+STREAMS = "streams"
+#: An event stream that answers a POST is the result of that request, and ends by itself.
+_COUNT_STREAMS = f"""\
+  acl is_upgrade status 101
+  acl has_events res.hdr(content-type) -i -m beg text/event-stream
+  http-response set-var(txn.route) be_name,field(3,:) if is_upgrade || METH_GET has_events
+  http-response track-sc0 srv_name,concat(:,txn.route) table {STREAMS} if {{ var(txn.route) -m found }}"""
 #: Checks find dead instances while the store cannot.  Only a connection is made: units have their own health checks.
 #: Not ``on-marked-down shutdown-sessions``: it also ends requests that would be tried on another instance.
 _CHECKS = "check inter 2s fastinter 500ms downinter 500ms rise 1 fall 2 observe layer4 error-limit 3"
@@ -71,6 +83,15 @@ def server_name(server: Server) -> str:
 def instance_of(name: str) -> str:
     """The instance in the name of a server."""
     return name.partition(":")[0]
+
+
+def stream_key(backend: str, server: str) -> str:
+    """The entry of a server in :data:`STREAMS`."""
+    return f"{server}:{backend.rpartition(':')[2]}"
+
+
+def _in_jail(machine: Machine, socket: str) -> str:
+    return f"unix@{'' if machine.user else JAIL}/{socket}"
 
 
 def certificate_name(host: str, pem: bytes) -> str:
@@ -119,14 +140,18 @@ def maps(layout: Layout) -> dict[str, str]:
 
 def identity(machine: Machine, layout: Layout) -> str:
     """A digest of all that only a reload can change; a worker shows it as its description."""
-    return short_digest(repr((_fixed_part(machine, layout, ""), sorted(layout.routes.items()))).encode())
+    fixed = _fixed_part(machine, layout, "") + waiting_room.script()
+    return short_digest(repr((fixed, sorted(layout.routes.items()))).encode())
 
 
-def configuration(machine: Machine, layout: Layout, servers: Mapping[str, Iterable[Server]]) -> str:
-    """The main file; ``servers``: with IP addresses, by backend."""
+def configuration(
+    machine: Machine, layout: Layout, servers: Mapping[str, Iterable[Server]], held: Collection[str] = ()
+) -> str:
+    """The main file; ``servers``: with IP addresses, by backend.  ``held``: backends whose requests wait."""
     lines = [_fixed_part(machine, layout, identity(machine, layout))]
+    hold = f"  server {HOLD} {_in_jail(machine, _WAITING_SOCKET)} id {HOLD_ID} pool-max-conn 0 backup"
     for backend in sorted(map(backend_name, layout.routes)):
-        lines.append(f"backend {backend}")
+        lines += [f"backend {backend}", hold if backend in held else f"{hold} disabled"]
         lines += [f"  server {_definition(server)}" for server in sorted(servers.get(backend, ()))]
     return "\n".join([*lines, ""])
 
@@ -144,6 +169,7 @@ def _frontend(scheme: str, binds: str, map_file: str) -> str:
 frontend {scheme}
 {binds}
   option forwardfor
+{_COUNT_STREAMS}
   # req.hdr() would take the last value of a list, and the unit perhaps another.
   http-request deny deny_status 400 if {{ req.fhdr(host) -m sub , }}
   http-request del-header {_CLIENT_HEADERS} -m reg
@@ -174,13 +200,17 @@ global
   mworker-max-reloads {OLD_WORKERS_MAX}
   ssl-default-bind-options ssl-min-ver TLSv1.2
   ssl-default-bind-ciphers ECDHE+AESGCM:ECDHE+CHACHA20
+.if feature(LUA)
+  lua-load {waiting_room.SCRIPT}
+.endif
 
 defaults
   mode http
   balance roundrobin
   option idle-close-on-response
   # Only a request whose connection was not established is tried on another instance.
-  retries 3
+  # The attempts outlast the checks that find a server down, so that the last ones reach the waiting room.
+  retries 10
   retry-on conn-failure
   option redispatch 1
   timeout connect 1500ms
@@ -192,22 +222,39 @@ defaults
   timeout client-fin 30s
   timeout tunnel 1h
   http-error status 502 content-type text/plain string "502 Bad Gateway: the instance sent no valid response\\n"
-  http-error status 503 content-type text/plain string "503 Service Unavailable: this route has no healthy instance\\n"
+  http-error status 503 {_NO_INSTANCE}
   http-error status 504 content-type text/plain string "504 Gateway Timeout: the instance did not respond in time\\n"
 
 {_frontend("http", _binds(machine, machine.http), HTTP_MAP)}
 {_frontend("https", tls, HTTPS_MAP)}
 # The servers of a replaced worker cannot be changed, so it passes its last requests to the current worker.
 backend successor
-  server current unix@{"" if machine.user else JAIL}/{_SUCCESSOR_SOCKET}
+  server current {_in_jail(machine, _SUCCESSOR_SOCKET)}
 
 frontend predecessors
   bind unix@{JAIL}/{_SUCCESSOR_SOCKET} mode 600{owner}
+{_COUNT_STREAMS}
   http-request set-var(txn.path) path
   use_backend successor if {{ stopping }} {{ str(replaced) -m str -f {_FLAGS} }}
   use_backend %[{_LOCATION},map_beg({HTTPS_MAP},{UNROUTED})] if {{ req.hdr(x-forwarded-proto) -m str https }}
   use_backend %[{_LOCATION},map_beg({HTTP_MAP},{UNROUTED})]
   default_backend {UNROUTED}
+
+frontend waiting-room
+  bind unix@{JAIL}/{_WAITING_SOCKET} mode 600{owner}
+{_COUNT_STREAMS}
+  http-request set-var(txn.path) path
+  http-request set-var(txn.backend) {_LOCATION},map_beg({HTTPS_MAP},{UNROUTED})
+  http-request set-header {waiting_room.HEADER} %[date] unless {{ req.fhdr({waiting_room.HEADER}) -m found }}
+.if feature(LUA)
+  http-request lua.await_server
+.endif
+  http-request return status 503 {_NO_INSTANCE} unless {{ var(txn.proceed) -m found }}
+  use_backend successor if {{ stopping }} {{ str(replaced) -m str -f {_FLAGS} }}
+  use_backend %[var(txn.backend)]
+
+backend {STREAMS}
+  stick-table type string len 64 size 1m expire 10s store conn_cur
 
 backend {UNROUTED}
   http-request return status 404 content-type text/plain string "404 Not Found: no route for this host name and path\\n"

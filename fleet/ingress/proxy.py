@@ -11,6 +11,8 @@ from kernel.errors import ArgosyError
 
 #: Gets the result or an error, once, from any thread.  It fits ``Actor.outcome``.
 Done = Callable[[object, BaseException | None], None]
+#: Seconds that a request waits for an instance: enough for the longest withdrawal, a container's stop, and a start.
+HOLD_S = 45
 
 
 class ProxyError(ArgosyError):
@@ -50,6 +52,10 @@ class Wanted:
     layout: Layout | None
     servers: Mapping[str, frozenset[Server]]  # by route
     certificates: Mapping[str, bytes] | None = field(repr=False)  # chain and key in PEM, by host name
+    #: routes whose requests wait, instead of failing, while no server accepts connections
+    held: frozenset[str] = frozenset()
+    #: instances whose WebSockets and event streams are closed, because a graceful shutdown would wait for them
+    stopping: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +63,7 @@ class Applied:
     """The state of the proxy after it was brought in line with :class:`Wanted`."""
 
     is_running: bool
-    #: instances that get no new requests on some route, and still have open ones there
+    #: instances that get no new requests on some route, and still have open ones there; streams do not count
     busy: frozenset[str] = frozenset()
     #: a reload was put off, because the last one was a moment ago
     is_pending: bool = False

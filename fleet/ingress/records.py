@@ -48,6 +48,8 @@ class RouteRecord(Record, frozen=True):
     #: the services of instances of the same template, while a rollout changes its Service=; and those of the same
     #: application, while a release moves the route
     successors: tuple[str, ...] = ()
+    #: none of its units is started, and no release is about to start one
+    is_stopped: bool = False
 
     def admits(self, service: str) -> bool:
         """Whether the instances of a service may get the requests."""

@@ -60,6 +60,10 @@ class RouteTable:
             self._changed.add(route)
         return True
 
+    def endpoint(self, key: bytes) -> EndpointRecord | None:
+        """An endpoint, if it has routes."""
+        return self._endpoints.get(key)
+
     def endpoint_keys(self) -> list[bytes]:
         """The keys of the endpoints that have routes."""
         return list(self._endpoints)

@@ -100,9 +100,11 @@ class Control:
         lines = self.ask("show info", old_worker).splitlines()
         return {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
 
-    def table(self, kinds: int, columns: tuple[str, ...], backend: str = "-1", old_worker: int = 0) -> list[list[str]]:
+    def table(
+        self, kinds: int, columns: tuple[str, ...], backend: str = "-1", old_worker: int = 0, server_id: int = -1
+    ) -> list[list[str]]:
         """Some columns of ``show stat``; no rows if the worker or the backend does not exist."""
-        header, *lines = self.ask(f"show stat {backend} {kinds} -1", old_worker).splitlines() or [""]
+        header, *lines = self.ask(f"show stat {backend} {kinds} {server_id}", old_worker).splitlines() or [""]
         if not header.startswith("# "):
             return []
         names = header[2:].split(",")

@@ -12,7 +12,7 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 
-from fleet.ingress import haproxy
+from fleet.ingress import haproxy, waiting_room
 from fleet.ingress.proxy import Applied, Layout, ProxyError, Wanted
 from fleet.ingress.records import UNIT
 
@@ -50,6 +50,7 @@ class Driver:
         self._certificates: dict[str, str] = {}  # the host name of each of those files
         self._refused: list[str] = []
         self._servers: Servers = {}
+        self._held: frozenset[str] = frozenset()  # backends
         self._save_at = self._save_by = math.inf  # if nothing else changes, and at the latest
         self._needs_reload = False
         self._reload_at = 0.0
@@ -84,7 +85,9 @@ class Driver:
         processes = self._control.processes()
         worker = self._current(processes)
         is_due = time.monotonic() >= self._reload_at
+        self._held = frozenset(map(haproxy.backend_name, wanted.held))
         try:
+            worker.set_held(self._held)  # before the last server leaves
             worker.set_servers(servers)
         except ProxyError as error:
             if wanted.layout is None or not is_due:
@@ -101,7 +104,7 @@ class Driver:
                 worker = self._current(processes)
                 worker.set_servers(servers)
             self._save_when_quiet(wanted.layout, servers)
-        busy = worker.collect() | self._old_workers.busy(processes.old_workers, servers)
+        busy = worker.collect(wanted.stopping) | self._old_workers.busy(processes.old_workers, servers, wanted.stopping)
         is_pending = is_stale and not processes.has_failed
         instances = frozenset(map(haproxy.instance_of, busy))
         return Applied(True, instances, is_pending, self._problem(processes), processes.reloads)
@@ -172,7 +175,9 @@ class Driver:
             self._save(layout, servers)
 
     def _save(self, layout: Layout, servers: Servers) -> None:
-        text = haproxy.configuration(self._machine, layout, {name: found.values() for name, found in servers.items()})
-        for name, content in {**haproxy.maps(layout), haproxy.CONFIG: text}.items():
+        listed = {name: found.values() for name, found in servers.items()}
+        text = haproxy.configuration(self._machine, layout, listed, self._held)
+        files = {**haproxy.maps(layout), waiting_room.SCRIPT: waiting_room.script(), haproxy.CONFIG: text}
+        for name, content in files.items():
             self._files.write(name, content.encode())
         self._servers, self._save_at, self._save_by = servers, math.inf, math.inf

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import cached_property
+from itertools import zip_longest
 from pathlib import Path
 
 from fleet.ingress import haproxy
@@ -13,7 +14,7 @@ from fleet.ingress.proxy import Done, Proxy, ProxyError, RouteCounts, Statistics
 
 from ..units.credentials import Credentials
 from . import requirements
-from .control import BACKENDS, FRONTENDS, Control, NotRunning
+from .control import BACKENDS, FRONTENDS, SERVERS, Control, NotRunning
 from .driver import Driver
 from .files import Files
 
@@ -64,16 +65,26 @@ class HaproxyPort(Proxy):
     def _statistics(self, routes: tuple[str, ...]) -> Statistics:
         if not self._files.exist():
             raise NotRunning("HAProxy is not running")
-        table = Control(self._files.directory).table(FRONTENDS + BACKENDS, _COLUMNS)
-        rows = {name: [int(figure or 0) for figure in figures] for name, *figures in table}
+        kinds, columns = FRONTENDS + BACKENDS + SERVERS, ("svname", *_COLUMNS)
+        rows, held = dict[str, list[int]](), dict[str, list[int]]()
+        for server, name, *figures in Control(self._files.directory).table(kinds, columns, server_id=haproxy.HOLD_ID):
+            if server in ("FRONTEND", "BACKEND", haproxy.HOLD):
+                (held if server == haproxy.HOLD else rows)[name] = [int(figure or 0) for figure in figures]
         if haproxy.UNROUTED not in rows:
             raise ProxyError("HAProxy does not answer: it is being reloaded or stopped")
-        found = {route: rows[name] for route in routes if (name := haproxy.backend_name(route)) in rows}
+        names = {route: name for route in routes if (name := haproxy.backend_name(route)) in rows}
         return Statistics(
-            {route: RouteCounts(tuple(responses), up) for route, (_, _, up, *responses) in found.items()},
+            {route: _route_counts(rows[name], held.get(name, [])) for route, name in names.items()},
             unrouted=rows[haproxy.UNROUTED][1],
             connections=sum(rows[name][0] for name in haproxy.FRONTENDS),
         )
+
+
+def _route_counts(backend: list[int], hold: list[int]) -> RouteCounts:
+    """A held request passes its backend twice, unless the waiting room answers it with 503."""
+    _, _, up, *responses = backend
+    repeated = zip_longest(responses, hold[3:-1], fillvalue=0)
+    return RouteCounts(tuple(max(0, count - twice) for count, twice in repeated), up)
 
 
 def _run(work: Callable[[], object], done: Done) -> None:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from fleet.ingress import haproxy
 from fleet.ingress.proxy import ProxyError, Server
 
+from . import open_requests
 from .control import BACKENDS, SERVERS, Control
+from .open_requests import ServerId
 
 #: Servers by their backend and name.
 Servers = Mapping[str, Mapping[str, Server]]
@@ -21,14 +23,8 @@ CERTIFICATES_AT_ONCE_MAX = 100
 _NONE: Mapping[str, Server] = {}
 
 
-def _open_requests(control: Control, backend: str = "-1", old_worker: int = 0) -> set[tuple[str, str]]:
-    """The backend and name of each server of a route that has requests."""
-    rows = control.table(SERVERS, ("pxname", "svname", "qcur", "scur"), backend, old_worker)
-    return {
-        (proxy, name)
-        for proxy, name, queued, current in rows
-        if proxy.startswith(haproxy.ROUTE_PREFIX) and (queued, current) != ("0", "0")
-    }
+def _of_instances(servers: set[ServerId], instances: Collection[str]) -> set[ServerId]:
+    return {(backend, name) for backend, name in servers if haproxy.instance_of(name) in instances}
 
 
 class CurrentWorker:
@@ -46,8 +42,11 @@ class CurrentWorker:
         self._used: dict[str, set[str]] = {name: set() for name in backends if name.startswith(haproxy.ROUTE_PREFIX)}
         #: servers that get no new requests, and when to try next to delete each
         self._leaving: dict[tuple[str, str], float] = {}
+        self._is_held: dict[str, bool] = {}  # by backend; empty if an earlier version has written the configuration
         for backend, name, status in control.table(SERVERS, ("pxname", "svname", "status")):
-            if backend in self._used:
+            if name == haproxy.HOLD:
+                self._is_held[backend] = not status.startswith("MAINT")
+            elif backend in self._used:
                 self._used[backend].add(name)
                 if not status.startswith("UP"):  # DOWN hides whether it is drained, so its state is set again
                     self._used[backend].remove(name)
@@ -56,6 +55,13 @@ class CurrentWorker:
         self._applied: dict[str, Mapping[str, Server]] = {}
         listed = control.ask(f"show ssl crt-list {haproxy.CERTIFICATE_LIST}").split()
         self._certificates = {word for word in listed if word.startswith("certificate-")}
+
+    def set_held(self, backends: Collection[str]) -> None:
+        """Let the requests of exactly these backends wait while they find no server."""
+        for backend, was_held in self._is_held.items():
+            if was_held != (backend in backends):
+                self._control.run(f"set server {backend}/{haproxy.HOLD} state {'maint' if was_held else 'ready'}")
+                self._is_held[backend] = not was_held
 
     def set_servers(self, wanted: Servers) -> None:
         """Add and drain servers; those of backends that this worker lacks have to wait for a reload."""
@@ -84,22 +90,24 @@ class CurrentWorker:
         self._used[backend].discard(name)
         self._leaving[backend, name] = 0.0
 
-    def collect(self) -> set[str]:
-        """Delete the drained servers that have no requests; returns the names of those that have some."""
+    def collect(self, stopping: Collection[str] = ()) -> set[str]:
+        """Delete the drained servers that are unused; returns the names of those that have requests.
+
+        ``stopping``: the instances whose streams are closed.
+        """
         now = time.monotonic()
         due = [server for server, when in self._leaving.items() if when <= now]
-        backends = {backend for backend, _ in due}
-        busy = {server for backend in backends for server in _open_requests(self._control, backend)}
-        for backend, name in set(due) - busy:
+        found = open_requests.read(self._control, {backend for backend, _ in due})
+        open_requests.close(self._control, _of_instances(found.streaming.intersection(due), stopping))
+        for backend, name in set(due) - found.servers:
             answer = self._control.ask(f"set server {backend}/{name} state maint; del server {backend}/{name}")
             if "Server deleted" in answer:
                 del self._leaving[backend, name]
             else:
                 self._leaving[backend, name] = now + DELETE_AGAIN_S
-        busy.intersection_update(due)
-        for backend in {backend for backend, _ in busy}:
+        for backend in {backend for backend, _ in found.servers.intersection(due)}:
             self._abandon_unreachable(backend)
-        return {name for _, name in busy}
+        return {name for _, name in found.busy.intersection(due)}
 
     def _abandon_unreachable(self, backend: str) -> None:
         """End the requests that wait for a lost machine; one that refuses connections is alive."""
@@ -133,8 +141,11 @@ class OldWorkers:
         self._control = control
         self._open: dict[int, set[tuple[str, str]]] = {}  # by process: the servers that had requests when last seen
 
-    def busy(self, pids: tuple[int, ...], wanted: Servers) -> set[str]:
-        """The names of the servers that are not wanted any more and still have requests of these workers."""
+    def busy(self, pids: tuple[int, ...], wanted: Servers, stopping: Collection[str] = ()) -> set[str]:
+        """The names of the servers that are not wanted any more and still have requests of these workers.
+
+        ``stopping``: the instances whose streams are closed.
+        """
         self._open = {pid: servers for pid, servers in self._open.items() if pid in pids}
         busy: set[str] = set()
         for pid in pids:
@@ -142,13 +153,13 @@ class OldWorkers:
                 self._note(pid)
             servers = self._open[pid]
             unwanted = {(backend, name) for backend, name in servers if name not in wanted.get(backend, _NONE)}
-            backends = {backend for backend, _ in unwanted}
-            still = {server for backend in backends for server in _open_requests(self._control, backend, pid)}
-            servers -= unwanted - still
-            busy |= {name for _, name in unwanted & still}
+            still = open_requests.read(self._control, {backend for backend, _ in unwanted}, pid)
+            open_requests.close(self._control, _of_instances(unwanted & still.streaming, stopping), pid)
+            servers -= unwanted - still.servers
+            busy |= {name for _, name in unwanted & still.busy}
         return busy
 
     def _note(self, pid: int) -> None:
         if self._control.info(pid).get("Stopping") == "0":
             raise ProxyError("HAProxy does not answer: it is being reloaded or stopped")
-        self._open[pid] = _open_requests(self._control, old_worker=pid)
+        self._open[pid] = open_requests.read(self._control, old_worker=pid).servers

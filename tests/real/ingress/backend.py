@@ -2,6 +2,7 @@
 
 It answers with its name, the path, the headers and the client's port in JSON.  ``/hold`` sends the head at once, and the
 body after the request's one byte of body has arrived.  A request for an upgrade is accepted, and its bytes are then echoed.
+``/events`` is an event stream that lasts until the client leaves, and ``/drop`` is read but not answered.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ class Backend(ThreadingHTTPServer):
     def __init__(self, name: str, port: int = 0) -> None:
         super().__init__(("127.0.0.1", port), _Handler)
         self.name = name
+        self.bodies: list[bytes] = []
 
     def handle_error(self, *_: object) -> None:
         """HAProxy resets idle connections."""
@@ -41,6 +43,10 @@ class _Handler(BaseHTTPRequestHandler):
                 self.wfile.write(data)
             self.close_connection = True
             return
+        if self.path == "/events":
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream; charset=utf-8\r\n\r\n")
+            self.rfile.read()
+            return
         headers = {name.lower(): self.headers.get_all(name) for name in self.headers}
         answer = {"name": self.server.name, "path": self.path, "headers": headers, "port": self.client_address[1]}
         body = json.dumps(answer).encode()
@@ -48,8 +54,11 @@ class _Handler(BaseHTTPRequestHandler):
         if self.path.endswith("/hold"):
             self.wfile.write(head)
             head = b""
-        self.rfile.read(int(self.headers["Content-Length"] or 0))
-        self.wfile.write(head + body)
+        self.server.bodies.append(self.rfile.read(int(self.headers["Content-Length"] or 0)))
+        if self.path == "/drop":
+            self.close_connection = True
+        else:
+            self.wfile.write(head + body)
 
     do_POST = do_GET
 

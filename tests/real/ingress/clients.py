@@ -95,6 +95,11 @@ def websocket(port: int, host: str) -> socket.socket:
     return _begin(port, f"GET / HTTP/1.1\r\nHost: {host}\r\n{upgrade}", b"101")
 
 
+def event_stream(port: int, host: str, method: str = "GET") -> socket.socket:
+    """A response that does not end."""
+    return _begin(port, f"{method} /events HTTP/1.1\r\nHost: {host}", b"200")
+
+
 def _begin(port: int, head: str, status: bytes) -> socket.socket:
     connection = socket.create_connection(("127.0.0.1", port), PATIENCE_S)
     connection.sendall(f"{head}\r\n\r\n".encode())

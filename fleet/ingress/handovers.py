@@ -1,0 +1,39 @@
+"""Remembers for a while which routes have changed instances, and which withdrawn instances are being stopped."""
+
+from __future__ import annotations
+
+from ..records import EndpointRecord
+from .proxy import HOLD_S
+from .table import RouteTable, instance_id
+
+
+class Handovers:
+    """Follows the changes of a table's endpoints; each counts for :data:`HOLD_S` seconds."""
+
+    def __init__(self, table: RouteTable) -> None:
+        self._table = table
+        self._routes: dict[str, float] = {}  # with the time of the last change
+        self._stopping: dict[str, float] = {}  # by instance
+
+    def note(self, key: bytes, before: EndpointRecord | None, after: EndpointRecord | None, now: float) -> None:
+        """An endpoint has changed.  A new one counts too: without a health check, it may not be listening yet."""
+        for record in filter(None, (before, after)):
+            self._routes.update(dict.fromkeys(record.routes, now))
+        if after is not None:
+            self._stopping.pop(instance_id(key), None)
+        elif before is not None and before.withdrawal:
+            self._stopping[instance_id(key)] = now
+
+    def held(self, now: float) -> frozenset[str]:
+        """The routes that expect an instance, so that requests wait for one."""
+        self._routes, records = _recent(self._routes, now), self._table.routes
+        return frozenset(route for route in self._routes if route in records and not records[route].is_stopped)
+
+    def stopping(self, now: float) -> frozenset[str]:
+        """The instances whose withdrawal has ended."""
+        self._stopping = _recent(self._stopping, now)
+        return frozenset(self._stopping)
+
+
+def _recent(times: dict[str, float], now: float) -> dict[str, float]:
+    return {name: at for name, at in times.items() if now - at < HOLD_S}

@@ -1,0 +1,103 @@
+"""Real HAProxy without a cluster."""
+
+from __future__ import annotations
+
+import subprocess
+import threading
+from concurrent.futures import Future
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from fleet.ingress.address import Address
+from fleet.ingress.proxy import Applied, Layout, ProxyError, Server, Statistics, Wanted
+from fleet.ingress.records import UNIT
+from fleet.ingress.unit import DIRECTORY_VARIABLE, unit_file
+from fleet.unitfile import parser
+from fleet.unitfile.execution import SEARCH_PATH
+from kernel.atomic_file import write_atomically
+from runners.ingress.port import HaproxyPort
+from runners.machine.interfaces import unused_port
+from runners.units.credentials import Credentials
+
+from ...waiting import PATIENCE_S, wait_until
+from ..network.current_engine import unpacked
+from .backend import Backend
+
+
+class Ingress:
+    """HAProxy as its unit runs it, and the port that drives it."""
+
+    def __init__(self, folder: Path, stack: ExitStack, search_path: str = SEARCH_PATH) -> None:
+        self.http, self.https = unused_port(), unused_port()
+        self.routes: dict[str, bool] = {}
+        self.servers: dict[str, frozenset[Server]] = {}
+        self.certificates: dict[str, bytes] = {}
+        self.thumbprint = ""
+        self.held: set[str] = set()
+        self.stopping: set[str] = set()
+        self._folder, self._stack = folder, stack
+        self._backends: dict[str, Backend] = {}
+        self.restart_host()
+        stack.callback(Credentials(folder).clear)
+        self._call(self.port.prepare, self._wanted())
+        environment = {"PATH": search_path, DIRECTORY_VARIABLE: self.port.directory}
+        argv = parser.load(UNIT, unit_file(()))[0].exec_start[0].expand(environment)
+        stack.callback(stack.enter_context(subprocess.Popen(argv, env=environment, cwd="/")).terminate)
+        self.apply()
+
+    def restart_host(self) -> None:
+        """Replace the port with one that knows nothing."""
+        self.port = HaproxyPort(self._folder, Address("127.0.0.1", self.http), Address("127.0.0.1", self.https))
+        self._stack.callback(self.port.close)
+
+    def backend(self, name: str, port: int = 0) -> Backend:
+        """A running instance."""
+        if name not in self._backends:
+            self._backends[name] = backend = self._stack.enter_context(Backend(name, port))
+            threading.Thread(target=backend.serve_forever, args=(0.05,), daemon=True).start()
+            self._stack.callback(backend.shutdown)
+        return self._backends[name]
+
+    def route(self, name: str, *instances: str, tls: bool = False) -> Applied:
+        """Set a route and its instances."""
+        self.routes[name] = tls
+        self.servers[name] = frozenset(Server(one, "127.0.0.1", self.backend(one).server_port) for one in instances)
+        return self.apply()
+
+    def apply(self) -> Applied:
+        """Apply the wanted state, and wait for the reload if one is needed."""
+
+        def settled() -> Applied | None:
+            try:
+                applied: Applied = self._call(self.port.apply, self._wanted())
+            except ProxyError as error:
+                raise OSError(str(error)) from None
+            return applied if applied.is_running and not applied.is_pending else None
+
+        return wait_until("HAProxy to be up to date", settled)
+
+    def statistics(self) -> Statistics:
+        """The counters."""
+        counted: Statistics = self._call(self.port.statistics, tuple(self.routes))
+        return counted
+
+    def _wanted(self) -> Wanted:
+        layout, held = Layout(dict(self.routes), self.thumbprint), frozenset(self.held)
+        return Wanted(layout, dict(self.servers), dict(self.certificates), held, frozenset(self.stopping))
+
+    @staticmethod
+    def _call(method: Any, argument: object) -> Any:
+        answer: Future[Any] = Future()
+        method(argument, lambda value, error: answer.set_exception(error) if error else answer.set_result(value))
+        return answer.result(PATIENCE_S)
+
+
+def version_3() -> str:
+    """A search path with HAProxy 3 of Debian 13, which is unpacked into ``.cache/`` with its libraries."""
+    libraries = "libc6 libssl3t64 liblua5.4-0 libjemalloc2 libopentracing-c-wrapper0t64".split()
+    root = unpacked("haproxy-trixie", "haproxy", *libraries, suite="trixie")
+    loader, script = next(root.glob("usr/lib/*/ld-linux*")), root / "haproxy"
+    command = f"{loader} --library-path {loader.parent} --argv0 {script} {root}/usr/sbin/haproxy"
+    write_atomically(script, f'#!/bin/sh\nexec {command} "$@"\n'.encode(), mode=0o755)
+    return str(root)

@@ -1,0 +1,163 @@
+"""Real HAProxy, 2.6 and 3, while a route's only instance is replaced: held requests, and open streams."""
+
+from __future__ import annotations
+
+import socket
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+import pytest
+
+from fleet.ingress import haproxy, waiting_room
+from fleet.ingress.proxy import Server
+from fleet.unitfile.execution import SEARCH_PATH
+from runners.ingress.control import BACKENDS, SERVERS, Control
+from runners.machine.interfaces import unused_port
+
+from ...waiting import PATIENCE_S, wait_until
+from .clients import Client, Reply, event_stream, finish, get, hold, needs_haproxy, websocket
+from .driven import Ingress, version_3
+
+pytestmark = needs_haproxy
+#: Larger than HAProxy's buffer.
+ORDER = b"order" * 200_000
+
+
+@pytest.fixture(scope="module", params=["installed", pytest.param("3", marks=pytest.mark.thorough)])
+def search_path(request: pytest.FixtureRequest) -> str:
+    return version_3() if request.param == "3" else SEARCH_PATH
+
+
+@pytest.fixture(scope="module")
+def ingress(tmp_path_factory: pytest.TempPathFactory, search_path: str) -> Iterator[Ingress]:
+    """Shared: each test has its own host names and instances."""
+    with ExitStack() as stack:
+        yield Ingress(tmp_path_factory.mktemp("haproxy"), stack, search_path)
+
+
+def post(ingress: Ingress, host: str, body: bytes = b"order", path: str = "/") -> Reply:
+    with Client(ingress.http, host) as client:
+        return client.send(path, body)
+
+
+def waiting_post(ingress: Ingress, host: str, body: bytes = b"order") -> Future[Reply]:
+    """A request that HAProxy has found no instance for."""
+    ingress.held.add(host)
+    ingress.route(host)
+    threads, control = ThreadPoolExecutor(1), Control(Path(ingress.port.directory))
+    reply = threads.submit(post, ingress, host, body)
+    threads.shutdown(wait=False)
+    backend = haproxy.backend_name(host)
+    wait_until("the request", lambda: reply.done() or control.table(BACKENDS, ("scur",), backend) == [["1"]])
+    assert not reply.done()
+    return reply
+
+
+def test_a_post_waits_for_the_next_instance_and_arrives_once(ingress: Ingress) -> None:
+    ingress.route("wait.test", "previous")
+    reply = waiting_post(ingress, "wait.test", ORDER)
+    ingress.restart_host()
+    assert not ingress.apply().busy
+    ingress.route("wait.test", "next")
+    assert reply.result(PATIENCE_S).seen["name"] == "next"
+    assert (ingress.backend("previous").bodies, ingress.backend("next").bodies) == ([], [ORDER])
+    wait_until("the counts", lambda: ingress.statistics().routes["wait.test"] == ((0, 1, 0, 0, 0), 1))
+    servers = Control(Path(ingress.port.directory)).table(SERVERS, ("svname",), haproxy.backend_name("wait.test"))
+    assert [haproxy.instance_of(name) for (name,) in servers] == [haproxy.HOLD, "next"]
+
+
+@pytest.mark.thorough
+def test_it_also_waits_until_that_instance_listens(ingress: Ingress) -> None:
+    reply, port = waiting_post(ingress, "slow.test"), unused_port()
+    ingress.servers["slow.test"] = frozenset({Server("slow", "127.0.0.1", port)})
+    ingress.apply()
+    wait_until("the checks to fail", lambda: ingress.statistics().routes["slow.test"].servers_up == 0)
+    ingress.backend("slow", port)
+    assert reply.result(PATIENCE_S).seen["name"] == "slow"
+
+
+@pytest.mark.thorough
+def test_a_held_request_outlives_reloads(ingress: Ingress) -> None:
+    reply = waiting_post(ingress, "reloaded.test", ORDER)
+    for number in range(3):
+        ingress.route(f"{number}.reloaded.test")
+    ingress.route("reloaded.test", "reloaded")
+    assert reply.result(PATIENCE_S).seen["headers"]["x-forwarded-for"] == ["127.0.0.1"]
+    assert ingress.backend("reloaded").bodies == [ORDER]
+
+
+def test_a_post_that_an_instance_has_read_is_not_repeated(ingress: Ingress) -> None:
+    ingress.held.add("once.test")
+    ingress.route("once.test", "a", "b")
+    assert post(ingress, "once.test", path="/drop").status == 502
+    assert ingress.backend("a").bodies + ingress.backend("b").bodies == [b"order"]
+
+
+@pytest.mark.thorough
+def test_held_requests_fail_when_no_instance_is_expected_any_more(ingress: Ingress) -> None:
+    reply = waiting_post(ingress, "over.test")
+    ingress.held.remove("over.test")
+    ingress.apply()
+    assert reply.result(PATIENCE_S).status == 503
+
+
+@pytest.mark.thorough
+def test_the_wait_is_bounded_without_the_host(
+    tmp_path: Path, search_path: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(waiting_room, "HOLD_S", 3)
+    with ExitStack() as stack:
+        alone = Ingress(tmp_path, stack, search_path)
+        alone.held.add("never.test")
+        alone.route("never.test")
+        begun = time.monotonic()
+        assert get(alone.http, "never.test", X_Forwarded_Held_Since="9999999999").status == 503
+        assert time.monotonic() - begun > 1
+
+
+@pytest.mark.thorough
+def test_a_full_waiting_room_refuses_further_requests(
+    tmp_path: Path, search_path: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(waiting_room, "HELD_MAX", 0)
+    monkeypatch.setattr(waiting_room, "HOLD_S", 3600)
+    with ExitStack() as stack:
+        alone = Ingress(tmp_path, stack, search_path)
+        alone.held.add("full.test")
+        alone.route("full.test")
+        assert post(alone, "full.test").status == 503
+
+
+@pytest.mark.parametrize("is_reloaded", [False, pytest.param(True, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("opened", [websocket, event_stream])
+def test_streams_are_not_waited_for_and_end_with_the_stop(
+    ingress: Ingress, opened: Callable[[int, str], socket.socket], is_reloaded: bool
+) -> None:
+    name = f"{opened.__name__[0]}{is_reloaded:d}"
+    host = f"{name}.test"
+    ingress.route(host, name)
+    with opened(ingress.http, host) as first, opened(ingress.http, host) as second:
+        request = hold(ingress.http, host)
+        if is_reloaded:
+            ingress.route(f"other.{host}")
+        assert ingress.route(host).busy == {name}
+        assert finish(request) == name
+        wait_until("the confirmation", lambda: not ingress.apply().busy)
+        if opened is websocket:
+            first.sendall(b"ping")
+            assert first.recv(4) == b"ping"
+        ingress.stopping.add(name)
+        ingress.apply()
+        for stream in (first, second):
+            with suppress(ConnectionResetError):
+                assert stream.recv(1) == b""
+
+
+def test_events_that_answer_a_post_are_waited_for(ingress: Ingress) -> None:
+    ingress.route("answer.test", "answering")
+    with event_stream(ingress.http, "answer.test", "POST"):
+        assert ingress.route("answer.test").busy == {"answering"}
+        ingress.route("answer.test", "answering")
