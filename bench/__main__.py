@@ -47,7 +47,7 @@ from bench import (
     watches,
 )
 
-from .deploy import pushes, releases
+from .deploy import pushes, releases, single
 from .lab import FULL, QUICK, Lab, MissingError
 from .table import Row
 from .traffic import fleet, names, power, rollouts, speeds
@@ -65,6 +65,7 @@ WORKS: dict[str, Work] = {
     "deploy-first": releases.first,
     "deploy-update": releases.update,
     "deploy-unchanged": releases.unchanged,
+    "deploy-single": single.single,
     "deploy-push": pushes.push,
     "kubernetes-create": kubernetes.creating,
     "kubernetes-list": kubernetes.listing,

@@ -78,6 +78,23 @@ class Argosy(System):
         self.site.ok("--timeout", f"{DEPLOY_S_MAX:g}", "app", "remove", APP)
 
 
+class Compose(System):
+    """``docker compose up``, on the first machine."""
+
+    def __init__(self, site: Site, file: Path, program: Path) -> None:
+        super().__init__(site, file)
+        self._command = (str(program), "--project-name", "plain", "--file", str(file))
+
+    def deploy(self) -> None:
+        self.site[1].ok(*self._command, "up", "--detach", "--pull", "never")
+
+    def update(self, service: str) -> None:
+        self.deploy()
+
+    def remove(self) -> None:
+        self.site[1].ok(*self._command, "down")
+
+
 class Swarm(System):
     """``docker stack deploy``, on the manager."""
 

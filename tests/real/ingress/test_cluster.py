@@ -22,7 +22,7 @@ from runners.units.credentials import Credentials
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import STAYS, Cluster, run_argosy, running, signal_process
 from . import backend
-from .clients import Traffic, finish, get, hold, needs_haproxy
+from .clients import Traffic, event_stream, finish, get, hold, needs_haproxy, websocket
 
 pytestmark = [needs_haproxy, pytest.mark.thorough]
 
@@ -107,6 +107,22 @@ def test_a_destroyed_unit_finishes_its_request_and_its_route_goes(shop: Cluster)
     wait_until("the route to go", lambda: all(get(port, "slow.test").status == 404 for port in ports(shop)))
     assert finish(held) == "slow.service"
     wait_until("the unit to go", lambda: not shop.rows("slow"))
+
+
+def test_an_only_instance_restarts_without_a_failed_request_or_a_wait_for_its_streams(shop: Cluster) -> None:
+    shop.submit("only", unit_file("only.test,tls=none"))
+    shop.start("only")
+    await_instances(shop, "only.test", 1)
+    first, second, _ = ports(shop)
+    with websocket(first, "only.test"), event_stream(second, "only.test"), Traffic("only.test", *ports(shop)) as load:
+        assert argosy(shop, "unit", "restart", "only").returncode == 0
+        load.await_more()
+    assert not load.failures
+    assert "only.service is stopped, though" not in shop.host_logs()
+    assert argosy(shop, "unit", "stop", "only").returncode == 0
+    assert get(first, "only.test").status == 503
+    shop.destroy("only")
+    wait_until("the route to go", lambda: all(get(port, "only.test").status == 404 for port in ports(shop)))
 
 
 def test_a_restarted_host_takes_over_haproxy(shop: Cluster) -> None:

@@ -5,7 +5,8 @@
  *   probe serve PORT [TEXT]        answer every request with "TEXT CLIENT-ADDRESS"; TEXT defaults to the host name
  *
  * The server exits at once on SIGTERM. It has three special paths: /bytes/N answers with N bytes, /sleep/N answers
- * after N milliseconds, and /headers answers with the head of the request.
+ * after N milliseconds, and /headers answers with the head of the request. It accepts a WebSocket that has the sample
+ * key of RFC 6455, and keeps it open.
  */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
@@ -83,6 +84,12 @@ static void *converse(void *argument) {
     snprintf(usual, sizeof usual, "%s %s\n", text, inet_ntop(AF_INET, &peer.sin_addr, address, sizeof address));
     FILE *in = fdopen(connection, "r"), *out = fdopen(dup(connection), "w");
     while (read_request(in, head, sizeof head)) {
+        if (strcasestr(head, "upgrade: websocket")) {
+            dprintf(connection, "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n"
+                                "Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n\r\n");
+            while (getc(in) != EOF) {}
+            break;
+        }
         long filler = 0, delay_ms;
         const char *body = strstr(head, " /headers ") ? head : usual;
         if (sscanf(head, "%*s /bytes/%ld", &filler) == 1)
