@@ -8,6 +8,9 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from enum import Enum
+from typing import Protocol
+
+from kernel.backups import Repository
 
 from . import backups, usage
 
@@ -59,6 +62,30 @@ class Unsafe(Enum):
         return next((one for one in cls if text == f"exit status {one.status}"), None)
 
 
+class NotCaptured(Exception):
+    """No copy of one instant could be made."""
+
+    def __init__(self, cause: Unsafe, detail: str) -> None:
+        super().__init__(f"{cause.reason} ({detail})")
+        self.cause = cause
+
+
+class Backups(Protocol):
+    """The port for this machine's backups."""
+
+    def program(self) -> tuple[list[str], dict[str, str]]:
+        """The command that :data:`PROGRAM` stands for, and its environment."""
+
+    def paused_within(self, seconds: float) -> float:
+        """For how many of the last seconds a backup has paused units."""
+
+    def open_dump(self, repository: Repository, snapshot: str) -> str:
+        """Begin to read a dump; returns a session.  It blocks, and raises ``VolumeError``, as does the next method."""
+
+    def read_dump(self, session: str, offset: int) -> bytes:
+        """The next piece; empty at the end."""
+
+
 @dataclass(frozen=True, slots=True)
 class BackupJob:
     """Volumes of one machine that are captured in one pause, and where their backups go; raises ``ValueError``."""
@@ -69,6 +96,7 @@ class BackupJob:
     max_pause: float = PAUSE_S
     series: str = ""  # ``keep`` counts the backups of each series separately
     tags: tuple[str, ...] = ()
+    with_files: bool = False  # a dump does not replace the files of its volume
 
     def __post_init__(self) -> None:
         backups.check_repository(self.repository)
@@ -83,12 +111,13 @@ class BackupJob:
     def unit(self) -> str:
         """The file of the service that makes one backup of each volume."""
         options = [f"--keep={self.keep}", f"--max-pause={self.max_pause:g}", *(f"--tag={tag}" for tag in self.tags)]
+        options += [f"--series={self.series}"] * bool(self.series) + ["--with-files"] * self.with_files
         secrets = backups.secrets_of(self.repository).items()
         return _UNIT.format(
             volumes=" ".join(self.volumes),
             repository=self.repository,
             program=PROGRAM,
-            options=" ".join([*options, f"--series={self.series}"] if self.series else options),
+            options=" ".join(options),
             statuses=" ".join(str(one.status) for one in Unsafe),
             secrets="\n".join(f"Secret={name},type=env,target={variable}" for name, variable in secrets),
         )

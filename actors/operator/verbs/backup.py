@@ -1,0 +1,43 @@
+"""Verbs about the dumps of volumes, and what a backup asks of its host."""
+
+from __future__ import annotations
+
+from kernel.backups import Repository
+
+from ..arguments import Arguments
+from ..verb import Verb
+from .volume import BackupArguments
+
+
+class WritersArguments(Arguments, frozen=True):
+    """Volumes of this machine."""
+
+    volumes: tuple[str, ...]
+
+
+class DumpArguments(BackupArguments, frozen=True):
+    """``snapshot``: the beginning of an id."""
+
+    snapshot: str = "latest"
+
+
+class OpenDumpArguments(Arguments, frozen=True):
+    """``snapshot``: a whole id."""
+
+    repository: Repository
+    snapshot: str
+
+
+class ReadDumpArguments(Arguments, frozen=True):
+    """An open dump, on the machine with this id.  ``offset`` exposes a lost or repeated request."""
+
+    machine: str
+    session: str
+    offset: int = 0
+
+
+OPEN_DUMP = Verb("volume.open-dump", DumpArguments)
+READ_DUMP = Verb("volume.read-dump", ReadDumpArguments)
+OPEN_DUMP_HERE = Verb("host.volume-open-dump", OpenDumpArguments)
+READ_DUMP_HERE = Verb("host.volume-read-dump", ReadDumpArguments)
+WRITERS_HERE = Verb("host.volume-writers", WritersArguments)

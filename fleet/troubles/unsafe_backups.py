@@ -1,0 +1,55 @@
+"""Judges whether the service of a backup saves one instant.  Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+from ..records import StateRecord
+from ..volumes import backups
+from ..volumes.backup_jobs import PROGRAM, Unsafe
+from .report import Check, Problem
+from .trouble import argosy
+
+
+def judge(unit: str, content: str, states: Iterable[StateRecord]) -> Problem | None:
+    """The problem of a backup's service that reads live files, or whose last run had to."""
+    found = re.search(r"^WithVolumes=(.+)", content, re.MULTILINE)
+    if found is None or not (repository := backups.repository_in(content)):
+        return None
+    volumes = found[1].split()
+    if not is_current(content):
+        if unit != f"{backups.unit_stem(volumes[0])}.service":
+            return None  # an operator's own
+        keep = re.findall(r"--keep-last (\d+)", content)[:1]
+        shown = repository if backups.without_password(repository) == repository else "REPOSITORY"
+        return Problem(
+            check=Check.BACKUPS,
+            id=f"unsafe-backup/{unit}",
+            summary=f"the backups of volume {volumes[0]} are unsafe",
+            reason="they were set up for an earlier version, which reads files while they change",
+            remedy="Set them up again once all machines have version 0.4.0; their timer stays",
+            fix=argosy("volume", "backup", volumes[0], shown, *(["--keep", *keep] if keep else [])),
+        )
+    if (cause := Unsafe.of_exit(last_exit(states))) is None:
+        return None
+    which = f"volume {volumes[0]}" if len(volumes) == 1 else f"one of the volumes {', '.join(volumes)}"
+    return Problem(
+        check=Check.BACKUPS,
+        id=f"unsafe-backup/{unit}",
+        summary=f"the last backup of {which} is unsafe",
+        reason=f"its files were read while they changed, because {cause.reason}",
+        remedy=cause.remedy,
+        fix=argosy("unit", "logs", unit),
+    )
+
+
+def is_current(content: str) -> bool:
+    """Whether this is the file of a service that captures one instant."""
+    return f"\nExecStart={PROGRAM} " in content
+
+
+def last_exit(states: Iterable[StateRecord]) -> str | None:
+    """How a service's last run ended; None if its machine knows of none."""
+    runs = [run for state in states for run in state.runs]
+    return max(runs, key=lambda run: run.ended).exit if runs else None

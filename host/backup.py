@@ -1,0 +1,114 @@
+"""The command line of ``argosy-backup``, which backups' services run, and its connection to the host process."""
+
+from __future__ import annotations
+
+import logging
+import os
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TypeVar
+
+import click
+import msgspec
+
+from actors.operator.command import Command
+from actors.operator.verbs import unit as unit_verbs
+from actors.operator.verbs import backup as backup_verbs
+from fleet.volumes.backup_jobs import PAUSE_S, PROGRAM, BackupJob
+from fleet.volumes.backups import KEEP, without_password
+from fleet.volumes.usage import STATE_ROOT
+from fleet.volumes.writers import Writer
+from kernel.ports import VolumeError
+from runners.backup import scratch
+from runners.backup.job import BackupRun
+from runners.containers.engine import Engine, EngineUnavailable, Refused
+from runners.units.sessions import STDOUT
+from runners.volumes.paths import VolumeLocator
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
+from transport.local import SOCKET_NAME, LocalClient
+
+T = TypeVar("T")
+#: Seconds without output after which a dump command has failed.
+SILENT_S = 3600.0
+#: Seconds that a request waits for output, that the host has to answer, and between attempts to reach it.
+_WAIT_S, _ANSWER_S, _AGAIN_S = 5.0, 60.0, 0.5
+
+
+class _Exchanged(msgspec.Struct):
+    output: list[tuple[str, bytes]]
+    code: int | None
+    error: str
+
+
+class LocalHost:
+    """Implements :class:`runners.backup.job.Host` with the Unix socket in the host's directory."""
+
+    def __init__(self, base: Path) -> None:
+        self._client = LocalClient(base / SOCKET_NAME)
+
+    def writers(self, volumes: tuple[str, ...], seconds: float) -> dict[str, list[Writer]]:
+        """The units of this machine that can change each volume."""
+        deadline = time.monotonic() + seconds
+        while True:
+            try:
+                return self._ask(backup_verbs.WRITERS_HERE(volumes), dict[str, list[Writer]], seconds)
+            except VolumeError:
+                if time.monotonic() + _AGAIN_S >= deadline:
+                    raise
+            time.sleep(_AGAIN_S)
+
+    def dump(self, writer: Writer) -> Iterator[bytes]:
+        """The output of a unit's dump command; its errors go to the backup's log."""
+        session = self._ask(unit_verbs.ENTER_HERE(writer.unit, list(writer.dump)), str)
+        self._ask(unit_verbs.EXCHANGE_HERE(writer.unit, session, is_over=True), bool)
+        size, heard, answer = 0, time.monotonic(), _Exchanged([], None, "")
+        while answer.code is None:
+            if time.monotonic() - heard > SILENT_S:
+                raise VolumeError(f"the dump command of {writer.unit} has printed nothing for {SILENT_S:.0f} s")
+            answer = self._ask(unit_verbs.EXCHANGE_HERE(writer.unit, session, wait=_WAIT_S), _Exchanged)
+            for stream, data in answer.output:
+                if stream == STDOUT:
+                    yield data
+                    size, heard = size + len(data), time.monotonic()
+                else:
+                    click.echo(data, err=True, nl=False)
+        if answer.code or not size:
+            how = (answer.error or f"exit status {answer.code}") if answer.code else "its standard output is empty"
+            raise VolumeError(f"the dump command of {writer.unit} has failed: {how}")
+
+    def _ask(self, command: Command, kind: type[T], seconds: float = _ANSWER_S) -> T:
+        try:
+            return msgspec.convert(self._client.ask(command, seconds), kind, builtin_types=(bytes,))
+        except (RemoteError, ClientTimeout, UnreachableError) as error:
+            raise VolumeError(f"the host process: {error}") from None
+
+
+@click.command()
+@click.option("--base", type=click.Path(path_type=Path), required=True)
+@click.option("--engine", required=True)
+@click.option("--keep", type=click.IntRange(0), default=KEEP)
+@click.option("--max-pause", default=PAUSE_S)
+@click.option("--series", default="")
+@click.option("--tag", "tags", multiple=True)
+@click.option("--with-files", is_flag=True)
+@click.argument("volumes", nargs=-1)
+def main(
+    base: Path, engine: str, keep: int, max_pause: float, series: str, tags: tuple[str, ...], with_files: bool, volumes: tuple[str, ...]
+) -> None:
+    """Delete the copies that killed backups have left, and back VOLUMES up to $RESTIC_REPOSITORY."""
+    logging.basicConfig(format="%(message)s", level=logging.INFO)
+    scratch.sweep(base)
+    if not volumes:
+        return
+    try:
+        job = BackupJob(volumes, os.environ.get("RESTIC_REPOSITORY", ""), keep, max_pause, series, tags, with_files)
+        sys.exit(BackupRun(job, base, VolumeLocator(Engine(engine), STATE_ROOT), LocalHost(base)).run())
+    except (VolumeError, EngineUnavailable, Refused, OSError, ValueError) as error:
+        sys.exit(without_password(str(error)))
+
+
+if __name__ == "__main__":
+    main(prog_name=PROGRAM)

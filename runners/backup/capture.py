@@ -1,0 +1,106 @@
+"""Copies one instant of volumes: most of the data while their units run, and the difference in one pause.
+
+A copy counts only if a whole pass during the pause has found nothing changed.  So a writer that was not paused can make
+a capture fail, but cannot spoil it unnoticed.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import logging
+import time
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+from fleet.volumes.backup_jobs import NotCaptured, Unsafe
+
+from ..volumes.paths import VolumeDirectory, size_of
+from .mirror import Mirror, Pass
+from .pause import paused
+from .processes import all_processes, mapped_inodes
+from .scratch import Scratch
+
+logger = logging.getLogger("argosy.backup")
+
+#: The most passes before the pause, and the seconds of one that is short enough to be the last.
+PASSES_MAX, SHORT_S = 4, 0.2
+#: The most passes during the pause.
+PAUSED_PASSES_MAX = 6
+#: Seconds by which the data of a write may follow its timestamp, and the longest tick of the kernel's clock for files.
+WRITE_S, TICK_S = 30.0, 0.01
+
+#: Asks the host which units write to these volumes; the result finds their current processes.
+Writers = Callable[[list[str]], Callable[[], set[int]]]
+
+
+def capture(
+    base: Path, volumes: Mapping[str, VolumeDirectory], writers: Writers, limit: float, cleanup: ExitStack
+) -> dict[str, Scratch | NotCaptured]:
+    """The copy of each volume, or why there is none.  ``cleanup`` deletes the copies."""
+    if not limit:
+        return dict.fromkeys(volumes, NotCaptured(Unsafe.NO_PAUSE, "--max-pause is 0"))
+    copies, mirrors, failures = dict[str, Scratch](), dict[str, Mirror](), dict[str, NotCaptured]()
+
+    def abandon(names: list[str], error: Exception) -> None:
+        for name in names:
+            failures[name] = error if isinstance(error, NotCaptured) else NotCaptured(Unsafe.CANNOT_COPY, str(error))
+            if name in copies:
+                copies.pop(name).close()
+
+    for name, volume in volumes.items():
+        try:
+            copies[name] = cleanup.enter_context(closing(Scratch(base, volume)))
+            mirrors[name] = _first_pass(volume, copies[name])
+        except (NotCaptured, OSError, RecursionError) as error:
+            abandon([name], error)
+    try:
+        if mirrors:
+            with (base / "backup.lock").open("w") as lock:  # a process can be in only one pause
+                fcntl.flock(lock, fcntl.LOCK_EX)
+                _catch_up(mirrors)
+                _complete(base, mirrors, writers, limit)
+        for mirror in mirrors.values():
+            mirror.finish()
+    except (NotCaptured, OSError, RecursionError) as error:
+        abandon(list(mirrors), error)
+    return {**copies, **failures}
+
+
+def _first_pass(volume: VolumeDirectory, scratch: Scratch) -> Mirror:
+    scratch.check_room(size_of(volume.folder))
+    mirror = Mirror(volume.folder, scratch.folder, scratch.check_room)
+    mirror.update(Pass(WRITE_S, mapped_inodes(all_processes())))
+    return mirror
+
+
+def _catch_up(mirrors: Mapping[str, Mirror]) -> None:
+    for _ in range(PASSES_MAX - 1):
+        began, how = time.monotonic(), Pass(WRITE_S, mapped_inodes(all_processes()))
+        for mirror in mirrors.values():
+            mirror.update(how)
+            mirror.prune()
+        if time.monotonic() - began < SHORT_S:
+            return
+
+
+def _complete(base: Path, mirrors: Mapping[str, Mirror], writers: Writers, limit: float) -> None:
+    """Pause the writers, also those that start meanwhile, until a pass finds no change."""
+    find = writers(list(mirrors))
+    of_others = mapped_inodes(all_processes() - find())
+    with paused(base, limit) as pause:
+        began = time.monotonic()
+        for number in range(PAUSED_PASSES_MAX):
+            if number > 1:  # something writes: perhaps a unit that has just come to this machine
+                find = writers(list(mirrors))
+                of_others = mapped_inodes(all_processes() - find())
+            how = Pass(TICK_S, of_others, mapped_inodes(pause.include(find)), pause.check)
+            time.sleep(TICK_S)
+            changed = [f"{path!r} in {name}" for name, mirror in mirrors.items() if (path := mirror.update(how))]
+            pause.confirm()
+            if not changed:
+                break
+        else:
+            raise NotCaptured(Unsafe.OTHER_WRITER, f"it changed {changed[0]}")
+        seconds = time.monotonic() - began
+    logger.info("captured %s in a pause of %.2f s", ", ".join(mirrors), seconds)

@@ -1,0 +1,161 @@
+"""One run of a backup's service: dumps, the capture, the upload, and the deletion of old backups."""
+
+from __future__ import annotations
+
+import logging
+import os
+import stat
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import Protocol
+from uuid import uuid4
+
+from fleet.volumes import backups
+from fleet.volumes.backup_jobs import DUMP_TAG, RUN_TAG, SAFE_TAG, UNSAFE_TAG, BackupJob, NotCaptured, Unsafe, host_name
+from fleet.volumes.writers import Writer
+from kernel.ports import VolumeError
+
+from ..volumes.paths import VolumeDirectory, VolumeLocator, path_of
+from . import processes, repository
+from .capture import capture
+from .mirror import TREE
+from .scratch import Scratch
+from .tree import fingerprint
+
+logger = logging.getLogger("argosy.backup")
+
+#: Seconds for which a backup waits for its host process at the beginning, and around the pause.
+HOST_S, HOST_AGAIN_S = 60.0, 0.5
+
+
+class Host(Protocol):
+    """What a backup asks of its host process.  The methods raise :class:`VolumeError`."""
+
+    def writers(self, volumes: tuple[str, ...], seconds: float) -> dict[str, list[Writer]]:
+        """The units of this machine that can change each volume."""
+
+    def dump(self, writer: Writer) -> Iterator[bytes]:
+        """The output of a unit's dump command, which must succeed."""
+
+
+class BackupRun:
+    """Makes one backup of each volume of a job; the failure of one does not keep the others from being saved."""
+
+    def __init__(self, job: BackupJob, base: Path, locator: VolumeLocator, host: Host) -> None:
+        self._job = job
+        self._base = base
+        self._locator = locator
+        self._host = host
+        self._id = uuid4().hex
+        self._writers: dict[str, list[Writer]] = {}
+        self._unsafe: list[Unsafe] = []
+        self._failed: set[str] = set()
+
+    def run(self) -> int:
+        """Returns the service's exit status; raises :class:`VolumeError`."""
+        job = self._job
+        repository.ensure()
+        self._writers = self._host.writers(job.volumes, HOST_S)
+        self._save_files([volume for volume in job.volumes if not self._save_dumps(volume) or job.with_files])
+        if job.keep:
+            own = [one for one in repository.snapshots() if one.volume in job.volumes and one.series == job.series]
+            repository.forget(backups.expired([one for one in own if one.volume not in self._failed], job.keep))
+        return 1 if self._failed else self._unsafe[0].status if self._unsafe else 0
+
+    def _save_dumps(self, volume: str) -> bool:
+        """Save the dumps of a volume; returns whether they replace its files, because no other unit writes to it."""
+        writers = self._writers[volume]
+        for writer in {writer.dump: writer for writer in writers if writer.dump}.values():  # replicas need only one
+            with self._reporting(volume):
+                options = self._options(volume, SAFE_TAG, DUMP_TAG + writer.unit, is_dump=True)
+                repository.save_dump(partial(self._host.dump, writer), options)
+                logger.info("%s: saved the dump of %s", volume, writer.unit)
+        return bool(writers) and all(writer.dump for writer in writers) and volume not in self._failed
+
+    def _save_files(self, volumes: list[str]) -> None:
+        with ExitStack() as cleanup:
+            opened: dict[str, VolumeDirectory] = {}
+            for volume in volumes:
+                with self._reporting(volume):
+                    opened[volume] = cleanup.enter_context(self._locator.open(volume))
+            before = {volume: _fingerprint(directory) for volume, directory in opened.items()}
+            copies = capture(self._base, opened, self._find_writers, self._job.max_pause, cleanup)
+            for volume, why in self._save_copies(copies).items():
+                with self._reporting(volume):
+                    self._save_live(volume, opened[volume], why, before[volume])
+
+    def _find_writers(self, volumes: list[str]) -> Callable[[], set[int]]:
+        with suppress(VolumeError):  # a backup outlives its host process
+            self._writers = self._host.writers(self._job.volumes, HOST_AGAIN_S)
+        units = {writer.unit for volume in volumes for writer in self._writers[volume]}
+        return partial(processes.of_units, self._base, units)
+
+    def _save_copies(self, copies: dict[str, Scratch | NotCaptured]) -> dict[str, NotCaptured]:
+        """Save and delete the copies, but give them up if their units need the space; returns what is not saved."""
+        left = {volume: copy for volume, copy in copies.items() if isinstance(copy, NotCaptured)}
+        waiting = {volume: copy for volume, copy in copies.items() if isinstance(copy, Scratch)}
+
+        def check_room() -> None:
+            for copy in waiting.values():
+                copy.check_room()
+
+        for volume, copy in list(waiting.items()):
+            try:
+                with self._reporting(volume):
+                    if self._upload(volume, f"{path_of(copy.folder)}/{TREE}", SAFE_TAG, True, check_room):
+                        logger.info("%s: saved one instant", volume)
+            except NotCaptured as error:
+                left[volume] = error
+            waiting.pop(volume).close()
+        return left
+
+    def _save_live(self, volume: str, directory: VolumeDirectory, why: NotCaptured, before: bytes | None) -> None:
+        """Save the files as they are found.  That is safe only if none has changed since before the capture."""
+        logger.warning("%s: reading live files, because %s", volume, why)
+        tag = UNSAFE_TAG + why.cause.name
+        may_be_safe = before is not None and before == _fingerprint(directory)
+        if not (snapshot := self._upload(volume, path_of(directory.folder), tag, may_be_safe)):
+            return
+        if may_be_safe and before == _fingerprint(directory):
+            repository.tag(snapshot, add=SAFE_TAG, remove=tag)
+            logger.info("%s: saved one instant, since no file has changed", volume)
+        else:
+            self._unsafe.append(why.cause)
+            logger.warning("%s: the backup is unsafe. %s", volume, why.cause.remedy)
+
+    def _upload(
+        self, volume: str, folder: str, tag: str, reads_all: bool, check: Callable[[], None] = lambda: None
+    ) -> str:
+        """Returns the backup's id, if one is made.  Unless it ``reads_all``, restic trusts the times of files."""
+        info = os.stat(folder)
+        root = f"{backups.ROOT_TAG}{info.st_uid}:{info.st_gid}:{stat.S_IMODE(info.st_mode):o}"
+        options = [*self._options(volume, tag, root), *(["--force"] if reads_all else [])]
+        if any(not name.startswith(backups.STAGING_PREFIX) for name in os.listdir(folder)):
+            return repository.save_files(folder, options, check)
+        if self._job.series:  # it needs every volume; restic refuses an empty directory, and restores skip this name
+            with tempfile.TemporaryDirectory() as other:
+                Path(other, f"{backups.STAGING_PREFIX}empty").touch()
+                return repository.save_files(other, options, check)
+        if any(one.volume == volume and not one.series for one in repository.snapshots()):
+            raise VolumeError("it is empty, but has had data; its backups are kept")
+        logger.info("%s: the volume has no data yet", volume)
+        return ""
+
+    def _options(self, volume: str, *tags: str, is_dump: bool = False) -> list[str]:
+        host = host_name(volume, self._job.series, is_dump)
+        return [f"--host={host}", *(f"--tag={tag}" for tag in (*tags, RUN_TAG + self._id, *self._job.tags))]
+
+    @contextmanager
+    def _reporting(self, volume: str) -> Iterator[None]:
+        try:
+            yield
+        except (VolumeError, OSError) as error:
+            logger.warning("%s: %s", volume, error)
+            self._failed.add(volume)
+
+
+def _fingerprint(directory: VolumeDirectory) -> bytes | None:
+    return fingerprint(directory.folder, processes.mapped_inodes(processes.all_processes()))

@@ -1,0 +1,172 @@
+"""A copy of a directory that is brought up to date in passes, the last of which must be short.
+
+A pass reads only files that may have changed, and writes only blocks that differ.  Contents are kept by inode, and
+names and attributes in memory, so that a renamed file is not copied again.  The tree is built after the last pass.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+import time
+from collections.abc import Callable, Set
+from contextlib import ExitStack, suppress
+from typing import NamedTuple
+
+from ..volumes.paths import path_of, remove_entry
+from .tree import REPLACED, Entry, walk
+
+#: Bytes that are compared at a time: two blocks fit in a processor's cache.
+BLOCK_BYTES = 128 * 1024
+#: The directory with the finished copy, and the one with the contents.
+TREE, _POOL = "tree", "pool"
+
+
+class _Node(NamedTuple):
+    """An inode, as it was before its content was read."""
+
+    version: tuple[int, int]  # ctime and size
+    is_settled: bool  # its content cannot change unless its version does
+    mode: int
+    owner: tuple[int, int]
+    mtime_ns: int
+    device: int
+    link: str
+    attributes: tuple[tuple[str, bytes], ...]
+
+
+class Pass(NamedTuple):
+    """How a pass treats files whose times may hide a write, and what ends it."""
+
+    #: a write sets the time when it begins: a file that changed within these seconds is read in the next pass too
+    recent_s: float
+    #: inodes that are read in this pass and the next
+    mapped: Set[int] = frozenset()
+    #: inodes that are read in this pass
+    suspect: Set[int] = frozenset()
+    #: called for each block; raises to end the pass
+    check: Callable[[], None] = lambda: None
+
+
+class Mirror:
+    """Copies the open directory ``source`` into ``target``, which is empty and closed to other users."""
+
+    def __init__(self, source: int, target: int, check_room: Callable[[], None]) -> None:
+        """``check_room`` is called before anything is written."""
+        self._source = source
+        self._target = target
+        self._check_room = check_room
+        self._nodes: dict[str, _Node] = {}  # by their paths in the pool
+        self._names: dict[str, str] = {}  # by path, parents first: the keys of ``_nodes``
+        self._blocks = bytearray(BLOCK_BYTES), bytearray(BLOCK_BYTES)
+        os.mkdir(_POOL, dir_fd=target)
+
+    def update(self, how: Pass) -> str:
+        """Make one pass; returns a path that has changed since the last one, or an empty string."""
+        changed, names = "", {}
+        for entry in walk(self._source):
+            key = names[entry.path] = f"{_POOL}/{entry.info.st_dev}-{entry.info.st_ino}"
+            try:
+                changed = entry.path if self._refresh(entry, key, how) else changed
+            except OSError as error:
+                if error.errno not in REPLACED:
+                    raise OSError(error.errno, error.strerror, entry.path) from None
+                changed = entry.path
+                del names[entry.path]
+        before, self._names = self._names, names
+        return changed or ("" if names == before else ".")
+
+    def prune(self) -> None:
+        """Free the space of files that the last pass did not find."""
+        for key in self._nodes.keys() - self._names.values():
+            del self._nodes[key]
+            with suppress(FileNotFoundError):
+                os.unlink(key, dir_fd=self._target)
+
+    def finish(self) -> None:
+        """Build :data:`TREE`, after a pass that found no change."""
+        root = path_of(self._target)
+        for path, key in self._names.items():
+            self._check_room()
+            node, place = self._nodes[key], f"{root}/{TREE}{path[1:]}"
+            if stat.S_ISDIR(node.mode):
+                os.mkdir(place)
+            elif stat.S_ISREG(node.mode):
+                os.link(f"{root}/{key}", place)
+            elif stat.S_ISLNK(node.mode):
+                os.symlink(node.link, place)
+            else:
+                os.mknod(place, node.mode, node.device)
+        remove_entry(_POOL, self._target)
+        for path, key in reversed(self._names.items()):
+            _set_attributes(f"{root}/{TREE}{path[1:]}", self._nodes[key])
+
+    def _refresh(self, entry: Entry, key: str, how: Pass) -> bool:
+        """Read an inode unless it is known to be unchanged; returns whether it has changed."""
+        info, known = entry.info, self._nodes.get(key)
+        version, is_mapped = (info.st_ctime_ns, info.st_size), info.st_ino in how.mapped
+        if known and known.version == version and known.is_settled and not (is_mapped or info.st_ino in how.suspect):
+            return False
+        is_settled = not is_mapped and abs(time.time() - info.st_ctime) > how.recent_s
+        path = f"{path_of(entry.parent)}/{entry.name}"
+        link = os.readlink(path) if stat.S_ISLNK(info.st_mode) else ""
+        owner = info.st_uid, info.st_gid
+        node = _Node(version, is_settled, info.st_mode, owner, info.st_mtime_ns, info.st_rdev, link, _attributes(path))
+        differs = stat.S_ISREG(info.st_mode) and self._copy(entry, key, how)
+        self._nodes[key] = node
+        return differs or known is None or known._replace(is_settled=is_settled) != node
+
+    def _copy(self, entry: Entry, key: str, how: Pass) -> bool:
+        """Write the blocks of a file that differ, which keeps its holes; returns whether there were any."""
+        with ExitStack() as files:
+            source = os.open(entry.name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=entry.parent)
+            files.callback(os.close, source)
+            if not os.path.samestat(opened := os.fstat(source), entry.info) or not stat.S_ISREG(opened.st_mode):
+                raise OSError(errno.ENOENT, "it was replaced")
+            self._check_room()
+            target = os.open(key, os.O_RDWR | os.O_CREAT, 0o600, dir_fd=self._target)
+            files.callback(os.close, target)
+            size, offset, differs, (new, old) = entry.info.st_size, 0, False, self._blocks
+            os.ftruncate(target, size)
+            while (offset := min(_next_data(source, offset, size), _next_data(target, offset, size))) < size:
+                how.check()
+                if size - offset < BLOCK_BYTES:
+                    new, old = bytearray(size - offset), bytearray(size - offset)
+                if os.preadv(source, [new], offset) != os.preadv(target, [old], offset):
+                    raise OSError(errno.ENOENT, "it was truncated")
+                if new != old:
+                    self._check_room()
+                    if os.pwrite(target, new, offset) != len(new):
+                        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+                    differs = True
+                offset += len(new)
+            return differs
+
+
+def _next_data(file: int, offset: int, size: int) -> int:
+    """Where the hole at an offset ends."""
+    try:
+        return os.lseek(file, offset, os.SEEK_DATA)
+    except OSError as error:
+        return size if error.errno == errno.ENXIO else offset
+
+
+def _attributes(path: str) -> tuple[tuple[str, bytes], ...]:
+    """The extended attributes, which include access control lists."""
+    try:
+        names = os.listxattr(path, follow_symlinks=False)
+        return tuple((name, os.getxattr(path, name, follow_symlinks=False)) for name in names)
+    except OSError as error:
+        if error.errno not in (errno.ENOTSUP, errno.ENODATA):  # the second: one was removed, which the next pass sees
+            raise
+        return ()
+
+
+def _set_attributes(path: str, node: _Node) -> None:
+    os.lchown(path, *node.owner)  # first, because it clears set-user-ID bits and capabilities
+    for name, value in node.attributes:
+        os.setxattr(path, name, value, follow_symlinks=False)
+    if not node.link:
+        os.chmod(path, stat.S_IMODE(node.mode))
+    os.utime(path, ns=(node.mtime_ns, node.mtime_ns), follow_symlinks=False)

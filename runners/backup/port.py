@@ -1,0 +1,38 @@
+"""The real :class:`fleet.volumes.backup_jobs.Backups`, in the host process."""
+
+from __future__ import annotations
+
+import os
+import sys
+import threading
+from pathlib import Path
+
+from fleet.volumes.backup_jobs import Backups
+from kernel.backups import Repository
+
+from . import pause, scratch
+from .dumps import Dumps
+
+
+class HostBackups(Backups):
+    """``base``: the host's directory; ``engine``: the address of its container engine."""
+
+    def __init__(self, base: Path, engine: str) -> None:
+        self._base = base.absolute()
+        self._engine = engine
+        self._dumps = Dumps()
+        threading.Thread(target=scratch.sweep, args=(base,), name="backup copies", daemon=True).start()
+
+    def program(self) -> tuple[list[str], dict[str, str]]:
+        paths = [str(Path(__file__).parents[2]), *filter(None, sys.path)]  # a slot has its own packages
+        command = [sys.executable, "-B", "-P", "-m", "host.backup", f"--base={self._base}", f"--engine={self._engine}"]
+        return command, {"PYTHONPATH": os.pathsep.join(paths)}
+
+    def paused_within(self, seconds: float) -> float:
+        return pause.paused_within(self._base, seconds)
+
+    def open_dump(self, repository: Repository, snapshot: str) -> str:
+        return self._dumps.open(repository, snapshot)
+
+    def read_dump(self, session: str, offset: int) -> bytes:
+        return self._dumps.read(session, offset)
