@@ -14,6 +14,7 @@ from fleet.network.attachments import Bridge
 from fleet.network.names_port import Names
 from fleet.network.port import MachineNetwork
 from fleet.notify.port import Sender
+from fleet.volumes.backup_jobs import Backups
 from fleet.workloads import Containers, Processes
 from kernel.ports import Clock, Disk, Etcd, Net, PrivateFile, Rng, Slots, Volumes
 
@@ -57,3 +58,9 @@ class Ports:
     events: EventArchive | None = None
     #: None where only the store runs
     sender: Sender | None = None
+    #: None where only the store runs
+    backups: Backups | None = None
+
+    def paused_within(self, seconds: float) -> float:
+        """For how many of the last seconds a backup has paused units of this machine."""
+        return self.backups.paused_within(seconds) if self.backups is not None else 0.0

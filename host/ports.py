@@ -9,6 +9,7 @@ from pathlib import Path
 
 from actors.ports import Ports
 from fleet.ingress.address import Address
+from runners.backup.port import HostBackups
 from runners.boot import SLOTS
 from runners.containers.port import Containers
 from runners.figures.port import HostMeter
@@ -60,6 +61,7 @@ class HostPorts:
         prefix = f"argosy-{machine[:8]}-"
         self._containers = Containers(config.engine, loop, folder, machine, membership.cluster, prefix=prefix)
         self._volumes = MachineVolumes(self._containers.engine, loop)
+        self._backups = HostBackups(folder, config.engine)
         self._files = ShippedFiles(root_of(folder), self._processes.boot_id)
         self._events = SqliteArchive(folder / "events" / "events.db", machine)
         self._meter = HostMeter(folder, config.engine)
@@ -86,6 +88,7 @@ class HostPorts:
             slots=self._slots,
             keyring=keyring,
             volumes=self._volumes,
+            backups=self._backups,
             files=self._files,
             meter=self._meter,
             events=self._events,

@@ -175,6 +175,8 @@ def test_no_file_is_unused() -> None:
     entry_points = {
         "cli.main",
         "cli.etcd",
+        "host.backup",
+        "runners.backup.tracer",
         "runners.shim.__main__",
         "runners.notify.__main__",
         "runners.resolver.__main__",

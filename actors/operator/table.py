@@ -68,6 +68,7 @@ from .verb import A, Verb
 from .verbs import access as access_verbs
 from .verbs import actor, blob, certificate, deploy, kv, lock, machine, release, secret, service, unit, volume
 from .verbs import app as app_verbs
+from .verbs import backup as backup_verbs
 from .verbs import cluster as cluster_verbs
 from .verbs import figures as figure_verbs
 from .verbs import file as file_verbs
@@ -187,6 +188,11 @@ _ROWS = (
     _define(volume.OPERATION, LOOK, volume_operations.show),
     _define(volume.BACKUPS, ADMINISTER, volume_backups.list_backups, is_logged=False),
     _define(volume.INIT_REPOSITORY, ADMINISTER, volume_backups.initialize),
+    _define(backup_verbs.OPEN_DUMP, ADMINISTER, volume_backups.open_dump),
+    _define(backup_verbs.READ_DUMP, ADMINISTER, volume_backups.read_dump, is_logged=False),
+    _define(backup_verbs.OPEN_DUMP_HERE, ADMINISTER, volume_backups.open_dump_here, is_logged=False),
+    _define(backup_verbs.READ_DUMP_HERE, ADMINISTER, volume_backups.read_dump_here, is_logged=False),
+    _define(backup_verbs.WRITERS_HERE, ADMINISTER, volume_backups.writers_here, is_logged=False),
     _define(volume.MOVE, ADMINISTER, volume_copies.move),
     _define(volume.BEGIN, ADMINISTER, volume_copies.begin, is_logged=False),
     _define(volume.COPY, ADMINISTER, volume_copies.copy_piece, is_logged=False),

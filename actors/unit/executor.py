@@ -6,6 +6,7 @@ unit may run on this machine is never decided here, but by the unit manager.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -13,6 +14,7 @@ from fleet import workloads
 from fleet.recovery import Found, is_start, recover
 from fleet.service import Service
 from fleet.service_types import Action, Arm, Changed, Disarm, Exit, Extend, FindMain, Kill, Run, Sub
+from kernel.actor import Timer
 
 from .commands import Commands
 from .context import UnitContext
@@ -30,6 +32,8 @@ from .workload import Link
 
 #: The values of HealthOnFailure= with which a failed check ends the container.
 _ENDS_A_RUN = ("kill", "restart", "stop")
+#: Seconds in which the engine reports the result of a health check.
+_REPORT_S = 3.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +65,10 @@ class Executor:
         self._health = Health(turns, ports, self.commands, self.report)
         self.status = Status(context, self._health)
         self._main_search = MainProcessSearch(turns, workload, self.status, lambda: self.service)
-        self._timers = ServiceTimers(turns, self._on_timer)
+        self._timers = ServiceTimers(turns, self._on_timer, ports.paused_within)
+        self._doubted: Timer | None = None  # applies a failed check that a backup's pause may have caused
+        self._doubted_since = math.inf
+        self._ports = ports
         self._turns = turns
         self._workload = workload
         self._callbacks = callbacks
@@ -150,14 +157,36 @@ class Executor:
                 self._timers.apply(Arm(service.spec.timeout_start_sec))
                 service.status = ""
             case workloads.HealthChanged():
-                self._health.on_engine_check(event.status, event.detail)
-                ends = service.spec.container is not None and service.spec.container.health_on_failure in _ENDS_A_RUN
-                if ends and event.status == "unhealthy" and service.is_up:
-                    self._health.fatal = self._health.detail
-                self.act(driver_of(service.spec).on_health(service, event.status, self._workload))
+                self._on_engine_check(service, event)
             case workloads.StopAsked() if service.active in ("active", "reloading"):
                 self.act(service.end())
         self.report()
+
+    def _on_engine_check(self, service: Service, event: workloads.HealthChanged) -> None:
+        """The engine goes on checking during a backup's pause: such a failure counts only if no success follows."""
+        inner, container = service.spec.container, self._workload.container
+        if self._doubted is not None:
+            self._doubted.cancel()
+            self._doubted = None
+        is_turning = event.status == "unhealthy" and (self._health.status != "failing" or self._health.starting)
+        window = inner.health_interval + inner.health_timeout + _REPORT_S if inner is not None else 0.0
+
+        def again() -> None:
+            if self.service is service and self._workload.container == container and not self._workload.empty:
+                self.on_event(event)
+
+        now = self._turns.now()
+        self._doubted_since = min(self._doubted_since, now) if is_turning else math.inf
+        paused = self._ports.paused_within(window + now - self._doubted_since) if is_turning else 0.0
+        if paused and now - self._doubted_since < paused + window:
+            self._doubted = self._turns.after(_REPORT_S, again)
+            return
+        self._doubted_since = math.inf
+        self._health.on_engine_check(event.status, event.detail)
+        ends = service.spec.container is not None and service.spec.container.health_on_failure in _ENDS_A_RUN
+        if ends and event.status == "unhealthy" and service.is_up:
+            self._health.fatal = self._health.detail
+        self.act(driver_of(service.spec).on_health(service, event.status, self._workload))
 
     def _on_started(self, event: workloads.Started) -> None:
         self._workload.empty = False

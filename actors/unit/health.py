@@ -60,10 +60,14 @@ class Health:
         self.starting = status == "starting"
 
     async def _check(self, spec: UnitSpec, check: HealthCheck, round_: int) -> None:
-        while True:
+        while round_ == self._round:
+            began = self._turns.now()
             passed, detail = await self._probe(spec, check)
             if round_ != self._round:
                 return
+            if not passed and self._ports.paused_within(self._turns.now() - began):  # it, or a service that it asks
+                await self._turns.sleep(min(check.interval, check.timeout))
+                continue
             self._failures = 0 if passed else self._failures + 1
             if passed or self._failures >= check.retries:
                 self.status = "passing" if passed else "failing"
@@ -76,8 +80,6 @@ class Health:
             await self._turns.sleep(
                 min(check.interval, STARTING_PROBE_S) if is_young and not passed else check.interval
             )
-            if round_ != self._round:
-                return
 
     async def _probe(self, spec: UnitSpec, check: HealthCheck) -> tuple[bool, str]:
         """Run one check; returns whether it passed, and a description of the result."""

@@ -9,16 +9,20 @@ import click
 import msgspec
 
 from actors.operator.arguments import UnitFile
+from actors.operator.verbs import backup as backup_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs import volume as volume_verbs
 from fleet.volumes import backups
+from fleet.volumes.backup_jobs import PAUSE_S, PAUSE_S_MAX, BackupJob
+from kernel.backups import Snapshot
 from kernel.errors import outcome_of
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
+from ..apps.loading import older_machines
 from ..output import volume_progress
 from ..output.show import Answer, Columns, Table
-from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die
+from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die, warn
 from . import complete
 from .options import answers, lists, no_block_option, pass_session
 
@@ -34,6 +38,14 @@ _COLUMNS = [
     ("MOVING TO", "moving_to"),
     ("UNITS", "units"),
 ]
+_reader_option = click.option(
+    "--machine",
+    help="The machine that opens the repository; by default the one with the volume.",
+    shell_complete=complete.machines,
+)
+_snapshot_option = click.option(
+    "--snapshot", default="latest", show_default=True, help="An id that `argosy volume backups` shows."
+)
 _source_option = click.option(
     "--from",
     "source",
@@ -126,19 +138,32 @@ def volume_cancel(session: ClientSession, name: str) -> Answer:
 @click.argument("repository")
 @click.option("--every", default="", help="Repeat it at these times, as in systemd's OnCalendar=: daily, 'Mon 03:00'.")
 @click.option("--keep", type=click.IntRange(1, 10_000), default=backups.KEEP, show_default=True, help="Backups kept.")
+@click.option(
+    "--max-pause",
+    type=click.FloatRange(0, PAUSE_S_MAX),
+    default=PAUSE_S,
+    show_default=True,
+    metavar="SECONDS",
+    help="The longest pause of its units; if that is too short, the backup is unsafe.",
+)
 @pass_session
-def volume_backup(session: ClientSession, name: str, repository: str, every: str, keep: int) -> None:
+def volume_backup(session: ClientSession, name: str, repository: str, every: str, keep: int, max_pause: float) -> None:
     """Back a volume up with restic.
+
+    The units that write to it are paused for a moment, so that the backup is of one instant.
 
     REPOSITORY is a directory on the volume's machine, or s3:https://HOST/BUCKET.  Set the password that
     encrypts the backups first: `argosy secret set restic-password`.  Nobody can read them without it.
     """
     try:
         backup = backups.Backup(name, session.call(volume_verbs.PATH(volume=name)), repository)
+        job = BackupJob((name,), repository, keep, max_pause)
     except ValueError as error:
         die(backups.without_password(str(error)), USAGE)
     _initialize(session, name, repository)
-    files = {f"{backup.name}.service": backup.unit(keep)}
+    if older := older_machines(session):
+        warn(f"these backups read live files and are unsafe; repeat this command after upgrading {', '.join(older)}")
+    files = {f"{backup.name}.service": backup.unit(keep) if older else job.unit()}
     if every:
         files[f"{backup.name}.timer"] = backup.timer(every)
     session.call(unit_verbs.SUBMIT(files=[UnitFile(n, text, path=n) for n, text in files.items()], replace=True))
@@ -146,16 +171,15 @@ def volume_backup(session: ClientSession, name: str, repository: str, every: str
         session.call(unit_verbs.START(units=[f"{backup.name}.timer"]))
     session.call(unit_verbs.RESTART(units=[backup.name], within=session.timeout - 1))
     click.echo(f"{name} is backed up; 'argosy unit logs {backup.name}' shows how")
+    made = [] if older else _backups(session, name, repository, "")[-1:]
+    if made and made[0].unsafe:
+        warn(f"the backup is unsafe, because {made[0].unsafe}; 'argosy doctor' has the remedy")
 
 
 @volume.command("backups")
 @click.argument("name", shell_complete=complete.volumes)
 @click.argument("repository", required=False)
-@click.option(
-    "--machine",
-    help="The machine that opens the repository; by default the one with the volume.",
-    shell_complete=complete.machines,
-)
+@_reader_option
 @lists
 @pass_session
 def volume_backups(session: ClientSession, name: str, repository: str | None, machine: str | None) -> Answer:
@@ -163,30 +187,48 @@ def volume_backups(session: ClientSession, name: str, repository: str | None, ma
 
     REPOSITORY is by default the one of the last `argosy volume backup`.
     """
-    rows = session.call(
-        volume_verbs.BACKUPS(volume=name, repository=repository or "", machine=machine or ""), REPOSITORY_S
-    )
     rows = [
         {
-            "snapshot": row["id"][:8],
-            "complete": row["is_complete"],
-            **{key: row[key] for key in ("id", "volume", "time")},
+            "snapshot": one.id[:8],
+            "complete": one.is_complete,
+            "safe": one.is_safe,
+            **{key: getattr(one, key) for key in ("id", "volume", "time", "unsafe", "dump")},
         }
-        for row in rows
+        for one in _backups(session, name, repository or "", machine or "")
     ]
     columns: Columns = [
         ("SNAPSHOT", "snapshot"),
         ("VOLUME", "volume"),
         ("TIME", lambda row: _utc(row["time"])),
         ("COMPLETE", "complete"),
+        ("CONTENT", lambda row: f"dump of {row['dump']}" if row["dump"] else "files"),
+        ("SAFETY", lambda row: "safe" if row["safe"] else f"unsafe: {row['unsafe'] or 'it is incomplete'}"),
     ]
     return Answer(rows, Table(rows, columns))
+
+
+@volume.command("dump")
+@click.argument("name", shell_complete=complete.volumes)
+@click.argument("repository", required=False)
+@_snapshot_option
+@_reader_option
+@pass_session
+def volume_dump(session: ClientSession, name: str, repository: str | None, snapshot: str, machine: str | None) -> None:
+    """Print what a service's dump command wrote for a backup of a volume.
+
+    REPOSITORY is by default the one of the last `argosy volume backup`.
+    """
+    command = backup_verbs.OPEN_DUMP(volume=name, repository=repository or "", snapshot=snapshot, machine=machine or "")
+    opened, offset = session.call(command, REPOSITORY_S), 0
+    while piece := session.call(backup_verbs.READ_DUMP(opened["machine"], opened["session"], offset), REPOSITORY_S):
+        click.echo(piece, nl=False)
+        offset += len(piece)
 
 
 @volume.command("restore")
 @click.argument("name", shell_complete=complete.volumes)
 @click.argument("repository", required=False)
-@click.option("--snapshot", default="latest", show_default=True, help="An id that `argosy volume backups` shows.")
+@_snapshot_option
 @click.option(
     "--machine",
     help="Restore it there and move its units there, as when its own machine is lost.",
@@ -225,6 +267,11 @@ def volume_restore(
     if no_block:
         return _begun(row)
     return _ended(volume_progress.follow(session, row), [f"{name} is restored"])
+
+
+def _backups(session: ClientSession, name: str, repository: str, machine: str) -> list[Snapshot]:
+    rows = session.call(volume_verbs.BACKUPS(volume=name, repository=repository, machine=machine), REPOSITORY_S)
+    return msgspec.convert(rows, list[Snapshot])
 
 
 def _initialize(session: ClientSession, name: str, repository: str) -> None:

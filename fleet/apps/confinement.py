@@ -39,6 +39,7 @@ _OPEN = {
             AccuracySec""",
         "X-Fleet": "MachineOf",
         "X-Argosy": """
+            DumpCommand DumpOf
             Application Service Port WithdrawDelay Update Cpu Memory MaxPerMachine MaxUnavailable Spread Placement
             OnPartition LostAfter Reschedule WithVolumes File FileVersion SecretVersion HealthInterval HealthTimeout
             HealthRetries HealthStartPeriod Reachable StartAfter StartRequires RestartWith""",

@@ -14,6 +14,8 @@ class Extension(Struct):
     """``x-argosy`` in a service."""
 
     route: str | list[str] = []
+    dump: str | list[str] = []
+    dump_of: str = ""
 
 
 class Grant(Struct):

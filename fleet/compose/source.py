@@ -109,5 +109,14 @@ def _check_types(name: str, service: dict[str, object], report: Report) -> None:
     if not all(isinstance(one, str) and one for one in (route if isinstance(route, list) else [route])):
         form = "route: HOST[/PATH][,port=NUMBER][,tls=acme|internal|none]"
         report.refuse(("services", name, EXTENSION), f"expected the key '{form}', with one route or a list")
+    if isinstance(extension, dict):
+        dump = extension.get("dump", [])
+        if not all(
+            isinstance(one, str)
+            for one in (extension.get("dump_of", ""), *(dump if isinstance(dump, list) else [dump]))
+        ):
+            report.refuse(
+                ("services", name, EXTENSION), "expected 'dump: COMMAND', a text or a list, and 'dump_of: PATH'"
+            )
     if "\\u0000" in msgspec.json.encode(service).decode().replace("\\\\", ""):
         report.refuse(("services", name), "a value has a NUL character, which no container can be given")

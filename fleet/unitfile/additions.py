@@ -15,6 +15,7 @@ from .syntax import Setting
 SINCE_0_4: frozenset[str] = frozenset(
     """
     RestartWith StartAfter StartRequires
+    DumpCommand DumpOf
     MovableVolumes OnVolumeLoss
     """.split()
 )

@@ -520,6 +520,8 @@ KEYS: dict[str, dict[str, Handler]] = {
         "MovableVolumes": _words("movable_volumes"),
         "OnVolumeLoss": _choice("on_volume_loss", ("wait", "start-empty")),
         "SharedVolumes": _words("shared_volumes"),
+        "DumpCommand": lambda draft, value: setattr(draft.spec, "dump_command", tuple(draft.words(value))),
+        "DumpOf": _text("dump_of"),
         "WithVolumes": _words("with_volumes"),
     },
 }

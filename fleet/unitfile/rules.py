@@ -8,7 +8,7 @@ from dataclasses import replace
 from ..container import assembly, service
 from ..container.section import ContainerSpec, mounted_at
 from ..scheduling import placement
-from ..volumes import of_images, usage
+from ..volumes import of_images, usage, writers
 from . import files, routes, syntax
 from .draft import Draft
 from .spec import ExecCommand, HealthCheck, UnitSpec
@@ -41,6 +41,7 @@ def finish(draft: Draft[UnitSpec], given: Collection[str], is_readable: bool) ->
     problems += _finish_type(draft, given)
     problems += _placement_problems(spec)
     problems += _finish_volumes(spec, given)
+    problems += _dump_problems(spec)
     problems += [("File", text) for text in _file_problems(spec)] if spec.files else []
     if draft.health.get("kind"):
         spec.health = HealthCheck(**draft.health)
@@ -126,6 +127,16 @@ def _join(inner: ContainerSpec, spec: UnitSpec) -> None:
     if spec.exec_stop or spec.exec_stop_post:
         inner.stop_commands_timeout = spec.timeout_stop_sec
     spec.timeout_stop_sec = float(inner.stop_timeout) if inner.stop_timeout >= 0 else syntax.INFINITY
+
+
+def _dump_problems(spec: UnitSpec) -> Problems:
+    if not spec.dump_command:
+        return [("DumpOf", "needs a dump command")] if spec.dump_of else []
+    try:
+        writers.dumped_volume(spec)
+    except ValueError as error:
+        return [("DumpOf" if spec.dump_of else "DumpCommand", str(error))]
+    return []
 
 
 def _file_problems(spec: UnitSpec) -> list[str]:

@@ -261,6 +261,9 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     movable_volumes: list[str] = msgspec.field(default_factory=list)
     #: what the unit does when the machine with those volumes is lost: wait or start-empty
     on_volume_loss: str = "wait"
+    #: what prints a dump for a backup, and the path at which the unit sees the volume that this replaces
+    dump_command: tuple[str, ...] = ()
+    dump_of: str = ""
 
     def renamed(self, name: names.UnitName) -> UnitSpec:
         """The spec of another unit with the same file.  Both share their lists: neither may be changed."""

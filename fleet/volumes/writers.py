@@ -18,6 +18,12 @@ class Writer(Struct, frozen=True):
     dump: tuple[str, ...] = ()  # the command that dumps this volume, if the unit has one and is up
 
 
+def of(spec: UnitSpec, volume: str, is_up: bool) -> Writer:
+    """A unit as a writer of a volume."""
+    dumps = is_up and spec.dump_command and dumped_volume(spec) == volume
+    return Writer(spec.name.full, spec.dump_command if dumps else ())
+
+
 def writes_to(spec: UnitSpec, volume: str) -> bool:
     """Whether a unit can change a volume.  In a container that mounts no path, WithVolumes= only places it."""
     if any(command.words[0] == PROGRAM for command in spec.exec_start):
@@ -33,7 +39,7 @@ def dumped_volume(spec: UnitSpec) -> str:
     own = {path: source for path, source in _sources(spec).items() if source in used(spec)}
     paths = ", ".join(sorted(own))
     if not spec.dump_of and len(set(own.values())) > 1:
-        raise ValueError(f"must say which volume the dump replaces, by one of the paths {paths}")
+        raise ValueError(f"DumpOf= (in Compose: dump_of) must say which volume it replaces: one of {paths}")
     if spec.dump_of and posixpath.normpath(spec.dump_of) not in own:
         raise ValueError(f"no writable volume is at {spec.dump_of}" + (f", only at {paths}" if own else ""))
     return own[posixpath.normpath(spec.dump_of)] if spec.dump_of else next(iter(own.values()), "")

@@ -79,6 +79,16 @@ def forget(repository: Repository, ids: list[str]) -> None:
         _run(repository, ["forget", "--quiet", "--prune", *ids], None)
 
 
+def invocation(repository: Repository, arguments: list[str]) -> tuple[list[str], dict[str, str]]:
+    """The command line and the environment with which the host process runs restic."""
+    if shutil.which("restic") is None:
+        raise VolumeError("restic is not installed (Debian: apt-get install restic)")
+    inherited = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
+    environment = {**inherited, **repository.variables, "RESTIC_REPOSITORY": repository.address}
+    command = ["setpriv", "--pdeathsig", "KILL", "restic", "--no-cache", *arguments]  # it ends with the host process
+    return command, environment
+
+
 def _snapshot(listed: _Snapshot) -> Snapshot:
     tags, (volume, *words) = listed.tags or [], listed.hostname.split(" ")
     cause = Unsafe.__members__.get(_value(tags, UNSAFE_TAG))
@@ -104,11 +114,7 @@ def _run(
     repository: Repository, arguments: list[str], seconds: float | None, keep_going: Callable[[], bool] = lambda: True
 ) -> bytes:
     """The output of a command, with a timeout in seconds (None: no timeout)."""
-    if shutil.which("restic") is None:
-        raise VolumeError("restic is not installed (Debian: apt-get install restic)")
-    inherited = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
-    environment = {**inherited, **repository.variables, "RESTIC_REPOSITORY": repository.address}
-    command = ["setpriv", "--pdeathsig", "KILL", "restic", "--no-cache", *arguments]  # it ends with the host process
+    command, environment = invocation(repository, arguments)
     with tempfile.TemporaryFile() as stderr:
         with subprocess.Popen(
             command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=stderr

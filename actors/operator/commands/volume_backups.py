@@ -1,20 +1,29 @@
-"""Commands about the repositories that hold the backups of volumes."""
+"""Commands about the backups of volumes, and the repositories that hold them."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import TypeVar
+
 from fleet.records import MACHINES, MachineRecord
-from fleet.version import OPERATES_VOLUMES, is_older
-from fleet.volumes import backups, usage
+from fleet.version import GUARDS_DATA, OPERATES_VOLUMES, is_older
+from fleet.volumes import backups, usage, writers
+from fleet.volumes.backup_jobs import Backups
 from kernel.backups import Snapshot
 from kernel.errors import BadRequest, Failed, Missing, code_of
 from kernel.ports import VolumeError
 
 from ...repositories import open_repository
+from ...unit_manager import UnitManager
 from ...volume_worker import LIST_S, ListBackups, Workers
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..verbs import backup as backup_verbs
+from ..verbs.backup import DumpArguments, OpenDumpArguments, ReadDumpArguments, WritersArguments
 from ..verbs.volume import BackupArguments
-from .volumes import all_copies, find_copy
+from .volumes import all_copies, find_copy, with_volumes
+
+T = TypeVar("T")
 
 
 def repository_of(fleet: FleetMirror, volume: str, given: str) -> str:
@@ -41,11 +50,17 @@ async def list_backups(call: Call, args: BackupArguments) -> list[Snapshot]:
     """A volume's backups, the newest last; its machine reads them, or this one if that is lost."""
     fleet = call.fleet
     address = repository_of(fleet, args.volume, args.repository)
-    homes = [home for volume, home in sorted(all_copies(fleet)) if volume == args.volume and fleet.is_alive(home)]
-    machine = fleet.find_machine(args.machine) if args.machine else next(iter(homes), call.host.machine)
+    machine = _reader(call, args)
     if is_too_old(fleet, machine):
         raise Failed(f"{fleet.machine_name(machine)} cannot list backups before version {OPERATES_VOLUMES}")
     return [one for one in await read_snapshots(call, machine, address, create=False) if one.volume == args.volume]
+
+
+def _reader(call: Call, args: BackupArguments) -> str:
+    """The machine that opens the repository."""
+    fleet = call.fleet
+    homes = [home for volume, home in sorted(all_copies(fleet)) if volume == args.volume and fleet.is_alive(home)]
+    return fleet.find_machine(args.machine) if args.machine else next(iter(homes), call.host.machine)
 
 
 async def initialize(call: Call, args: BackupArguments) -> None:
@@ -73,3 +88,51 @@ async def read_snapshots(call: Call, machine: str, address: str, create: bool, t
         if code_of(error) != VolumeError.code:
             raise
         raise Failed(f"on {name}: {error}") from None
+
+
+async def open_dump(call: Call, args: DumpArguments) -> ReadDumpArguments:
+    """Begin to read a dump, on the machine that lists the volume's backups."""
+    address, machine = repository_of(call.fleet, args.volume, args.repository), _reader(call, args)
+    if (name := call.fleet.machine_name(machine)) in call.fleet.older_machines(GUARDS_DATA):
+        raise Failed(f"{name} cannot read dumps before version {GUARDS_DATA}; --machine chooses another")
+    try:
+        backups.check_snapshot(args.snapshot)
+        found = backups.choose_dump(await read_snapshots(call, machine, address, False), args.volume, args.snapshot)
+    except ValueError as error:
+        raise Missing(str(error)) from None
+    repository = await open_repository(call.actor, address)
+    return ReadDumpArguments(machine, await call.on(machine, backup_verbs.OPEN_DUMP_HERE(repository, found.id)))
+
+
+async def read_dump(call: Call, args: ReadDumpArguments) -> bytes:
+    """The next piece of a dump; empty at the end."""
+    piece: bytes = await call.on(args.machine, backup_verbs.READ_DUMP_HERE.of(args), LIST_S)
+    return piece
+
+
+async def open_dump_here(call: Call, args: OpenDumpArguments) -> str:
+    """Begin to read a dump on this machine."""
+    return await _with_backups(call, lambda port: port.open_dump(args.repository, args.snapshot))
+
+
+async def read_dump_here(call: Call, args: ReadDumpArguments) -> bytes:
+    """The next piece of a dump that this machine reads."""
+    return await _with_backups(call, lambda port: port.read_dump(args.session, args.offset))
+
+
+async def _with_backups(call: Call, work: Callable[[Backups], T]) -> T:
+    if (port := call.host.ports.backups) is None:
+        raise Failed("this host runs only the store: it reads no backups")
+    return await with_volumes(call, lambda _: work(port))
+
+
+def writers_here(call: Call, args: WritersArguments) -> dict[str, list[writers.Writer]]:
+    """The units of this machine that can change each volume, for a backup's service."""
+    actors = (mailbox.actor for mailbox in call.actor.system.mailboxes())
+    services = [actor.service for actor in actors if isinstance(actor, UnitManager) and actor.service is not None]
+    if not services:  # not even the one that asks
+        raise Failed("this host does not know its units yet")
+    return {
+        volume: [writers.of(one.spec, volume, one.is_up) for one in services if writers.writes_to(one.spec, volume)]
+        for volume in args.volumes
+    }

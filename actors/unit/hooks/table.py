@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from .backup import BackupHook
 from .directories import DirectoriesHook
 from .files import FilesHook
 from .hook import Hook
@@ -23,4 +24,5 @@ HOOKS: tuple[type[Hook], ...] = (
     IngressHook,
     NetworkHook,
     NamesHook,
+    BackupHook,
 )
