@@ -15,14 +15,18 @@ from rich.console import Console
 from rich.progress import Progress
 
 from .fleet import FleetFailure, play
+from .progress import play as play_mixed
 from .run import PLAIN_EVERY, _seeds
 
 
-def run_job(job: tuple[int, int, int, bool, bool]) -> tuple[int, str]:
+def run_job(job: tuple[int, int, int, bool, bool, bool]) -> tuple[int, str]:
     """Run one seed; returns it with its report, which is empty on success."""
-    seed, size, agents, keep, external = job
+    seed, size, agents, keep, external, is_mixed = job
     try:
-        play(seed, size, agents=agents, keep=keep, external=external)
+        if is_mixed:
+            play_mixed(seed, size, agents)
+        else:
+            play(seed, size, agents=agents, keep=keep, external=external)
         return seed, ""
     except FleetFailure as failure:
         return seed, str(failure)
@@ -35,13 +39,14 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--agents", type=int, default=0, help="machines without a vote besides")
     parser.add_argument("--keep", action="store_true", help="some units run on without a lease")
     parser.add_argument("--external", action="store_true", help="etcd keeps the log")
+    parser.add_argument("--progress", action="store_true", help="releases amid faults, which must make progress")
     parser.add_argument("--seeds", type=_seeds, default=range(100), help="FIRST:END, END not run")
     parser.add_argument("--seed", type=int, help="run this one seed and print its whole report")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="processes to run seeds in")
     options = parser.parse_args(argv)
     logging.disable(logging.CRITICAL)
     seeds = [options.seed] if options.seed is not None else list(options.seeds)
-    jobs = [(seed, options.size, options.agents, options.keep, options.external) for seed in seeds]
+    jobs = [(seed, options.size, options.agents, options.keep, options.external, options.progress) for seed in seeds]
     console = Console()
     failed: dict[int, str] = {}
     with multiprocessing.get_context("fork").Pool(min(options.jobs, len(jobs))) as pool:
@@ -52,8 +57,8 @@ def main(argv: list[str]) -> int:
                     failed[seed] = report
                 if not console.is_terminal and count % PLAIN_EVERY == 0:
                     print(f"{count} of {len(jobs)} seeds run, {len(failed)} failed", flush=True)
-    for _, report in sorted(failed.items()):
-        print(report if options.seed is not None else report.splitlines()[0])
+    for seed, report in sorted(failed.items()):
+        print(report if options.seed is not None else f"{seed}: {report.splitlines()[0]}")
     print(
         f"{len(jobs)} seeds of {options.size} machines{f' and {options.agents} agents' if options.agents else ''}, {len(failed)} failed"
     )
