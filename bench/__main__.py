@@ -47,7 +47,7 @@ from bench import (
     watches,
 )
 
-from .deploy import pushes, releases, single
+from .deploy import imports, pushes, releases, single
 from .lab import FULL, QUICK, Lab, MissingError
 from .table import Row
 from .traffic import fleet, names, power, rollouts, speeds
@@ -67,6 +67,7 @@ WORKS: dict[str, Work] = {
     "deploy-unchanged": releases.unchanged,
     "deploy-single": single.single,
     "deploy-push": pushes.push,
+    "deploy-import": imports.imports,
     "kubernetes-create": kubernetes.creating,
     "kubernetes-list": kubernetes.listing,
     "kubernetes-failover": kubernetes.failover,
