@@ -175,6 +175,7 @@ def test_no_file_is_unused() -> None:
     entry_points = {
         "cli.main",
         "cli.etcd",
+        "cli.apps.backups.__main__",
         "host.backup",
         "runners.backup.tracer",
         "runners.shim.__main__",

@@ -36,15 +36,22 @@ _RELEASE_COLUMNS: show.Columns = [
     ("BY", "who"),
     ("STATE", "state"),
     ("CHANGES", lambda row: ", ".join(f"{change} {unit}" for unit, change in row["changes"].items())),
-    ("DETAIL", lambda row: row["reason"] or (f"rollback to {row['restores']}" if row["restores"] else "")),
+    ("DETAIL", lambda row: row["reason"] or _origin(row)),
 ]
+
+
+def _origin(release: dict[str, Any]) -> str:
+    if backup := release.get("backup"):  # hosts before 0.4.0 have no such key
+        return f"from backup {backup[:8]}"
+    return f"rollback to {release['restores']}" if release["restores"] else ""
 
 
 def _more() -> Iterator[click.Command]:
     """The commands whose modules take long to import."""
+    from .app_backups import app_backup, app_backups, app_restore
     from .logs import app_logs
 
-    yield app_logs
+    yield from (app_backup, app_backups, app_logs, app_restore)
 
 
 @click.group(cls=LazyGroup, load=_more)

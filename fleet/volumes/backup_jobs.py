@@ -76,6 +76,9 @@ class Backups(Protocol):
     def program(self) -> tuple[list[str], dict[str, str]]:
         """The command that :data:`PROGRAM` stands for, and its environment."""
 
+    def app_program(self) -> tuple[list[str], dict[str, str]]:
+        """The same for :data:`fleet.apps.backups.tasks.PROGRAM`."""
+
     def paused_within(self, seconds: float) -> float:
         """For how many of the last seconds a backup has paused units."""
 

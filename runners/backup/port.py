@@ -24,8 +24,14 @@ class HostBackups(Backups):
         threading.Thread(target=scratch.sweep, args=(base,), name="backup copies", daemon=True).start()
 
     def program(self) -> tuple[list[str], dict[str, str]]:
+        return self._module("host.backup", f"--engine={self._engine}")
+
+    def app_program(self) -> tuple[list[str], dict[str, str]]:
+        return self._module("cli.apps.backups")
+
+    def _module(self, name: str, *options: str) -> tuple[list[str], dict[str, str]]:
         paths = [str(Path(__file__).parents[2]), *filter(None, sys.path)]  # a slot has its own packages
-        command = [sys.executable, "-B", "-P", "-m", "host.backup", f"--base={self._base}", f"--engine={self._engine}"]
+        command = [sys.executable, "-B", "-P", "-m", name, f"--base={self._base}", *options]
         return command, {"PYTHONPATH": os.pathsep.join(paths)}
 
     def paused_within(self, seconds: float) -> float:

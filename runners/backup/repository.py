@@ -13,8 +13,8 @@ import signal
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 from fleet.volumes.backup_jobs import DUMP_FILE
@@ -74,6 +74,28 @@ def save_dump(source: Source, options: Sequence[str]) -> None:
     """Back a stream up.  It is incomplete until confirmed: restic would take this process's death for its end."""
     arguments = ["backup", *options, f"--tag={INCOMPLETE_TAG}", "--stdin", f"--stdin-filename={DUMP_FILE}"]
     tag(_saved(_run(arguments, source=source)), remove=INCOMPLETE_TAG)
+
+
+@contextmanager
+def opened_dump(snapshot: str) -> Iterator[Callable[[int], bytes]]:
+    """A function that reads so many bytes of a saved stream, or all with -1; the rest may stay unread."""
+    command = ["restic", "dump", "--no-lock", snapshot, f"/{DUMP_FILE}"]
+    with (
+        tempfile.TemporaryFile() as errors,
+        subprocess.Popen(command, stdout=subprocess.PIPE, stderr=errors) as process,
+    ):
+
+        def read(size: int) -> bytes:
+            assert process.stdout is not None
+            if len(data := process.stdout.read(size)) != size and process.wait():
+                errors.seek(0)
+                raise VolumeError(f"restic: {without_password(errors.read().decode(errors='replace')).strip()[-400:]}")
+            return data
+
+        try:
+            yield read
+        finally:
+            process.kill()
 
 
 def tag(snapshot: str, add: str = "", remove: str = "") -> None:

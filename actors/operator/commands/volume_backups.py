@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TypeVar
 
+from fleet.apps.backups import tasks
 from fleet.records import MACHINES, MachineRecord
 from fleet.version import GUARDS_DATA, OPERATES_VOLUMES, is_older
 from fleet.volumes import backups, usage, writers
@@ -26,10 +27,15 @@ from .volumes import all_copies, find_copy, with_volumes
 T = TypeVar("T")
 
 
+def known_repository(fleet: FleetMirror, volume: str) -> str:
+    """The repository of a volume's backups, or else of its application's; empty if none are set up."""
+    unit = fleet.unit(f"{backups.unit_stem(volume)}.service") or fleet.unit(tasks.backup_unit(volume.partition(".")[0]))
+    return backups.repository_in(unit.content) if unit is not None else ""
+
+
 def repository_of(fleet: FleetMirror, volume: str, given: str) -> str:
     """The repository that was named, or else the one that the volume is backed up to."""
-    unit = fleet.unit(f"{backups.unit_stem(volume)}.service")
-    address = given or (backups.repository_in(unit.content) if unit is not None else "")
+    address = given or known_repository(fleet, volume)
     if not address:
         raise Missing(f"no backups of {volume} are set up in this cluster: name the repository")
     try:

@@ -1,9 +1,10 @@
-"""The program of the services that back volumes up."""
+"""The programs of the services that back up volumes and applications."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
+from fleet.apps.backups import tasks
 from fleet.volumes.backup_jobs import PROGRAM
 from fleet.workloads import Process
 
@@ -15,7 +16,7 @@ class BackupHook(Hook):
 
     def complete_process(self, process: Process) -> Process:
         backups = self.context.ports.backups
-        if backups is None or process.argv[0] != PROGRAM:
+        if backups is None or process.argv[0] not in (PROGRAM, tasks.PROGRAM):
             return process
-        command, variables = backups.program()
+        command, variables = backups.program() if process.argv[0] == PROGRAM else backups.app_program()
         return replace(process, argv=[*command, *process.argv[1:]], environment=process.environment | variables)

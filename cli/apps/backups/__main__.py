@@ -1,0 +1,45 @@
+"""``python -m cli.apps.backups --base=DATA_DIR backup|restore APP``; the repository is that of restic's variables."""
+
+from __future__ import annotations
+
+import argparse
+import logging
+import os
+import sys
+
+from fleet.apps.backups.tasks import PROGRAM, BackupTask
+from fleet.volumes.backups import without_password
+from kernel.errors import ArgosyError
+from kernel.ports import VolumeError
+from transport.local import SOCKET_NAME
+
+from ...session import FAILED
+from .backup import back_up
+from .restore import restore
+from .session import PatientSession
+
+
+def main() -> int:
+    """Run one backup or restore; returns the exit status."""
+    parser = argparse.ArgumentParser(PROGRAM)
+    parser.add_argument("--base", required=True)
+    parser.add_argument("action", choices=("backup", "restore"))
+    parser.add_argument("application")
+    parser.add_argument("--keep", type=int)
+    parser.add_argument("--max-pause", type=float)
+    args = parser.parse_args()
+    logging.basicConfig(format="%(message)s", level=logging.INFO)
+    session, address = PatientSession(endpoint=f"unix://{args.base}/{SOCKET_NAME}"), os.environ["RESTIC_REPOSITORY"]
+    try:
+        if args.action == "backup":
+            task = BackupTask(args.application, address, args.keep, args.max_pause)
+            return back_up(session, task, os.environ["ARGOSY_UNIT"])
+        restore(session, args.application, address)
+    except (ArgosyError, VolumeError, ValueError, KeyboardInterrupt) as error:
+        print(f"error: {without_password(str(error)) or 'interrupted'}", file=sys.stderr)
+        return FAILED
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,164 @@
+"""Makes one backup of an application."""
+
+from __future__ import annotations
+
+import logging
+import time
+from contextlib import suppress
+from functools import partial
+from itertools import count
+from uuid import uuid4
+
+import msgspec
+from runners.backup import repository
+
+from actors.operator.arguments import UnitFile
+from actors.operator.verbs import app_backup as verbs
+from actors.operator.verbs import unit as unit_verbs
+from actors.operator.verbs.app_backup import Task
+from fleet.apps.backups import catalog, tasks
+from fleet.apps.backups.catalog import IMAGE, MANIFEST, AppBackup
+from fleet.apps.backups.manifest import FORMAT, Inventory, Manifest
+from fleet.apps.backups.tasks import BackupTask
+from fleet.files.archive import PIECE_BYTES
+from fleet.version import VERSION
+from fleet.volumes.backup_jobs import RUN_TAG, SAFE_TAG, BackupJob, Unsafe, host_name
+from kernel.backups import Snapshot
+from kernel.errors import Failed
+
+from ...session import ClientSession
+from .images import read_image
+from .session import answer, wait
+
+logger = logging.getLogger("argosy.backup")
+
+#: Attempts at a backup during which no release begins.
+ATTEMPTS_MAX = 3
+#: Seconds to wait for the end of a deployment, and for a machine to begin reading its volumes.
+DEPLOYMENT_S, START_S = 3600.0, 300.0
+#: The lines of a failed capture's log that are repeated.
+_LOG_LINES = 5
+
+
+def back_up(session: ClientSession, task: BackupTask, unit: str) -> int:
+    """Make a backup as the service ``unit``, and delete the expired ones; returns the exit status."""
+    for _ in range(ATTEMPTS_MAX):
+        if (backup := _Attempt(session, task, unit).make()) is not None:
+            break
+        logger.info("%s was deployed meanwhile, so its data may not fit the saved release", task.application)
+    else:
+        raise Failed(f"{task.application} was deployed during each of {ATTEMPTS_MAX} attempts; no backup was made")
+    logger.info("backup %s of %s is made", backup.id[:8], task.application)
+    if backup.unsafe:
+        logger.warning("warning: it is unsafe: %s", backup.unsafe)
+    repository.forget(catalog.expired(repository.snapshots(), task.application, task.keep, time.time()))
+    reasons = {one.unsafe for one in backup.volumes.values()}
+    return next((cause.status for cause in Unsafe if cause.reason in reasons), 0)
+
+
+class _Attempt:
+    def __init__(self, session: ClientSession, task: BackupTask, unit: str) -> None:
+        self._session = session
+        self._task = task
+        self._unit = unit
+        self._series = catalog.series_of(task.application)
+        self._tag = f"argosy-app-backup={uuid4().hex}"  # of all snapshots that it makes
+
+    def make(self) -> AppBackup | None:
+        """The backup; None if another release has begun."""
+        wait(lambda: "" if self._inventory() else "the application is still being deployed", DEPLOYMENT_S)
+        if (inventory := self._inventory()) is None:
+            return None
+        manifest = self._manifest(inventory)
+        self._save_images(inventory)
+        self._save_volumes(inventory)
+        if (later := self._inventory()) is None or later.release != inventory.release:
+            return None
+        tags = catalog.manifest_tags(inventory.release, self._parts(inventory), bool(inventory.omitted))
+        logger.info("saving release %d, with its files and secrets", inventory.release)
+        self._save(MANIFEST, lambda: [manifest.dump()], tags)
+        for text in inventory.omitted:
+            logger.warning("warning: not in the backup: %s", text)
+        for text in inventory.notes:
+            logger.info("note: %s", text)
+        snapshots = repository.snapshots()
+        own = next(one for one in snapshots if one.volume == MANIFEST and self._tag in one.tags and one.is_complete)
+        return catalog.choose(snapshots, self._task.application, own.id)
+
+    def _inventory(self) -> Inventory | None:
+        found = self._session.call(verbs.INVENTORY(self._task.application))
+        return msgspec.convert(found, Inventory) if found is not None else None
+
+    def _manifest(self, inventory: Inventory) -> Manifest:
+        files = {version: self._read_file(version) for version in inventory.files}
+        secrets = {name: answer(self._session, verbs.READ_SECRET(name), bytes) for name in inventory.secrets}
+        return Manifest(FORMAT, VERSION, inventory, files, secrets)
+
+    def _read_file(self, version: str) -> bytes:
+        pieces: list[bytes] = []
+        while not pieces or len(pieces[-1]) == PIECE_BYTES:
+            pieces.append(answer(self._session, verbs.READ_FILE(version, len(pieces)), bytes))
+        return b"".join(pieces)
+
+    def _save(self, kind: str, source: repository.Source, tags: list[str]) -> None:
+        tags = [*tags, self._tag, SAFE_TAG, f"{RUN_TAG}{uuid4().hex}"]
+        host = host_name(kind, self._series, is_dump=False)
+        repository.save_dump(source, [f"--host={host}", *(f"--tag={tag}" for tag in tags)])
+
+    def _own_snapshots(self) -> list[Snapshot]:
+        return [one for one in repository.snapshots() if one.series == self._series and one.is_complete]
+
+    def _save_images(self, inventory: Inventory) -> None:
+        saved = {tag for one in self._own_snapshots() for tag in one.tags}
+        for image in inventory.images:
+            if (tag := catalog.image_tag(image.digest)) not in saved:
+                logger.info("saving the image %s", image.tag)
+                self._save(IMAGE, partial(read_image, self._session, image), [tag])
+
+    def _save_volumes(self, inventory: Inventory) -> None:
+        """Have each machine capture its volumes, all at the same time."""
+        task, files = self._task, list[UnitFile]()
+        for number, (machine, volumes) in enumerate(sorted(inventory.volumes.items()), 1):
+            logger.info("saving %s on %s", ", ".join(volumes), machine)
+            job = BackupJob(tuple(volumes), task.repository, 0, task.max_pause, self._series, (self._tag,), True)
+            files.append(UnitFile(tasks.capture_unit(self._unit, number), job.unit()))
+        self._destroy_captures()  # of a run that was killed
+        if not files:
+            return
+        began = time.time()
+        try:
+            self._session.call(unit_verbs.SUBMIT(files))
+            self._session.call(unit_verbs.START([file.name for file in files], no_block=True))
+            for file in files:
+                self._await_capture(file.name, began)
+        finally:
+            self._destroy_captures()
+
+    def _destroy_captures(self) -> None:
+        with suppress(Failed):  # at the first that does not exist
+            for number in count(1):
+                self._session.call(unit_verbs.DESTROY([tasks.capture_unit(self._unit, number)], no_block=True))
+
+    def _await_capture(self, unit: str, began: float) -> None:
+        def task() -> Task:
+            return answer(self._session, verbs.TASK(unit), Task)
+
+        while not (last := task()).is_over:
+            wait(lambda: f"{unit} still waits: {now.reason}" if (now := task()).state == "waiting" else "", START_S)
+            wait(lambda: unit if task().state == "running" else "")
+        if last.state == "failed":
+            logs = self._session.call(unit_verbs.LOGS([unit], lines=_LOG_LINES, since=began))
+            lines = [f"{stream['machine']}: {line[1]}" for stream in logs["streams"] for line in stream["lines"]]
+            raise Failed("\n".join([f"no backup was made, because {unit} has failed ({last.reason})", *lines]))
+
+    def _parts(self, inventory: Inventory) -> list[Snapshot]:
+        """The snapshots that the manifest names; of a capture that was repeated, those of its last run."""
+        snapshots = self._own_snapshots()
+        by_tag = {tag: one for one in snapshots for tag in one.tags}
+        made = {(one.volume, one.dump): one for one in snapshots if self._tag in one.tags and one.volume != IMAGE}
+        for machine, volumes in inventory.volumes.items():
+            if lacking := [volume for volume in volumes if (volume, "") not in made]:
+                raise Failed(f"{lacking[0]} has not arrived in the repository: is that another directory on {machine}?")
+        if deleted := [image.tag for image in inventory.images if catalog.image_tag(image.digest) not in by_tag]:
+            raise Failed(f"the image {deleted[0]} was deleted from the repository meanwhile; repeat the backup")
+        return [*made.values(), *(by_tag[catalog.image_tag(image.digest)] for image in inventory.images)]

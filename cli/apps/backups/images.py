@@ -1,0 +1,56 @@
+"""Streams pushed images between the cluster and a repository, without a copy on the disk."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Iterator
+
+from actors.blobs.pieces import Piece, Position
+from actors.images.layers import unpacked
+from actors.operator.verbs import app_backup as verbs
+from fleet.apps.backups.manifest import Image
+from fleet.images import manifest
+from kernel.errors import Failed
+
+from ...session import ClientSession
+from .session import answer
+
+
+def read_image(session: ClientSession, image: Image) -> Iterator[bytes]:
+    """The content of an image's snapshot.  Each blob is verified, because later backups share the snapshot."""
+    for digest, size in image.blobs:
+        offset, checksum = 0, hashlib.sha256()
+        while offset < size:
+            piece = answer(session, verbs.READ_LAYER(image.digest, Position(digest, offset)), Piece)
+            checksum.update(data := unpacked(piece))
+            offset = size if piece.is_last else offset + len(data)
+            yield data
+        if digest != f"sha256:{checksum.hexdigest()}":
+            raise Failed(f"the image {image.tag} is damaged in the cluster; deploy the application again")
+
+
+class SavedImage:
+    """The stream of an image's snapshot as a :class:`~cli.images.push.Source`; blobs are read in their order."""
+
+    def __init__(self, image: Image, read: Callable[[int], bytes]) -> None:
+        self._read = read
+        self._unread = iter(image.blobs)
+        self.platform = image.platform
+        self.manifest = read(next(self._unread)[1])
+        self._digest = manifest.digest_of(self.manifest)
+        if self._digest != image.digest:
+            raise Failed(f"the image {image.tag} is damaged in the repository")
+        self.blobs = dict(image.blobs)
+
+    def parts(self, digest: str, size: int) -> Iterator[tuple[int, bytes, bool]]:
+        """A blob in parts of a given size: the offset of each, its data, and whether it is the last."""
+        if digest == self._digest:
+            yield 0, self.manifest, True
+            return
+        for name, total in self._unread:
+            for offset in range(0, max(total, 1), size):
+                data = self._read(min(size, total - offset))
+                if name == digest:
+                    yield offset, data, offset + size >= total
+            if name == digest:
+                return

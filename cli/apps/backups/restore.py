@@ -1,0 +1,195 @@
+"""Restores an application.  It keeps running, with its data, until the whole backup is on the machines."""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+from actors.operator.commands.app_restores import FETCH_S
+from actors.operator.commands.apps import ReleaseRow
+from actors.operator.commands.volume_operations import OperationRow
+from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs import app_backup as verbs
+from actors.operator.verbs import volume as volume_verbs
+from actors.operator.verbs.app_backup import Checked
+from fleet.apps.backups import catalog
+from fleet.apps.backups.manifest import Manifest
+from fleet.apps.backups.tasks import RestoreRecord
+from fleet.files.records import GRACE_S, owner_of
+from fleet.records import VolumePhase
+from fleet.unitfile import secrets
+from fleet.volumes.operations import STOP_WAIT_S
+from kernel.errors import Failed
+from kernel.ports import VolumeError
+from runners.backup import repository
+
+from ...files.shipping import send_archive
+from ...images.push import push
+from .images import SavedImage
+from .session import PatientSession, answer, wait
+
+logger = logging.getLogger("argosy.backup")
+
+#: Seconds between two signs of life, and between two lines about the progress of a volume.
+RENEW_S, PROGRESS_S = 60.0, 10.0
+
+
+def restore(session: PatientSession, name: str, address: str) -> None:
+    """Carry out the stored request.  After an interruption this starts over, unless the release has begun."""
+    may_resume = False
+    try:
+        request, release = answer(session, verbs.RENEW(name), tuple[RestoreRecord, int])
+        if not release:
+            with _signs_of_life(session, name):
+                release = _Restore(session, name, address, request).carry_out()
+        if release:
+            _await_release(session, name, release)
+    except KeyboardInterrupt:
+        may_resume = True
+        raise
+    finally:
+        session.call(verbs.END(name, may_resume))
+
+
+@contextmanager
+def _signs_of_life(session: PatientSession, name: str) -> Iterator[None]:
+    own, is_over = PatientSession(endpoint=session.endpoint), threading.Event()
+
+    def renew() -> None:
+        while not is_over.wait(RENEW_S):
+            with suppress(Failed):  # the next step meets the same error
+                own.call(verbs.RENEW(name))
+
+    threading.Thread(target=renew, daemon=True).start()
+    try:
+        yield
+    finally:
+        is_over.set()
+
+
+class _Restore:
+    def __init__(self, session: PatientSession, name: str, address: str, request: RestoreRecord) -> None:
+        self._session = session
+        self._name = name
+        self._address = address
+        self._request = request
+        self._backup = catalog.choose(repository.snapshots(), name, request.backup)
+        with repository.opened_dump(self._backup.id) as read:
+            self._manifest = Manifest.load(read(-1))
+        self._saved = self._manifest.inventory
+        self._supplied_at = -GRACE_S - 1
+
+    def carry_out(self) -> int:
+        """Returns the number of the release that has begun; 0 if only data was asked for."""
+        session, name = self._session, self._name
+        wait(lambda: _listed("these volumes are still busy", session.call(verbs.END(name, True))), STOP_WAIT_S)
+        try:
+            checked = self._check()
+            self._supply()
+            self._fetch_images(checked)
+            staged = [self._stage(volume, machine) for volume, machine in checked.homes.items()]
+            self._supply()
+            session.call(verbs.CHECK(name, self._saved))  # the cluster may have changed meanwhile
+            logger.info("stopping %s, and putting its data in place", name)
+            wait(lambda: _listed("these units have not stopped", session.call(verbs.STOP(name))), STOP_WAIT_S)
+        except (Failed, VolumeError) as error:
+            raise Failed(f"{error}; no data was replaced") from None
+        session.call(verbs.SWITCH(name, staged))
+        try:
+            for operation in staged:
+                self._await_volume(operation)
+            return self._release()
+        except (Failed, VolumeError) as error:
+            raise Failed(f"{error}; {name} stays stopped, with data of the backup: repeat the restore") from None
+
+    def _check(self) -> Checked:
+        logger.info("checking backup %s, of release %d", self._backup.id[:8], self._saved.release)
+        checked = answer(self._session, verbs.CHECK(self._name, self._saved), Checked)
+        for text in (*checked.warnings, *(f"not in the backup: {one}" for one in self._saved.omitted)):
+            logger.warning("warning: %s", text)
+        for dump in (one for one in self._backup.parts if one.dump):
+            logger.info(
+                "note: 'argosy volume dump %s REPOSITORY --snapshot %s' prints a dump", dump.volume, dump.id[:8]
+            )
+        return checked
+
+    def _supply(self) -> None:
+        """Store the images, secrets and files; again before the cluster would remove them as unused."""
+        if time.monotonic() - self._supplied_at < GRACE_S / 4:
+            return
+        snapshots = {tag: one.id for one in self._backup.parts for tag in one.tags}
+        for image in self._saved.images:
+            tag = answer(self._session, verbs.IMAGE_TAG(image.digest, image.tag), str)
+            logger.info("restoring the image %s", tag)
+            with repository.opened_dump(snapshots[catalog.image_tag(image.digest)]) as read:
+                push(self._session, SavedImage(image, read), tag, "", shows_progress=False)
+        self._supplied_at = time.monotonic()
+        for name, value in self._manifest.secrets.items():
+            if not self._session.call(verbs.PUT_SECRET(name, value)):
+                if secrets.is_version(name):
+                    raise Failed(f"the cluster has another value for {name}; delete that secret")
+                logger.warning("warning: the secret %s has changed; the next deployment uses its present value", name)
+        for version, data in self._manifest.files.items():
+            send_archive(self._session, owner_of(version), version.partition("/")[2], data)
+
+    def _fetch_images(self, checked: Checked) -> None:
+        for name, machine in checked.fetch_on.items():
+            part = self._saved.contents.parts[name]
+            unit = part.units[0] if part.units else name.replace("@.", "@1.")
+            self._session.call(verbs.FETCH(unit, part.content, machine), FETCH_S + 5)
+
+    def _stage(self, volume: str, machine: str) -> str:
+        """Bring a volume's backup to its machine, beside the present data; returns the id of the operation."""
+        snapshot, overwrite = self._backup.volumes[volume].id, self._request.overwrite
+        command = volume_verbs.RESTORE(volume, self._address, snapshot, machine, "", overwrite, self._name)
+        row = answer(self._session, command, OperationRow)
+        logger.info("copying %s to %s", volume, row.machine)
+        self._await_volume(row.id)
+        return row.id
+
+    def _await_volume(self, operation: str) -> None:
+        """Wait until the restore of a volume is held, or done."""
+        report_at = time.monotonic() + PROGRESS_S
+
+        def activity() -> str:
+            nonlocal report_at
+            row = answer(self._session, volume_verbs.OPERATION(operation), OperationRow)
+            if row.phase == VolumePhase.FAILED:
+                raise Failed(f"{row.volume}: {row.summary}")
+            if time.monotonic() > report_at:
+                report_at += PROGRESS_S
+                logger.info("%s: %s", row.volume, row.summary)
+            for note in row.notes if row.phase == VolumePhase.DONE else ():
+                logger.warning("warning: %s: %s", row.volume, note)
+            return "" if row.is_waiting or row.phase == VolumePhase.DONE else row.activity
+
+        wait(activity)
+
+    def _release(self) -> int:
+        if self._request.data_only:
+            logger.info("the data of %s is restored; 'argosy app deploy' starts it", self._name)
+            return 0
+        self._supply()
+        return answer(self._session, verbs.RELEASE(self._name, self._saved.contents), int)
+
+
+def _listed(what: str, names: list[str]) -> str:
+    return f"{what}: {', '.join(names[:5])}" if names else ""
+
+
+def _await_release(session: PatientSession, name: str, number: int) -> None:
+    def row() -> ReleaseRow:
+        for one in answer(session, app_verbs.RELEASES(name), list[ReleaseRow]):
+            if one.release == number:
+                return one
+        raise Failed(f"{name} no longer has release {number}")
+
+    logger.info("starting %s as release %d", name, number)
+    wait(lambda: "" if row().ended else "it is being deployed")
+    if reason := row().reason:
+        how = f"'argosy app status {name}' shows what runs on it"
+        raise Failed(f"the data is restored, but release {number} has failed: {reason}; {how}")
+    logger.info("%s is restored, and release %d is live", name, number)

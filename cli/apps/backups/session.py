@@ -1,0 +1,56 @@
+"""A session that outlasts an election and a restart of its host; all its commands must be safe to repeat."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+import msgspec
+
+from actors.operator.command import Command
+from kernel.errors import Failed, outcome_of
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
+
+from ...session import TIMED_OUT, UNREACHABLE, ClientSession
+
+T = TypeVar("T")
+#: Seconds for which a command is repeated, and between two attempts or polls.
+PATIENCE_S, POLL_S = 180.0, 0.25
+
+
+class PatientSession(ClientSession):
+    """Raises :class:`Failed` where other sessions exit."""
+
+    def ask(self, verb: str, timeout: float | None = None, **args: Any) -> Any:
+        """Execute a command, and repeat it while the cluster does not answer."""
+        give_up = time.monotonic() + PATIENCE_S
+        while True:
+            try:
+                return self.try_ask(verb, timeout, **args)
+            except (RemoteError, ClientTimeout, UnreachableError) as error:
+                if is_refusal(error) or time.monotonic() > give_up:
+                    raise Failed(str(error)) from None
+            time.sleep(POLL_S)
+
+
+def is_refusal(error: Exception) -> bool:
+    """Whether a host has answered a command with an error that would not pass by itself."""
+    if not isinstance(error, RemoteError) or error.code == "overloaded":
+        return False
+    return outcome_of(error).exit not in (UNREACHABLE, TIMED_OUT)
+
+
+def answer(session: ClientSession, command: Command, kind: type[T], seconds: float | None = None) -> T:
+    """The typed answer to a command."""
+    return msgspec.convert(session.call(command, seconds), kind, builtin_types=(bytes,))
+
+
+def wait(obstacle: Callable[[], str], seconds: float = float("inf")) -> None:
+    """Poll until there is no obstacle; raises :class:`Failed` with the one that outlasts the time."""
+    deadline = time.monotonic() + seconds
+    while found := obstacle():
+        if time.monotonic() > deadline:
+            raise Failed(f"after {seconds / 60:g} minutes, {found}")
+        time.sleep(POLL_S)

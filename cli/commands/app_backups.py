@@ -1,0 +1,187 @@
+"""Commands that back up and restore whole applications."""
+
+from __future__ import annotations
+
+import sys
+import time
+
+import click
+import msgspec
+from msgspec.structs import replace
+
+from actors.operator.commands.logs import Logs
+from actors.operator.verbs import app_backup as verbs
+from actors.operator.verbs import unit as unit_verbs
+from actors.operator.verbs.app_backup import RestoreArguments, RestorePlan, Task
+from fleet.apps.backups.catalog import AppBackup
+from fleet.volumes.backup_jobs import PAUSE_S, PAUSE_S_MAX
+from fleet.volumes.backups import KEEP, without_password
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
+
+from ..apps.backups.session import answer, is_refusal
+from ..output import show
+from ..output.show import Answer, Table
+from ..output.volume_progress import INTERRUPTED
+from ..session import FAILED, TIMED_OUT, UNREACHABLE, ClientSession, die, warn
+from . import complete
+from .options import answers, lists, no_block_option, pass_session
+
+#: Seconds for several machines to open a repository, for one poll, and between two.
+REPOSITORY_S, ANSWER_S, POLL_S = 300.0, 10.0, 0.5
+#: The lines of a service's log that one poll reads.
+_LOG_LINES = 1000
+_COLUMNS: show.Columns = [
+    ("SNAPSHOT", "snapshot"),
+    ("TIME", lambda row: show.stamp(row["time"])),
+    ("RELEASE", "release"),
+    ("VOLUMES", lambda row: len(row["volumes"])),
+    ("STATE", lambda row: f"unsafe: {row['unsafe']}" if row["unsafe"] else "safe"),
+    ("DETAIL", lambda row: "without the data that is in no volume" if row["partial"] else ""),
+]
+_app_argument = click.argument("name", metavar="APP", shell_complete=complete.applications)
+_repository_argument = click.argument("repository", default="", required=False)
+
+
+@click.command("backup")
+@_app_argument
+@_repository_argument
+@click.option("--every", default="", help="Repeat it: daily, hourly, or any value of OnCalendar=.")
+@click.option("--keep", type=click.IntRange(1), help=f"The backups to keep; default: as before, or {KEEP}.")
+@click.option(
+    "--max-pause",
+    type=click.FloatRange(0, PAUSE_S_MAX),
+    help=f"The seconds for which services may be paused; default: as before, or {PAUSE_S:g}.",
+)
+@no_block_option
+@answers
+@pass_session
+def app_backup(
+    session: ClientSession,
+    name: str,
+    repository: str,
+    every: str,
+    keep: int | None,
+    max_pause: float | None,
+    no_block: bool,
+) -> Answer:
+    """Back up an application: its volumes, release, files, secrets and pushed images.
+
+    REPOSITORY is an address like s3:https://HOST/BUCKET, or a directory that the machines share; by default that of the
+    last backup.  First set the password that encrypts it, and keep a copy: `argosy secret set restic-password`.
+    """
+    _warn_of_password(repository)
+    task = answer(session, verbs.BACKUP(name, repository, every, keep, max_pause), Task, REPOSITORY_S)
+    return _outcome(session, task, no_block, f"{name} is {'being ' * no_block}backed up")
+
+
+@click.command("backups")
+@_app_argument
+@_repository_argument
+@lists
+@pass_session
+def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
+    """List the backups of an application, the newest last.
+
+    REPOSITORY is by default that of the last `argosy app backup`.
+    """
+    rows = [
+        {
+            "snapshot": one.id[:8],
+            "id": one.id,
+            "app": name,
+            "time": one.time,
+            "release": one.release,
+            "volumes": {volume: snapshot.id for volume, snapshot in one.volumes.items()},
+            "safe": not one.unsafe,
+            "unsafe": one.unsafe,
+            "partial": one.omits_data,
+        }
+        for one in answer(session, verbs.BACKUPS(name, repository), list[AppBackup], REPOSITORY_S)
+    ]
+    return Answer(rows, Table(rows, _COLUMNS))
+
+
+@click.command("restore")
+@_app_argument
+@_repository_argument
+@click.option("--snapshot", default="latest", show_default=True, help="An id that `argosy app backups` shows.")
+@click.option("--machine", default="", help="For volumes that no live machine has.", shell_complete=complete.machines)
+@click.option("--overwrite", is_flag=True, help="Also replace data that is not known to be the application's.")
+@click.option("--partial", is_flag=True, help="Start it although some of its data is not in the backup.")
+@click.option("--data-only", is_flag=True, help="Leave it stopped, for a deployment of other files.")
+@click.option("--yes", "-y", is_flag=True, help="In a terminal, do not ask before data is replaced.")
+@no_block_option
+@answers
+@pass_session
+def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options: str | bool) -> Answer:
+    """Return an application to a backup, in this cluster or a new one.
+
+    It keeps running until the whole backup has arrived; then its data is replaced, and its saved release starts.  The
+    cluster completes that without this command.  A new cluster needs REPOSITORY and the secret restic-password.
+    """
+    args = msgspec.convert(options, RestoreArguments)
+    _warn_of_password(args.repository)
+    plan = answer(session, verbs.PLAN_RESTORE.of(args), RestorePlan, REPOSITORY_S)
+    backup = plan.backup
+    warn(f"backup {backup.id[:8]} has release {backup.release} of {args.name}, as of {show.stamp(backup.time)}")
+    if backup.unsafe:
+        warn(f"it is unsafe ({backup.unsafe}): a database in it may start with wrong data, so check it")
+    if plan.replaces:
+        volumes = ", ".join(f"{volume} on {machine}" for volume, machine in plan.replaces.items())
+        warn(f"this deletes all that was written since then to {volumes}")
+        if not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
+            die("nothing was restored", FAILED)
+    task = answer(session, verbs.RESTORE.of(replace(args, snapshot=backup.id)), Task, REPOSITORY_S)
+    return _outcome(session, task, no_block, f"{args.name} is {'being ' * no_block}restored")
+
+
+def _warn_of_password(repository: str) -> None:
+    if ":" in repository.partition("://")[2].rpartition("@")[0]:
+        warn(f"{without_password(repository)} contains a password, which those who may read unit files will see")
+
+
+def _outcome(session: ClientSession, task: Task, no_block: bool, text: str) -> Answer:
+    log = f"'argosy unit logs {task.unit}'"
+    if no_block:
+        return Answer(msgspec.to_builtins(task), text, hint=f"{log} shows how far it is")
+    goes_on = f"the cluster goes on: {log} shows how far it is, and 'argosy unit stop {task.unit}' cancels it"
+    try:
+        task = _follow(session, task, goes_on)
+    except KeyboardInterrupt:
+        die(f"interrupted; {goes_on}", INTERRUPTED)
+    if task.state == "failed":
+        return Answer(msgspec.to_builtins(task), error=f"{task.unit} has failed ({task.reason})", status=FAILED)
+    return Answer(msgspec.to_builtins(task), text)
+
+
+def _follow(session: ClientSession, task: Task, goes_on: str) -> Task:
+    """Print a service's log until it has ended, or has not been seen running for the session's timeout."""
+    shown, give_up = set[tuple[float, str]](), time.monotonic() + session.timeout
+    while True:
+        try:
+            now = msgspec.convert(session.try_call(verbs.TASK(task.unit), ANSWER_S), Task)
+            why, status = f"{task.unit} has not started: {now.reason}", TIMED_OUT
+            if now.state != "waiting":
+                give_up = time.monotonic() + session.timeout
+                _print_news(session, task, shown)
+            if now.is_over:
+                return replace(now, since=task.since)
+        except (RemoteError, ClientTimeout, UnreachableError) as error:
+            if is_refusal(error):
+                die(str(error), FAILED)
+            why, status = f"the cluster does not answer ({error})", UNREACHABLE
+        if time.monotonic() > give_up:
+            die(f"{why}; {goes_on}", status)
+        time.sleep(POLL_S)
+
+
+def _print_news(session: ClientSession, task: Task, shown: set[tuple[float, str]]) -> None:
+    try:
+        logs = session.try_call(unit_verbs.LOGS([task.unit], lines=_LOG_LINES, since=task.since), ANSWER_S)
+    except RemoteError:  # it is between two machines
+        return
+    for line in (line for stream in msgspec.convert(logs, Logs).streams for line in stream.lines):
+        if (line.time, line.text) not in shown:
+            shown.add((line.time, line.text))
+            click.echo(show.cell(line.text), err=True)
