@@ -83,7 +83,7 @@ class Compose(System):
 
     def __init__(self, site: Site, file: Path, program: Path) -> None:
         super().__init__(site, file)
-        self._command = (str(program), "--project-name", "plain", "--file", str(file))
+        self._command = ("env", "DOCKER_HOST=unix:///run/docker.sock", str(program), "-p", "plain", "-f", str(file))
 
     def deploy(self) -> None:
         self.site[1].ok(*self._command, "up", "--detach", "--pull", "never")
