@@ -10,7 +10,7 @@ import msgspec
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs.app import DeployArguments
-from fleet.apps.project import Project, ProjectError, check_name, scoped
+from fleet.apps.project import Note, Project, ProjectError, check_name, scoped
 from fleet.unitfile.syntax import UnitFileError
 from fleet.version import GUARDS_DATA, UNNAMED, is_older
 
@@ -18,6 +18,7 @@ from ..files.imports import import_folders, imports_of
 from ..files.secret_versions import pin_secrets
 from ..files.shipping import Shipment
 from ..images.project import fix_images
+from ..images.volumes import keep_volumes
 from ..session import USAGE, ClientSession, die, warn
 from .compose import compose_file, read_compose
 from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
@@ -83,15 +84,22 @@ def prepare(
     pull: bool,
     adopt: AdoptOptions = AdoptOptions(),
 ) -> tuple[DeployArguments, list[str]]:
-    """The release with the versions of its shipped files, images and secrets, and notes about imports for its plan.
+    """The release with the versions of its shipped files, images and secrets, and notes about data for its plan.
 
     Data is copied, and secrets set, only when the release has passed all checks.  Files and secrets are sent
     last: builds and imports may take longer than the cluster keeps what no unit names.  A dry run stores nothing.
     """
-    shipment = Shipment(project.name)
+    shipment, sources = Shipment(project.name), dict[str, str]()
     files = fix_images(
-        session, shipment.read(units.files), project.name, dry_run, refresh=pull, secrets=project.secrets
+        session,
+        shipment.read(units.files),
+        project.name,
+        dry_run,
+        refresh=pull,
+        secrets=project.secrets,
+        sources=sources,
     )
+    files, kept = (files, []) if older_machines(session) else keep_volumes(session, files, project.name, sources)
     values = {scoped(project.name, name): value for name, value in project.secrets.items()}
     imports, checkout = imports_of(project, files), checkout_of(project)
     search = search_of(project, imports, adopt)
@@ -103,19 +111,22 @@ def prepare(
         return DeployArguments(pinned, project.name, units.replicas, is_named, search, checkout)
 
     if not dry_run and not values and not imports and not search.project:
-        return release(is_plan=False), []
+        return release(is_plan=False), _lines(kept)
     planned = release(is_plan=True)
     data = DataPlan() if dry_run else msgspec.convert(session.call(app_verbs.PLAN.of(planned)), DataPlan)
     if adopt.project and not dry_run and not data.copies:
         warn("--adopt-project copies nothing: it fills only volumes that do not exist yet")
     copy_volumes(session, planned.files, data.copies)
     imported = import_folders(session, planned.files, imports, dry_run, data.homes)
-    return planned if dry_run else release(is_plan=False), [f"note: {note}" for note in imported]
+    return planned if dry_run else release(is_plan=False), _lines(kept) + [f"note: {note}" for note in imported]
 
 
 def notes(project: Project) -> list[str]:
     """The explanations of a project, as lines of its plan."""
+    return _lines(project.notes)
+
+
+def _lines(notes: list[Note]) -> list[str]:
     return [
-        ": ".join(filter(None, ("warning" if note.is_warning else "note", note.subject, note.text)))
-        for note in project.notes
+        ": ".join(filter(None, ("warning" if note.is_warning else "note", note.subject, note.text))) for note in notes
     ]

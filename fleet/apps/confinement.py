@@ -41,7 +41,8 @@ _OPEN = {
         "X-Argosy": """
             DumpCommand DumpOf
             Application Service Port WithdrawDelay Update Cpu Memory MaxPerMachine MaxUnavailable Spread Placement
-            OnPartition LostAfter Reschedule WithVolumes File FileVersion SecretVersion HealthInterval HealthTimeout
+            OnPartition LostAfter Reschedule MovableVolumes OnVolumeLoss
+            WithVolumes File FileVersion SecretVersion HealthInterval HealthTimeout
             HealthRetries HealthStartPeriod Reachable StartAfter StartRequires RestartWith""",
     }.items()
 }

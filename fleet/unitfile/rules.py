@@ -190,6 +190,4 @@ def _finish_volumes(spec: UnitSpec, given: Collection[str]) -> Problems:
     problems = [("SharedVolumes", f"{name!r} is not a volume of this unit: {known}") for name in missing]
     unmounted = sorted(set(spec.movable_volumes).difference(of_images.mounts(spec).values()))[: syntax.PROBLEMS_MAX]
     problems += [("MovableVolumes", f"{name!r} is in no Volume=NAME:PATH of this unit") for name in unmounted]
-    if spec.on_volume_loss != "wait" and not spec.movable_volumes:
-        problems.append(("OnVolumeLoss", "applies only to the volumes in MovableVolumes=, and there are none"))
     return problems

@@ -259,8 +259,8 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     volumes: tuple[str, ...] = ()
     #: volumes of the engine that the scheduler moves when the unit has to leave their machine
     movable_volumes: list[str] = msgspec.field(default_factory=list)
-    #: what the unit does when the machine with those volumes is lost: wait or start-empty
-    on_volume_loss: str = "wait"
+    #: what the unit does when the machine with those volumes is lost: start-empty, or wait (also if empty)
+    on_volume_loss: str = ""
     #: what prints a dump for a backup, and the path at which the unit sees the volume that this replaces
     dump_command: tuple[str, ...] = ()
     dump_of: str = ""

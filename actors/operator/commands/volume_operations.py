@@ -12,9 +12,11 @@ from brain import commands
 from fleet.records import (
     LAST_VOLUME_OPERATION,
     MACHINES,
+    PLACES,
     VOLUME_OPERATIONS,
     VOLUMES,
     Desired,
+    PlaceRecord,
     VolumeOperation,
     VolumePhase,
     key_of,
@@ -69,6 +71,7 @@ class OperationRow(Struct):
     cleaning: bool = False
     starting: tuple[str, ...] = ()
     failing: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()  # about units that may run twice
     is_waiting: bool = False  # for the other volumes of its application
 
 
@@ -284,8 +287,25 @@ async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
         canceled=operation.canceled,
         cleaning=any(map(fleet.is_alive, operation.leftovers)),
         starting=tuple(await in_short(call, starting[:_EXPLAINED_MAX])),
+        warnings=_second_copies(fleet, operation),
         failing=tuple(await in_short(call, failing[:_EXPLAINED_MAX])),
         is_waiting=operations.is_waiting(operation),
+    )
+
+
+def _second_copies(fleet: FleetMirror, operation: VolumeOperation) -> tuple[str, ...]:
+    """A warning if units may still be running on the lost machine whose data a restore replaces."""
+    if operation.kind != "restore" or is_in_place(operation) or fleet.is_alive(operation.source):
+        return ()
+    places = {unit: fleet.find(PlaceRecord, PLACES, f"{operation.source}/{unit}") for unit in operation.units}
+    kept = [unit for unit, place in places.items() if place is not None and place.on_partition == "keep"]
+    if not kept:
+        return ()
+    machine = operation.source_name
+    return (
+        f"if {machine} is only cut off, {', '.join(kept[:_EXPLAINED_MAX])} still runs there, and what it writes will "
+        f"not be in the restored volume; switch {machine} off if you can. When it returns, that copy is stopped, and "
+        "its data is kept",
     )
 
 
