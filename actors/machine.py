@@ -28,6 +28,7 @@ from kernel.ports import DiskError
 from kernel.problems import ProblemsChanged
 from metrics.sample import Sample
 
+from .local import predecessors
 from .local.confirmations import Confirmations
 from .local.identity import Identity
 from .local.lease import LEASE_S, MachineLease
@@ -112,6 +113,7 @@ class Machine(StoreClient):
         self._placements: dict[str, Placement] = {}
         self._placements_known = False
         self._swept = False
+        self._swept_at: float | None = None  # since then, everything that runs here has a supervisor
         self._engine_version = ""  # empty while no engine answers
         self._store = StoreAccess(self, raft_ref)
         self._writer: RecordWriter = RecordWriter(self, self._store, self._record, lambda: self._lease.held)
@@ -216,7 +218,16 @@ class Machine(StoreClient):
         wanted = PlaceRecord.load(item.value)
         keeps_running = wanted.on_partition == "keep"
         placement = Placement(
-            unit, wanted.content, wanted.hash, wanted.launched, item.create, wanted.run, keeps_running, wanted.withdraws
+            unit,
+            wanted.content,
+            wanted.hash,
+            wanted.launched,
+            item.create,
+            wanted.run,
+            keeps_running,
+            wanted.withdraws,
+            wanted.writes,
+            item.mod if wanted.writes else 0,
         )
         if self._placements.get(unit) == placement and unit in self._units:
             return
@@ -255,6 +266,7 @@ class Machine(StoreClient):
             if unit not in placed and unit not in self._units:
                 logger.info("unit %s is not placed here: ending it", unit)
                 self._supervise(unit)
+        self._swept_at = self.now()
         self._states.delete_stale(states)
         if self._ports.files is not None:
             self._ports.files.sweep(self._units)
@@ -278,7 +290,14 @@ class Machine(StoreClient):
         placement = self._placements.get(message.unit)
         if placement is None or placement.fence != message.fence:
             return False
+        if placement.writes and self._has_predecessor(placement):
+            return False
         return await self._states.claim(placement, message.token_hash, self._ports.clock.wall())
+
+    def _has_predecessor(self, placement: Placement) -> bool:
+        return self._swept_at is None or predecessors.must_wait(
+            placement, self._units, self._placements, self._states.of, self.now() - self._swept_at
+        )
 
     @handles(ReadSpecifiers)
     def _on_read_specifiers(self, message: ReadSpecifiers) -> MachineSpecifiers | None:

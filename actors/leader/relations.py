@@ -9,6 +9,7 @@ from fleet.records import Desired, PlaceRecord
 from fleet.scheduling import dependencies, start_order
 from fleet.scheduling.dependencies import START_ORDER, Hold, Phase
 from fleet.scheduling.start_order import Instance
+from fleet.volumes.writes import beyond, written, written_by
 
 from . import sidecars
 from .stored_units import dumped
@@ -48,6 +49,11 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
                 hold = _start_hold(view, unit, machine)
             if item is not None and is_released and hold is not None and sidecars.must_wait(view, unit, machine):
                 return item.value
+    writes: tuple[str, ...] = ()
+    if spec is not None and wanted.desired is Desired.LAUNCHED and not is_skipped:
+        writes = written(spec) if wanted.next is None else written_by(unit, wanted.content)
+    if writes and (handover := _handover_hold(view, unit, machine, writes, item)) is not None:
+        hold, writes = handover, ()
     keeps_running = spec is not None and spec.keeps_running(wanted.on_partition, view.timers_of[unit] > 0)
     record = PlaceRecord(
         wanted.content,
@@ -57,8 +63,22 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
         "keep" if keeps_running else None,
         hold.reason if hold is not None else None,
         hold.blocked if hold is not None else None,
+        writes=writes,
     )
     return dumped(record)
+
+
+def _handover_hold(view: View, unit: str, machine: str, writes: tuple[str, ...], item: Item | None) -> Hold | None:
+    """Why a unit cannot have its storage yet.  One that has it already shares it on purpose."""
+    place = PlaceRecord.load(item.value) if item is not None else None
+    if place is not None and place.launched and place.hash == view.units[unit].on(machine).hash:
+        return None
+    gained = beyond(writes, place.writes if place is not None else ())
+    other = view.handovers.predecessor(unit, machine, gained, view.specs[unit].volumes, view.alive)
+    if other is None:
+        return None
+    view.successors.add(unit)
+    return Hold(f"{other.unit} still writes to {other.storage}")
 
 
 def _start_hold(view: View, unit: str, machine: str) -> Hold | None:

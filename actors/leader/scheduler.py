@@ -364,7 +364,7 @@ class Scheduler(LeaderActor):
     def _keep_results(self, turn: Pass) -> None:
         """Keep what later passes and the metrics need."""
         self._final = turn.final
-        self._waiting |= turn.waiting
+        self._waiting |= turn.waiting | turn.view.successors
         self._is_pending = turn.is_pending
         if turn.view.is_checking:
             self._room_changed = True

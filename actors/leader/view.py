@@ -39,6 +39,7 @@ from fleet.records import (
 )
 from fleet.scheduling.availability import Availability
 from fleet.scheduling.dependencies import Graph, started_after
+from fleet.scheduling.host_ports import fixed_ports
 from fleet.scheduling.members import Members, keep
 from fleet.scheduling.specs import Specs
 from fleet.scheduling.start_order import Instance
@@ -48,6 +49,7 @@ from fleet.version import UNNAMED, version_of
 from kernel._aliases import keep_old_names
 
 from ..replica.window import scan
+from .handovers import Handovers
 from .inventory import FAILED_THERE, Items, Setbacks, candidate, moves_of, orders, placements, volume_operations
 from .stored_units import StoredUnits, template_of, unit_record
 
@@ -72,6 +74,13 @@ def _mark(units: set[str], unit: str, belongs: bool) -> None:
         units.add(unit)
     else:
         units.discard(unit)
+
+
+def _may_displace(before: UnitSpec, spec: UnitSpec) -> bool:
+    """Whether a unit's new file may force others off its machine."""
+    if before.conflicts != spec.conflicts or before.replaces != spec.replaces or before.volumes != spec.volumes:
+        return True
+    return fixed_ports(before) != fixed_ports(spec)
 
 
 def spec_of(unit: str, wanted: UnitRecord) -> UnitSpec | None:
@@ -137,6 +146,9 @@ class View:
         #: placed units that were changed or destroyed after their placements were written
         self.outdated: set[str] = set()
         self._states: dict[str, dict[str, StateRecord]] = {}  # by unit and machine, decoded when asked for
+        self.handovers = Handovers(self._items)
+        #: the units that this pass has found waiting for the storage of another
+        self.successors: set[str] = set()
         self._index_places(items)
         self._moves: dict[str, tuple[list[Move], Operation]] = {}  # of this pass, with the steps that store them
         #: (machine, unit) of placements and states that changed, or were assumed to, since they were last applied
@@ -200,10 +212,12 @@ class View:
     def _index_places(self, items: Items) -> None:
         for key in items(PLACES):
             machine, unit = names_in(PLACES, key)
+            self.handovers.update(key)
             keep(self.placed, unit, machine, True)
             keep(self.by_machine, machine, unit, True)
         for key in items(STATES):
             machine, unit = names_in(STATES, key)
+            self.handovers.update(key)
             keep(self.by_machine, machine, unit, True)
             if (machine, unit) not in self.places:
                 keep(self.holders, unit, machine, True)
@@ -218,6 +232,7 @@ class View:
         for machine, volume in assumed_data:
             self._update_volume(machine, volume)
         self._moves, self.awaited, self.has_stopping_client = {}, {}, {}
+        self.successors = set()
         self._checks_left, self.is_checking = CHECKS_MAX, False
         if abs(now - self._avoided_polled_at) >= AVOIDED_POLL_S:
             self._avoided_polled_at = now
@@ -232,6 +247,7 @@ class View:
 
     def update(self, key: bytes) -> set[str]:
         """Apply a change of a key.  Returns the units to examine again."""
+        self.handovers.update(key)
         if key.startswith(STATES):
             pair = names_in(STATES, key)
             if pair in self.places:  # no index depends on the state of a unit where it is placed
@@ -297,8 +313,7 @@ class View:
             is_named = bool(self._named) and (unit in self._named or template_of(unit) in self._named)
             if is_named or unit in self.related or (before is not None and before.related):
                 self._graph = None
-            if spec is not None and before is not None:
-                # its new rules may leave no room for others
+            if spec is not None and before is not None and _may_displace(before, spec):
                 for machine in self.placements.where.get(unit, ()):
                     touched |= self.by_machine.get(machine, set())
         self._note_missing(unit)

@@ -104,6 +104,10 @@ class UnitStates:
         self._last_claims.pop(state.unit, None)
         self.touch(state.unit)
 
+    def of(self, unit: str) -> StateRecord | None:
+        """The last report of a unit's supervisor."""
+        return self._states.get(unit)
+
     def remove(self, unit: str) -> None:
         """Forget a unit that has left this machine."""
         self._states.pop(unit, None)
@@ -163,9 +167,15 @@ class UnitStates:
             ports={},
             since=round(now, 3),
             token_hash=token_hash,
+            writes=placement.writes,
         )
         self._last_claims[unit] = state
-        value, pause = state.dump(), WRITE_DELAY_S
+        value, pause, place = state.dump(), WRITE_DELAY_S, self._places + unit.encode()
+        is_placed = (
+            commands.modified_at(place, placement.revision)
+            if placement.revision
+            else commands.created_at(place, placement.fence)
+        )
         for writer in (self._claims, self._store):  # the second time alone, with the revision that the state really has
             while self._may_claim(placement, state) and (
                 not self._revisions_known or unit in self._claiming or unit in self._in_write
@@ -175,7 +185,6 @@ class UnitStates:
             if not self._may_claim(placement, state):
                 return False
             lease = self._lease.id
-            is_placed = commands.created_at(self._places + unit.encode(), placement.fence)
             changes = {**self._withdrawals(unit, {}), key: value}
             endpoints = self._endpoints.changes(unit, None, lease)
             self._claiming.add(unit)

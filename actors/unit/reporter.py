@@ -8,6 +8,7 @@ from fleet.endpoints import Place, record_of
 from fleet.records import EndpointRecord, StateRecord
 from fleet.service import Service
 from fleet.unitfile.spec import UnitSpec
+from fleet.volumes import writes
 from fleet.withdrawal import WITHDRAWING
 from kernel.actor import Ref, Timer
 from kernel.turns import Turns
@@ -85,6 +86,7 @@ class Reporter:
         is_running = service.is_up or (service.active == "activating" and bool(workload.main_pid))
         is_listed = is_withdrawn or is_healthy or (is_running and service.spec.reachable == "running")
         endpoint = self.endpoint(service.spec, loaded, withdrawal) if is_listed else None
+        has_ended = service.is_idle and (workload.empty or service.spec.container is None)  # KillMode= may spare some
         key = service.spec.announcement
         is_announced = key and is_healthy and not is_withdrawn
         return replace(
@@ -98,6 +100,7 @@ class Reporter:
             status=service.status or None,
             announce={key: endpoint.announcement} if is_announced and endpoint is not None else {},
             endpoint=endpoint,
+            writes=() if has_ended else writes.written(service.spec),
         )
 
     def endpoint(self, spec: UnitSpec, loaded: Placement | None, withdrawal: int) -> EndpointRecord | None:

@@ -1,0 +1,108 @@
+"""The storage that a unit writes to, and whether two units write to the same.  Pure.
+
+A piece of storage is named by a string: a volume of the engine by its name, a state directory or another path of the
+machine by its path, and an export of a file server by its address.  A path includes everything below it.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Collection, Iterable, Iterator
+from functools import lru_cache
+
+from ..container.section import ContainerSpec
+from ..unitfile import instances, names, parser
+from ..unitfile.spec import UnitSpec
+from .usage import STATE_ROOT
+
+#: Paths that containers mount to reach the machine, not to keep data.
+_NO_DATA = re.compile(r"/|/tmp|/(dev|proc|sys|run|var/run)(/.*)?|/etc/(localtime|timezone)|.*\.sock")
+#: A file without any of these words names no storage, and need not be parsed.
+_MAY_WRITE = re.compile("Volume|Mount|StateDirectory|PodmanArgs")
+#: The number of files whose storage is kept: both versions of all units of the largest application.
+CACHED_MAX = 4_096
+#: The deepest directory that counts as containing other paths.
+DEPTH_MAX = 16
+
+
+def written(spec: UnitSpec) -> tuple[str, ...]:
+    """The storage that a unit may write to."""
+    if spec.container is None and not spec.directories and not spec.with_volumes:
+        return ()
+    found = [f"{STATE_ROOT}/{name}" for name in spec.directories.get("state", ())]
+    if spec.container is not None:
+        found += _mounted(spec.container)
+    elif spec.type != "oneshot":  # a process reaches these by their paths; a job that does so is a backup
+        found += spec.with_volumes
+    return tuple(sorted({posixpath.normpath(name) for name in found if not _NO_DATA.fullmatch(name)}))
+
+
+def _mounted(container: ContainerSpec) -> Iterator[str]:
+    late = (text for key, text in container.options if key == "Volume" and ":" in text)  # they have variables
+    for source, _, options, *_ in (f"{text}:".split(":") for text in (*container.binds, *late)):
+        if "ro" not in options.split(","):
+            yield source
+    for mount in container.volumes + container.mounts:
+        if mount.get("Source") and not mount.get("ReadOnly"):
+            yield mount["Source"]
+            driver = mount.get("VolumeOptions", {}).get("DriverConfig", {}).get("Options", {})
+            if "/" in (device := driver.get("device", "")):  # volumes of different names may lead there
+                server = re.search(r"\baddr=([^,]+)", driver.get("o", ""))
+                yield server[1] + device if server and device.startswith(":") else device
+
+
+def written_by(unit: str, content: str) -> tuple[str, ...]:
+    """As :func:`written`, for a stored file.  A template stands for its first instance."""
+    name = names.parse(unit)
+    if name.is_template or (name.template and _is_alike(content)):
+        unit = f"{name.prefix}@1{name.suffix}"
+    return _written_by(unit, content)
+
+
+@lru_cache(CACHED_MAX)
+def _is_alike(content: str) -> bool:
+    """Whether all instances with this file are certain to name the same storage."""
+    return not _MAY_WRITE.search(content) or not any(part in content for part in ("%", "@.", instances.SECTION))
+
+
+@lru_cache(CACHED_MAX)
+def _written_by(unit: str, content: str) -> tuple[str, ...]:
+    try:
+        return written(parser.load_shared(unit, content)) if _MAY_WRITE.search(content) else ()
+    except ValueError:  # a timer, or a file that no machine can start
+        return ()
+
+
+def enclosing(storage: str) -> Iterator[str]:
+    """A piece of storage, and the directories that contain it."""
+    yield storage
+    parts = storage.split("/", DEPTH_MAX)
+    yield from filter(None, ("/".join(parts[:depth]) for depth in range(1, len(parts))))
+
+
+def beyond(mine: Iterable[str], others: Collection[str]) -> list[str]:
+    """Those of ``mine`` that are not within any of ``others``."""
+    known = set(others)
+    return [storage for storage in mine if known.isdisjoint(enclosing(storage))]
+
+
+def common(mine: Collection[str], others: Collection[str]) -> list[str]:
+    """The storage that is within both."""
+    if not mine or not others:
+        return []
+    return sorted(set(mine).difference(beyond(mine, others)) | set(others).difference(beyond(others, mine)))
+
+
+def surge_warning(spec: UnitSpec, content: str, count: int, order: str) -> str:
+    """Why ``start-first`` endangers the data of a template with ``count`` instances; empty if it does not."""
+    if order != "start-first" or count != 1 or not spec.name.is_template:
+        return ""
+    template = spec.name.full
+    if not (own := written_by(template, content)):
+        return ""
+    if both := common(own, written_by(template.replace("@", "@surge-1"), content)):
+        risk = f"writes to {both[0]} beside the first, which corrupts the data of most databases"
+    else:
+        risk = f"serves requests without the data in {own[0]}"
+    return f"{template}: with order start-first, each update runs a second instance that {risk}; use stop-first"
