@@ -6,6 +6,7 @@ import posixpath
 import re
 from collections.abc import Iterable
 
+from ..volumes import of_images
 from .context import is_within
 from .model import Mount
 
@@ -19,8 +20,11 @@ _ONLY_READ = """
 """.split()
 #: nginx writes its sites to the first folder only if it has the second, or the engine's socket.
 _NGINX_SITES, _NGINX_TEMPLATES = "/etc/nginx/conf.d", "/etc/nginx/templates"
-#: Folders whose files a new container does not need.
-_SCRATCH = ("/tmp", "/run", "/var/run", "/var/tmp", "/var/cache")  # noqa: S108
+#: Folders of packages and build output; a volume keeps the image's from being hidden by a mounted source tree.
+_BUILT = """
+    vendor venv .venv __pycache__ bower_components .bundle deps _build build dist out target bin obj .next .nuxt
+    .svelte-kit .angular .gradle .cache .yarn .pnpm-store
+""".split()
 #: Where programs keep the sockets and the memory that they share.
 _MEETING_PLACES = ("/run", "/var/run", "/dev/shm")  # noqa: S108
 #: Paths that every machine has, and whose files are no data.
@@ -47,9 +51,13 @@ def is_only_read(target: str, mounts: Iterable[Mount]) -> bool:
 
 
 def is_scratch(target: str, mounts: Iterable[Mount]) -> bool:
-    """Whether a volume without a name holds no data: it is temporary, or only covers a part of a mounted folder."""
-    outer = [*_SCRATCH, *(one.target for one in mounts if one.type == "bind")]
-    return posixpath.basename(target) == "node_modules" or any(is_within(target, folder) for folder in outer)
+    """Whether a volume without a name probably holds no data: it is temporary, or covers a part of a mounted folder."""
+    return of_images.is_scratch(target) or any(is_within(target, one.target) for one in mounts if one.type == "bind")
+
+
+def comes_from_image(target: str, mounts: Iterable[Mount]) -> bool:
+    """Whether a volume without a name is known to have only files that each new image should replace."""
+    return of_images.is_scratch(target) or (is_scratch(target, mounts) and posixpath.basename(target) in _BUILT)
 
 
 def is_data_file(target: str, start: bytes) -> bool:

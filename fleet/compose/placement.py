@@ -70,6 +70,8 @@ def _place(group: list[Unit], needs: Mapping[str, Needs]) -> None:
         if len(machines) > 1:
             unit.text.refuse(_ORIGIN, f"with the services that share its storage, it names {' and '.join(machines)}")
         _add_rules(unit, rules)
+        if (own.volumes or own.paths) and not unit.is_job:  # no other machine could take over
+            unit.text.add("volumes", "X-Argosy.OnPartition", "keep")
         if others or paths or unit.replicas is not None:
             unit.text.add("volumes", "X-Argosy.WithVolumes", " ".join(sorted(volumes | own.external)))
         if others:

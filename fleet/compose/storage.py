@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from ..apps.data_search import Search
 from ..apps.project import Import, scoped
+from ..volumes import of_images
 from . import contents, folders
 from .context import Context, Unit, is_within, slug
 from .model import BindOptions, Mount, Volume
@@ -128,7 +129,8 @@ class Storage:
     def translate(self, unit: Unit) -> None:
         """Add the mounts of a service."""
         text = unit.text
-        if folders.is_database(unit.service.image) and not unit.is_job and not self._may_keep_data(unit):
+        is_database = folders.is_database(unit.service.image) and not unit.is_job
+        if is_database and not self._context.source.is_upgraded and not self._may_keep_data(unit):
             text.warn(_ORIGIN, "it has none for its data, which is therefore lost at each restart; add a named volume")
         for line in unit.service.volumes_from:
             if line.partition(":")[0] in self._context.model.services:
@@ -248,8 +250,7 @@ class Storage:
 
     def _add_volume(self, unit: Unit, mount: Mount) -> None:
         if not mount.source:
-            unit.text.add(_ORIGIN, "Volume", mount.target)
-            unit.text.note(_ORIGIN, f"the volume at {mount.target} has no name, so each start gets a new one")
+            self._add_unnamed(unit, mount)
             return
         model, key = self._context.model, mount.source
         volume, name = model.volumes.get(key, Volume()), self._name(unit, key, key)
@@ -261,6 +262,23 @@ class Storage:
             self.needs[unit.name].volumes.add(name)
             self.needs[unit.name].external.update([name] if model.has_own_name(key, volume) else ())
         _add_mount(unit, f"{name}.volume", mount, ["nocopy" * mount.volume.nocopy])
+
+    def _add_unnamed(self, unit: Unit, mount: Mount) -> None:
+        """Each replica has its own, which does not tie it to a machine."""
+        text, target = unit.text, mount.target
+        can_name = self._context.source.is_upgraded and of_images.can_name(target)
+        if not can_name or folders.comes_from_image(target, unit.service.volumes):
+            text.add(_ORIGIN, "Volume", target)
+            text.note(_ORIGIN, f"the volume at {target} has no name, so each start gets a new one")
+            return
+        name = of_images.name_of(unit.stem, "1" if unit.replicas is None else "%i", target)
+        waits = of_images.is_database(
+            unit.service.image, (one.target for one in self._mounts(unit.name) if not one.source)
+        )
+        text.add_verbatim(_ORIGIN, "Volume", f"{name}:{target}" + ":nocopy" * mount.volume.nocopy)
+        text.add_verbatim(_ORIGIN, "X-Argosy.MovableVolumes", name)
+        text.add(_ORIGIN, "X-Argosy.OnVolumeLoss", "wait" if waits else "start-empty")
+        text.note(_ORIGIN, f"the volume at {target} is kept as {name.replace('%i', 'N')}; {of_images.fate(waits)}")
 
     def _write_volume(self, key: str, name: str, volume: Volume) -> None:
         text = self._context.add_companion(f"{name}.volume", "Volume", ("volumes", key))

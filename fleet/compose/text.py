@@ -60,7 +60,7 @@ class UnitText:
         self._append(origin, key, json.dumps(words, ensure_ascii=not "".join(words).isprintable()))
 
     def add_verbatim(self, origin: str, key: str, value: str) -> None:
-        """Add a value of a key that has no specifiers."""
+        """Add a value without escaping its specifiers."""
         section, _, name = key.rpartition(".")
         self._lines.setdefault(section or self._main, {}).setdefault(f"{name}={value}", origin)
 

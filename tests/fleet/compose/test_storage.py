@@ -138,13 +138,29 @@ def test_a_volume_without_a_name_keeps_its_data() -> None:
     scratch = [volume("", target) for target in ("/tmp", "/usr/src/node_modules", "/app/target")]
     services = {"db": {"volumes": [volume("", "/data")]}, "web": {"volumes": [bind("src", "/app"), *scratch]}}
     found = project({**services, "many": {"volumes": [volume("", "/data")], "scale": 2}})
-    assert [spec(found, name).volumes for name in ("db", "web", "many@1")] == [("db-data",), ("src-dir",), ()]
+    assert [spec(found, name).volumes for name in ("db", "web")] == [("db-data",), ("src-dir",)]
+    assert [spec(found, f"many@{n}").movable_volumes for n in (1, 2)] == [["many_1_data"], ["many_2_data"]]
+    assert spec(found, "many@1").on_volume_loss == "start-empty"
 
 
-def test_a_database_without_a_volume_gets_a_warning() -> None:
+def test_a_volume_without_a_name_in_a_mounted_folder_is_kept_once_all_machines_can() -> None:
+    services = {"web": {"volumes": [bind("src", "/app"), volume("", "/app/uploads")]}}
+    assert spec(project(services)).volumes == ("web_1_app-uploads", "src-dir")
+    assert "Volume=/app/uploads" in lines(project(services, is_upgraded=False))
+
+
+def test_a_service_that_is_tied_to_its_machine_runs_without_a_lease() -> None:
+    job = {"volumes": [volume("one")], "deploy": {"mode": "replicated-job"}}
+    path = {"volumes": [{"type": "bind", "source": "/srv/files", "target": "/files"}]}
+    found = project({"db": {"volumes": [volume("one")]}, "files": path, "job": job})
+    assert [spec(found, name).on_partition for name in ("db", "files", "job")] == ["keep", "keep", "stop"]
+
+
+def test_a_database_without_a_volume_gets_a_warning_during_an_upgrade() -> None:
     init = [bind("a.sql", "/docker-entrypoint-initdb.d/a.sql")]
     services = {"a": {"image": "postgres:17", "volumes": init}, "b": {"image": "mongo", "volumes": [volume("one")]}}
-    warned = [note.subject for note in project(services, {"a.sql": b""}).notes if "lost at each restart" in note.text]
+    found = project(services, {"a.sql": b""}, is_upgraded=False)
+    warned = [note.subject for note in found.notes if "lost at each restart" in note.text]
     assert warned == ["a"]
 
 
