@@ -34,6 +34,7 @@ from .local.identity import Identity
 from .local.lease import LEASE_S, MachineLease
 from .local.pod_withdrawals import PodWithdrawals
 from .local.record import RecordWriter
+from .local.shutdown import Shutdown
 from .local.states import UnitStates
 from .local.store import StoreAccess
 from .ports import Ports
@@ -58,7 +59,7 @@ from .unit.messages import (
 )
 from .unit_manager import UnitManager
 
-__all__ = ["LEASE_S", "Identity", "Machine", "PrepareRestart", "RecordChanged"]
+__all__ = ["LEASE_S", "Identity", "Machine", "PrepareRestart", "RecordChanged", "ShutDown"]
 
 logger = logging.getLogger("argosy.machine")
 
@@ -88,6 +89,13 @@ class PrepareRestart:
 
     Answer: whether it is kept.  Afterwards this machine writes nothing, and starts no unit.
     """
+
+
+@dataclass(frozen=True, slots=True)
+class ShutDown:
+    """Ask the machine actor to stop all units, and start no more.  Answer: those that have not ended in time."""
+
+    seconds: float
 
 
 class Machine(StoreClient):
@@ -129,6 +137,7 @@ class Machine(StoreClient):
         )
         self._states = UnitStates(self, self._store, self._lease, identity.id, self._placements, self._units)
         self._pod_withdrawals = PodWithdrawals(self)
+        self._shutdown = Shutdown(self, self._placements, self._units)
         self.show(self._lease)
 
     def on_start(self) -> None:
@@ -169,6 +178,10 @@ class Machine(StoreClient):
     @handles(PrepareRestart)
     async def _on_prepare_restart(self, _: PrepareRestart) -> bool:
         return await self._states.stop()
+
+    @handles(ShutDown)
+    async def _on_shut_down(self, message: ShutDown) -> list[str]:
+        return await self._shutdown.run(message.seconds)
 
     # -- the public record --------------------------------------------------------------------
 
@@ -288,7 +301,7 @@ class Machine(StoreClient):
     @handles(MayStart)
     async def _on_may_start(self, message: MayStart) -> bool:
         placement = self._placements.get(message.unit)
-        if placement is None or placement.fence != message.fence:
+        if placement is None or placement.fence != message.fence or self._shutdown.has_begun:
             return False
         if placement.writes and self._has_predecessor(placement):
             return False
@@ -322,7 +335,7 @@ class Machine(StoreClient):
     @handles(Report)
     def _on_report(self, message: Report) -> None:
         if message.state.unit in self._units:  # otherwise the report was sent before the supervisor ended
-            self._states.report(message.state)
+            self._states.report(self._shutdown.shown(message.state))
 
     @handles(AwaitWithdrawn)
     async def _on_await_withdrawn(self, message: AwaitWithdrawn) -> str:

@@ -8,6 +8,7 @@ and continues (``fleet/recovery.py``).
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterator
 from typing import Any
 
@@ -31,7 +32,7 @@ from .unit.drivers import driver_of
 from .unit.executor import Callbacks, Executor
 from .unit.hooks.runner import RETRY_S as SECRETS_AGAIN_S
 from .unit.main_process import FIND_MAIN_S, GUESSES_MAX
-from .unit.messages import Assign, Enter, Exchange, Gone, Here, LeaseState, Placement, Reload
+from .unit.messages import Assign, Enter, Exchange, Gone, Halt, Here, LeaseState, Placement, Reload
 from .unit.metrics import unit_metrics
 from .unit.permission import ASK_AGAIN_S, Permission
 from .unit.secrets import UnitSecrets
@@ -63,6 +64,7 @@ class UnitManager(Actor):
         self._ports = ports
         self._permission = Permission(self, owner)
         self._is_starting = False  # a start is waiting for permission, or for its conditions to be evaluated
+        self._is_halted = False  # the machine shuts down
         self._is_start_asked = False  # somebody on the machine waits for a start
         self._secrets = UnitSecrets(unit, here.id, ports.rng, ports.processes.credentials)
         context = UnitContext(unit, here, self, owner, ports, self.workload, self._secrets, self.system)
@@ -170,6 +172,8 @@ class UnitManager(Actor):
 
     @handles(Assign)
     def _on_assign(self, message: Assign) -> None:
+        if self._is_halted:
+            return
         old, new = self.placement, message.placement
         self.placement = new
         if self.workload.link is Link.UNOPENED:
@@ -216,6 +220,25 @@ class UnitManager(Actor):
 
     def _retry_after_fence(self) -> None:
         self.after(SHIM_RETRY_S, self._restart_after_fence)
+
+    @handles(Halt)
+    def _on_halt(self, _: Halt) -> bool:
+        service = self.service
+        if service is None or self.workload.link is Link.LOST:
+            return True
+        if self.placement is None or self.workload.link is not Link.UP:
+            return service.is_idle
+        if not self._is_halted:
+            if service.is_idle or (service.sub is Sub.EXITED and not service.spec.exec_stop):
+                return True
+            self._is_halted = True
+            self.placement = dataclasses.replace(self.placement, launched=False, withdraws=False)
+            self._settle()
+        if self._withdrawal.is_active and not self._permission.lease_held:  # nobody can confirm it
+            self._stop_now()
+        if service.is_idle:  # without the notes of this run, the unit starts after the boot whatever its Restart= says
+            self.workload.note(Notes(runs=self.workload.notes.runs))
+        return service.is_idle
 
     @handles(Reload)
     def _on_reload(self, _: Reload) -> None:

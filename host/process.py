@@ -52,7 +52,7 @@ from .listeners import listen_addresses, member_of, published, resolve, tls_name
 from .membership import HostError, Membership, found_cluster, keyring_path, lock_directory
 from .ports import HostPorts, keyring_file
 from .self_check import SelfCheck
-from .shutdown import is_machine_stopping, keep_serving, prepare_restart, reboot, transfer_leadership
+from .shutdown import is_machine_stopping, keep_serving, prepare_restart, reboot, stop_units, transfer_leadership
 from .store_only import StoreOnly, announce_readiness
 from .system_check import SystemCheck
 from .watchdog import Watchdog
@@ -114,9 +114,12 @@ class HostProcess:
         """Transfer leadership and stop the actors; after :meth:`restart` the units stay with their shims."""
         for task in self._tasks:
             task.cancel()
-        if self._keeps_units and self.actors.machine is not None and not await is_machine_stopping():
-            await prepare_restart(self.actors.machine)
-            await keep_serving(self.actors.system)
+        if self._keeps_units and self.actors.machine is not None:
+            if await is_machine_stopping():
+                await stop_units(self.actors.machine)
+            else:
+                await prepare_restart(self.actors.machine)
+                await keep_serving(self.actors.system)
         if not self._is_agent and self.ended.done() and self.ended.result() is None:
             await transfer_leadership(self.actors.raft)
         if self._metrics is not None:

@@ -1,4 +1,4 @@
-"""The shutdown of a host process: a planned restart keeps its units, and leadership passes to another voter."""
+"""The shutdown of a host process: a restart keeps its units, the machine's shutdown stops them; leadership moves."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ import logging
 import shlex
 
 from actors.ingress.messages import INGRESS, KeepServing
-from actors.machine import PrepareRestart
+from actors.machine import PrepareRestart, ShutDown
 from actors.replica.messages import ReplicaStatus, Status, TransferLeadership
 from kernel.actor import Ref
 from kernel.system import System
+from runners.machine import service_manager
 
 from .addresses import ask
 
@@ -25,7 +26,9 @@ SERVING_S = 1.0
 #: Seconds between two polls for the leader during the transfer.
 TRANSFER_CHECK_S = 0.01
 #: Seconds that systemd's answer may take.
-SYSTEMCTL_S = 1.0
+SYSTEMCTL_S = 5.0
+#: Seconds that all units together have to stop when the machine shuts down, and that the host needs afterwards.
+STOP_UNITS_S, END_S = 900.0, 15.0
 
 
 async def reboot(command: str) -> None:
@@ -58,6 +61,19 @@ async def is_machine_stopping() -> bool:
     except (OSError, TimeoutError):
         return False
     return state.strip() == b"stopping"
+
+
+async def stop_units(machine: Ref) -> None:
+    """Withdraw and stop the units of a machine that shuts down; systemd waits for that."""
+    logger.info("the machine is shutting down: stopping its units")
+    service_manager.notify(f"EXTEND_TIMEOUT_USEC={round((STOP_UNITS_S + 2 * END_S) * 1e6)}")
+    try:
+        left = await asyncio.wait_for(ask(machine, ShutDown(STOP_UNITS_S)), STOP_UNITS_S + END_S)
+    except Exception as error:
+        logger.warning("the units could not be stopped: %s", str(error) or "no answer in time")
+    else:
+        if left:
+            logger.warning("not stopped within %.0f minutes: %s", STOP_UNITS_S / 60, ", ".join(left[:20]))
 
 
 async def prepare_restart(machine: Ref) -> None:

@@ -7,10 +7,7 @@ talk to each other before they start.
 from __future__ import annotations
 
 import hashlib
-import os
-import socket
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -20,6 +17,7 @@ from actors.replica.state import PeerSettings
 from gateway.http.tls import ClientTls
 from gateway.members import LEARNER_SUFFIX
 from gateway.settings import ApiSettings
+from runners.machine import service_manager
 from transport.client import Client, ClientTimeout, Credentials, UnreachableError
 from transport.errors import RemoteError
 from transport.peer_tls import PeerTls
@@ -116,9 +114,7 @@ def _statuses_of_others(
 
 def announce_readiness() -> None:
     """Tell systemd that clients are served, as sd_notify(3) does; the units of etcd have ``Type=notify``."""
-    if path := os.environ.get("NOTIFY_SOCKET"):
-        with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as link:
-            link.sendto(b"READY=1", socket.MSG_DONTWAIT, "\0" + path[1:] if path.startswith("@") else path)
+    service_manager.notify("READY=1")
 
 
 def _digest(*parts: str) -> str:

@@ -163,5 +163,10 @@ class Exchange:
 
 
 @dataclass(frozen=True, slots=True)
+class Halt:
+    """Ask a supervisor, repeatedly, to stop its unit until the machine has booted again.  Answer: whether it has."""
+
+
+@dataclass(frozen=True, slots=True)
 class Reload:
     """Tell: run ExecReload."""

@@ -72,6 +72,8 @@ class Systemd:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop
+        #: the jobs of the shutdown wait for this host, so its own must neither wait for them nor conflict with them
+        self.is_shutting_down = False
         self._bus: MessageBus | None = None
         self._connected = asyncio.Event()
         self._requests = asyncio.Semaphore(_REQUESTS_MAX)
@@ -150,7 +152,8 @@ class Systemd:
         """Ask for a job.  systemd announces it before it answers."""
         self._requested[unit] += 1
         try:
-            return self._job(await self._call_manager(member, "ss", unit, "replace"))
+            mode = "ignore-dependencies" if self.is_shutting_down else "replace"
+            return self._job(await self._call_manager(member, "ss", unit, mode))
         finally:
             self._requested -= Counter([unit])
 

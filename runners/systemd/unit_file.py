@@ -88,7 +88,7 @@ def text(command: Process, context: ServiceContext) -> str:
     prefix = ":" + ("@" if setup.argv0 else "") + ("!" if native.confined else "+" if native.privileged else "")
     words = [quoted(program), *([quoted(setup.argv0)] if setup.argv0 else []), *map(quoted, arguments)]
     unit = [("Description", _plain(native.description or context.unit))]
-    unit.append(("Before", "argosy.service"))  # when the machine stops, its host ends first, and restarts nothing
+    unit.append(("Before", "argosy.service"))  # when the machine stops, its host stops the units first
     unit += [("AssertPathExists", _plain(context.environment_file)), ("StartLimitIntervalSec", "0")]
     if context.gate:
         unit += [("Wants", context.gate), ("After", context.gate)]

@@ -1,0 +1,62 @@
+"""Stops the units of a machine that shuts down, in the reverse order of their starts.
+
+The machine renews its lease meanwhile, so no fence cuts a stop short.  The placements stay: for the cluster the units
+are stopping until the lease ends, and then the machine is lost.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from fleet.records import StateRecord
+from fleet.scheduling.stop_order import stop_order
+from fleet.unitfile import parser
+from kernel.actor import Actor, Ref
+
+from ..unit.messages import Halt, Placement
+
+#: Seconds between two questions to the supervisors of stopping units, and for their answers.
+POLL_S, ANSWER_S = 0.1, 2.0
+
+
+class Shutdown:
+    """A part of the machine actor, whose ``placements`` and ``supervisors`` it reads."""
+
+    def __init__(self, actor: Actor, placements: Mapping[str, Placement], supervisors: Mapping[str, Ref]) -> None:
+        self.has_begun = False
+        self._actor = actor
+        self._placements = placements
+        self._supervisors = supervisors
+        self._halted: set[str] = set()
+
+    async def run(self, seconds: float) -> list[str]:
+        """Stop all units; returns those that have not ended in time."""
+        self.has_begun, deadline, specs = True, self._actor.now() + seconds, {}
+        for unit, placement in self._placements.items():
+            with suppress(ValueError):
+                specs[unit] = parser.load_shared(unit, placement.content)
+        order, left, stopping = stop_order(specs, self._supervisors), set(self._supervisors), set[str]()
+        while order.is_active() and self._actor.now() < deadline:
+            stopping.update(order.get_ready())
+            ended = stopping - await self._halt(stopping)
+            order.done(*sorted(ended))
+            stopping, left = stopping - ended, left - ended
+            if not ended:
+                await self._actor.sleep(POLL_S)
+        return sorted(left)
+
+    async def _halt(self, units: set[str]) -> set[str]:
+        """Returns those that still run."""
+        asked = sorted(unit for unit in units if unit in self._supervisors)
+        self._halted.update(asked)
+        questions = [(self._supervisors[unit], Halt()) for unit in asked]
+        answers = await self._actor.ask_all(questions, ANSWER_S) if asked else []
+        return {unit for unit, has_ended in zip(asked, answers, strict=True) if has_ended is not True}
+
+    def shown(self, state: StateRecord) -> StateRecord:
+        """A state for the store, where this end must neither complete a job nor trigger ``OnFailure=``."""
+        is_hidden = state.unit in self._halted and not state.is_busy
+        return replace(state, active="deactivating", sub="stop") if is_hidden else state

@@ -1,0 +1,47 @@
+"""A machine that shuts down stops its units first."""
+
+from __future__ import annotations
+
+from actors.machine import ShutDown
+from kernel.sim import Faults, World
+
+from ..stage import Stage
+
+ON_AGENT = "[X-Fleet]\nMachineID=a1\n"
+
+
+def shut_down(stage: Stage) -> None:
+    answer = stage.machine("a1").host.machine.ask(ShutDown(20), block=False)
+    stage.wait(lambda: answer.done)
+    assert answer.value == []
+
+
+def test_units_stop_in_reverse_order_trigger_nothing_and_start_after_the_boot() -> None:
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1, size=1, agents=1)
+        stage.put(
+            db=ON_AGENT + "[Unit]\nOnSuccess=alarm.service\nOnFailure=alarm.service\n",
+            web=ON_AGENT + "[Unit]\nAfter=db.service\n[X-Argosy]\nPort=http\nAnnounce=/web\nWithdrawDelay=6s\n",
+            alarm="[X-Fleet]\nMachineID=m1\n",
+            late=ON_AGENT,
+        )
+        stage.do("unit.start", "db", "web")
+        began = world.now
+        shut_down(stage)
+        assert world.now - began >= 6
+        stage.do("unit.start", "late", no_block=True)
+        world.run(5)
+        assert stage.log() == ["+db", "+web", "-web", "-db"]
+        stage.machine("a1").crash(power=True)
+        stage.machine("a1").start()
+        stage.until("db", "web", "late")
+
+
+def test_without_a_quorum_no_unit_waits_for_its_withdrawal() -> None:
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1, size=1, agents=1)
+        stage.put(web=ON_AGENT + "[X-Argosy]\nPort=http\nAnnounce=/web\nWithdrawDelay=1min\n")
+        stage.do("unit.start", "web")
+        stage.machine("m1").crash(power=True)
+        shut_down(stage)
+        assert not stage.running()
