@@ -120,6 +120,7 @@ class Progress(Struct, frozen=True):
     is_shared: bool = False
     path: str = ""
     has_data: bool = False  # after a renaming
+    warning: str | None = None  # about the snapshot; versions before 0.4.0 cannot tell
 
 
 @dataclass(slots=True)
@@ -308,8 +309,10 @@ def _execute(volumes: Volumes, step: Step) -> Progress:
             return Progress(size=size, identity=identity)
         case "find":
             assert step.repository is not None
-            found = backups.choose(volumes.snapshots(step.repository), volume, step.snapshot)
-            return Progress(size=volumes.snapshot_size(step.repository, found.id), snapshot=found.id)
+            found = backups.choose_files(volumes.snapshots(step.repository), volume, step.snapshot)
+            return Progress(
+                size=volumes.snapshot_size(step.repository, found.id), snapshot=found.id, warning=backups.warning(found)
+            )
         case "prepare":
             return Progress(is_shared=not volumes.prepare(volume, operation, step.room), path=volumes.path(volume))
         case "send":

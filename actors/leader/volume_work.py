@@ -7,8 +7,9 @@ from collections.abc import Awaitable, Callable
 from msgspec.structs import replace
 
 from fleet.records import VolumeOperation, VolumePhase
+from fleet.volumes import backups
 from fleet.volumes.operations import Work, is_in_place
-from kernel.backups import Repository
+from kernel.backups import Repository, Snapshot
 from kernel.errors import code_of
 from kernel.ports import Room, VolumeError
 
@@ -90,6 +91,9 @@ class VolumeWork:
                 found = Progress(size=operation.total_bytes)
             else:
                 found = await self._step(operation.target, volume, "find")
+                unknown = backups.warning(Snapshot(found.snapshot, volume, 0.0))
+                if warning := unknown if found.warning is None else found.warning:
+                    operation = replace(operation, notes=(*operation.notes, warning))
             room = Room(total + found.size, found.identity, operation.replaces, volume in operation.private)
             prepared = await self._step(operation.target, volume, "prepare", room)
             snapshot = found.snapshot

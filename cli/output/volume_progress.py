@@ -15,7 +15,7 @@ from kernel.errors import outcome_of
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
-from ..session import FAILED, TIMED_OUT, UNREACHABLE, ClientSession, die
+from ..session import FAILED, TIMED_OUT, UNREACHABLE, ClientSession, die, warn
 
 if TYPE_CHECKING:
     from actors.operator.commands.volume_operations import OperationRow
@@ -34,11 +34,18 @@ def read(answer: object) -> OperationRow:
 
 
 def follow(session: ClientSession, row: OperationRow) -> OperationRow:
-    """Wait until an operation is over and its units run, or until nothing has changed for the session's timeout."""
+    """Wait until an operation is over and its units run, or until nothing has changed for the session's timeout.
+
+    A note that appears while the data is copied is printed at once, because the operator can still cancel.
+    """
+    said: set[str] = set()
     try:
         with _display(row.volume) as display:
             deadline = time.monotonic() + session.timeout
             while row.id and not _is_finished(row):
+                for note in sorted(set(row.notes) - said) if row.phase == "copying" else ():
+                    warn(f"{note}; 'argosy volume cancel {row.volume}' keeps the present data")
+                    said.add(note)
                 display(row)
                 time.sleep(POLL_S)
                 newer = _ask(session, row, deadline)

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Self
 
 from fleet.cluster.user_data import (
-    NETWORK_PACKAGES,
+    RECOMMENDED_PACKAGES,
     Command,
     Invitation,
     install_command,
@@ -129,7 +129,7 @@ class Remote:
 
 
 def install(remote: Remote, package: Path, report: Callable[[str], None]) -> None:
-    """Copy the package to the machine, and install it with the programs for the network, names and ingress."""
+    """Copy the package to the machine, and install it with the programs for the network, names, ingress and backups."""
     report(f"copying {package.name}")
     remote.write(_PACKAGE, package.read_bytes())
     report("installing it")
@@ -137,8 +137,8 @@ def install(remote: Remote, package: Path, report: Callable[[str], None]) -> Non
         _apt(remote, network_installation())  # first, for the host that an upgrade restarts
     except AddError as error:
         report(
-            f"warning: {str(error).splitlines()[-1]}; for the private network and the ingress, "
-            f"run there: apt-get install {' '.join(NETWORK_PACKAGES)}"
+            f"warning: {str(error).splitlines()[-1]}; for the private network, the ingress and backups, "
+            f"run there: apt-get install {' '.join(RECOMMENDED_PACKAGES)}"
         )
     _apt(remote, install_command(_PACKAGE))
     remote.call(("rm", _PACKAGE))

@@ -28,6 +28,8 @@ NETWORK_PACKAGES = (
     "wireguard-go",
     "wireguard-tools",
 )
+#: The same, and what backups need.
+RECOMMENDED_PACKAGES = (*NETWORK_PACKAGES, "restic")
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,8 +83,8 @@ def install_command(*packages: str) -> Command:
 
 
 def network_installation() -> Command:
-    """The command that adds the missing :data:`NETWORK_PACKAGES`; it upgrades none, which would restart its service."""
-    return install_command("--no-upgrade", *NETWORK_PACKAGES)
+    """The command that adds missing :data:`RECOMMENDED_PACKAGES`; it upgrades none, which would restart its service."""
+    return install_command("--no-upgrade", *RECOMMENDED_PACKAGES)
 
 
 def installation(package: str) -> list[Command]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ..apps.project import Project, check_name, name_from
 from ..container import companions
 from ..unitfile import limits, parser, secrets
-from . import confinement, contents, images, lifecycle, placement, process, source
+from . import confinement, contents, dumps, images, lifecycle, placement, process, source
 from .context import COMPLETED, HEALTHY, Context, Names, Unit, slug
 from .networking import Networks
 from .passwords import Passwords
@@ -40,6 +40,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         process.translate(unit, hider)
         networks.translate(unit)
         storage.translate(unit)
+        dumps.translate(context, unit, passwords)
         contents.translate(context, unit, granted)
         lifecycle.translate(context, unit, hider, awaited)
         confinement.translate(context, unit)

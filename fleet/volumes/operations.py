@@ -226,9 +226,13 @@ def _complete(operation: VolumeOperation, facts: Facts) -> Update:
     elif operation.sets_aside:
         old = _old_copies(operation)
         copies |= old
-        done = replace(done, notes=tuple(f"{operation.source_name} keeps the old data as {name}" for _, name in old))
+        done = replace(
+            done, notes=(*done.notes, *(f"{operation.source_name} keeps the old data as {name}" for _, name in old))
+        )
     elif operation.source and not operation.replaces:  # what is overwritten may be shared with the source
-        done = replace(done, notes=(f"the old data on {operation.source_name} is not deleted, and no unit uses it",))
+        done = replace(
+            done, notes=(*done.notes, f"the old data on {operation.source_name} is not deleted, and no unit uses it")
+        )
     return Update(done, copies)
 
 

@@ -80,7 +80,7 @@ class BackupRun:
             opened: dict[str, VolumeDirectory] = {}
             for volume in volumes:
                 with self._reporting(volume):
-                    opened[volume] = cleanup.enter_context(self._locator.open(volume))
+                    opened[volume] = cleanup.enter_context(self._open(volume))
             before = {volume: _fingerprint(directory) for volume, directory in opened.items()}
             copies = capture(self._base, opened, self._find_writers, self._job.max_pause, cleanup)
             for volume, why in self._save_copies(copies).items():
@@ -147,6 +147,14 @@ class BackupRun:
     def _options(self, volume: str, *tags: str, is_dump: bool = False) -> list[str]:
         host = host_name(volume, self._job.series, is_dump)
         return [f"--host={host}", *(f"--tag={tag}" for tag in (*tags, RUN_TAG + self._id, *self._job.tags))]
+
+    @contextmanager
+    def _open(self, volume: str) -> Iterator[VolumeDirectory]:
+        try:
+            with self._locator.open(volume) as directory:
+                yield directory
+        except NotADirectoryError:
+            raise VolumeError(f"{volume} leads to {os.path.realpath(volume)}: links are not followed") from None
 
     @contextmanager
     def _reporting(self, volume: str) -> Iterator[None]:

@@ -76,8 +76,10 @@ class ContainerSession(UnitSession):
         deadline = time.monotonic() + _STATUS_S_MAX
         while True:
             runs, _, code = self._engine.entered(self._exec_id)
-            if not runs or self._closed or time.monotonic() > deadline:
+            if not runs or self._closed:
                 return int(code)
+            if time.monotonic() > deadline:
+                raise OSError("the engine has ended the command's output, although it still runs")
             time.sleep(_RETRY_S)
 
     def _on_loop(self, work: Callable[[], None]) -> None:

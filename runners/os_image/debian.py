@@ -8,7 +8,7 @@ import uuid
 from dataclasses import dataclass
 from pathlib import Path
 
-from fleet.cluster.user_data import NETWORK_PACKAGES
+from fleet.cluster.user_data import RECOMMENDED_PACKAGES
 
 from . import payload
 from .tools import DISK_TOOLS, ImageError, run
@@ -19,7 +19,7 @@ PACKAGES = (
     "linux-image-amd64 initramfs-tools zstd systemd-sysv systemd-boot-efi systemd-resolved systemd-timesyncd "
     "udev dbus procps python3 cloud-init cloud-guest-utils ca-certificates curl openssh-server sudo "
     "libnss-myhostname docker.io apparmor dmsetup"
-).split() + sorted([*DISK_TOOLS.values(), *NETWORK_PACKAGES])
+).split() + sorted([*DISK_TOOLS.values(), *RECOMMENDED_PACKAGES])
 #: Documentation, and drivers that servers do not need.
 LEFT_OUT = (
     *(f"/usr/share/{name}/*" for name in ("doc", "man", "locale", "info", "i18n")),

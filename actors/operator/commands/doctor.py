@@ -114,7 +114,10 @@ async def _check_units(call: Call, findings: Findings) -> None:
         findings.skip(Check.HEALTH_CHECKS, f"there was no time to read {services.unread} unit files")
     findings.made(Check.HEALTH_CHECKS, precautions.without_health_check(call.fleet, services))
     problems, spread = await precautions.without_backup(call, services)
-    findings.made(Check.BACKUPS, problems)
+    unsafe, unknown = await precautions.with_unsafe_backup(call, services)
+    findings.made(Check.BACKUPS, problems + unsafe)
+    if unknown:
+        findings.skip(Check.BACKUPS, f"{some(unknown)}: no run is known; 'argosy volume backups' shows which are safe")
     if spread:
         findings.skip(Check.BACKUPS, f"{some(spread)}: on several machines, which 'volume backup' does not support")
 

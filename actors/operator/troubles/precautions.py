@@ -1,4 +1,4 @@
-"""Finds the services without a health check and the volumes without a backup, in short turns."""
+"""Finds the services without a health check and the volumes without a safe backup, in short turns."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from itertools import chain
 
 from fleet.ingress.claims import family
 from fleet.ingress.records import UNIT as INGRESS_UNIT
-from fleet.records import UNITS, VOLUMES, Desired, UnitRecord, VolumeCopy, name_in, names_in
-from fleet.troubles import advice
+from fleet.records import UNITS, VOLUMES, Desired, UnitRecord, VolumeCopy, key_of, name_in, names_in
+from fleet.troubles import advice, unsafe_backups
 from fleet.troubles.report import Problem
 from fleet.unitfile import parser
 from fleet.volumes import backups
@@ -27,6 +27,7 @@ from .examiner import app_of
 TURN_UNITS = 2_000
 #: Seconds for parsing files; the rest counts as not checked.
 READ_S = 15.0
+_BACKUPS = key_of(UNITS, "backup")
 _WITH_VOLUMES = re.compile(r"^WithVolumes=(.*)", re.MULTILINE)
 
 
@@ -40,12 +41,13 @@ class Services:
     scheduled: set[str] = field(default_factory=set)  # by a timer that is started
     unread: int = 0  # files for which there was no time
     unread_timers: int = 0
+    backups: list[str] = field(default_factory=list)  # by their names; also those that are not started
 
 
 async def survey(call: Call) -> Services:
     """Read the timers, and then each file of a started service once, however many instances have it."""
-    timers, services = await _candidates(call)
-    found, pace, deadline = Services(), Pace(call.actor), call.actor.now() + READ_S
+    timers, services, of_backups = await _candidates(call)
+    found, pace, deadline = Services(backups=of_backups), Pace(call.actor), call.actor.now() + READ_S
     for number, unit in enumerate(chain(timers, services)):
         if call.actor.now() > deadline:
             found.unread_timers, found.unread = max(0, len(timers) - number), len(timers) + len(services) - number
@@ -56,16 +58,18 @@ async def survey(call: Call) -> Services:
     return found
 
 
-async def _candidates(call: Call) -> tuple[list[str], list[str]]:
-    timers, services = list[str](), dict[tuple[bytes, str], str]()
+async def _candidates(call: Call) -> tuple[list[str], list[str], list[str]]:
+    timers, services, of_backups = list[str](), dict[tuple[bytes, str], str](), list[str]()
     for number, (key, item) in enumerate(scan_items(call.fleet.items(UNITS)), 1):
         if key.endswith(b".timer"):
             timers.append(name_in(UNITS, key))
         elif (record := unit_record(item.value)).desired is Desired.LAUNCHED:
             services.setdefault((key.partition(b"@")[0], record.hash), name_in(UNITS, key))
+        if key.startswith(_BACKUPS) and key.endswith(b".service"):
+            of_backups.append(name_in(UNITS, key))
         if number % TURN_UNITS == 0:
             await call.actor.sleep(0)
-    return timers, list(services.values())
+    return timers, list(services.values()), of_backups
 
 
 def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) -> None:
@@ -115,6 +119,20 @@ async def without_backup(call: Call, services: Services) -> tuple[list[Problem],
             problems.append(advice.no_backup(volume, machines[0], has_service))
             await pace.spend(0)
     return problems, [volume for volume, machines in homes.items() if len(machines) > 1]
+
+
+async def with_unsafe_backup(call: Call, services: Services) -> tuple[list[Problem], list[str]]:
+    """The problems of backups that are not of one instant; and the services whose last result is not known."""
+    fleet, pace, problems, unknown = call.fleet, Pace(call.actor), list[Problem](), list[str]()
+    for service in services.backups:
+        if (record := fleet.unit(service)) is not None:
+            states = list(fleet.states_of(service).values())
+            if problem := unsafe_backups.judge(service, record.content, states):
+                problems.append(problem)
+            elif unsafe_backups.is_current(record.content) and unsafe_backups.last_exit(states) is None:
+                unknown.append(service)
+            await pace.spend(len(record.content))
+    return problems, unknown
 
 
 def _with_parents(volume: str) -> list[str]:

@@ -37,11 +37,17 @@ export const CERTIFICATE_COLUMNS = [
 
 export const askBackups = (volume) => ask("volume.backups", { volume }, BACKUPS_MS);
 
+/** Empty for a backup of one instant. Hosts before 0.4.0 do not say. */
+export const whyUnsafe = (backup) =>
+  backup.is_complete === false ? "some files could not be read" : (backup.unsafe ?? "an earlier version of Argosy listed it");
+
 export function lastBackup({ volume }) {
   const { value, error } = askBackups(volume);
   if (error) return error.code === "missing" ? faint("not set up") : link(address("volumes", volume), "unknown");
   if (!value) return faint("…");
-  return value.length ? link(address("volumes", volume), ago(value.at(-1).time)) : faint("none yet");
+  const last = value.at(-1);
+  if (!last) return faint("none yet");
+  return [link(address("volumes", volume), ago(last.time)), whyUnsafe(last) && h("p", { class: "problem" }, "Unsafe")];
 }
 
 export const volumeKey = (row) => `${row.volume} ${row.machine}`;

@@ -8,7 +8,7 @@ import { address } from "../core/route.js";
 import { command } from "../parts/copy.js";
 import { searched, searchField } from "../parts/filters.js";
 import { ago, at, empty, heading, link, loaded, mono, panel, toolbar } from "../parts/layout.js";
-import { askBackups, VOLUME_COLUMNS, volumeKey } from "../parts/resources.js";
+import { askBackups, VOLUME_COLUMNS, volumeKey, whyUnsafe } from "../parts/resources.js";
 import { pagedTable, table } from "../parts/table.js";
 import { troublesOf } from "../parts/troubles.js";
 
@@ -29,7 +29,8 @@ function backups(name) {
   }
   return loaded(query, (rows) => pagedTable([...rows].reverse(), (row) => row.id, [
     ["Backup", (row) => mono(row.id.slice(0, 8)), "tight"],
-    ["Made", (row) => [at(row.time), row.is_complete === false && h("p", { class: "problem" }, "Some files could not be read")], "text"],
+    ["Made", (row) => [at(row.time), whyUnsafe(row) && h("p", { class: "problem" }, `Unsafe: ${whyUnsafe(row)}`)], "text"],
+    ["Content", (row) => (row.dump ? `dump of ${row.dump}` : "files"), "text"],
     ["Age", (row) => ago(row.time), "number"],
   ], "The repository has no backup of this volume yet."));
 }

@@ -53,6 +53,7 @@ def test_every_way_of_installing_brings_the_programs_for_the_network() -> None:
     (recommends,) = re.findall(r"^Recommends: (.*)", (deploy / "debian" / "build").read_text(), re.MULTILINE)
     for words in (last, recommends.split(", "), (deploy / "Dockerfile").read_text().split(), debian.PACKAGES):
         assert set(NETWORK_PACKAGES) <= set(words)
+    assert all("restic" in words for words in (last, recommends.split(", "), debian.PACKAGES))
 
 
 def test_the_first_machine_creates_the_cluster() -> None:

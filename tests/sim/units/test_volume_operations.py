@@ -37,7 +37,7 @@ class Site(Stage):
         self.fleet.data[self.home][VOLUME] = ROWS
         self.fleet.repositories[REPOSITORY] = [
             (Snapshot("aaaa1111", VOLUME, 1.0), b"old rows"),
-            (Snapshot("bbbb2222", VOLUME, 2.0), BACKUP),
+            (Snapshot("bbbb2222", VOLUME, 2.0, unsafe=""), BACKUP),
             (Snapshot("cccc3333", "another", 3.0), b"not these"),
         ]
         #: the machine and its data at each start of the database
@@ -447,3 +447,14 @@ def test_the_first_of_two_lost_volumes_is_restored_without_an_error() -> None:
         here.restore(volume="/var/lib/logs", snapshot="cccc", machine="a2")
         here.outcome()
         assert here.starts == [("a2", BACKUP)]
+
+
+def test_an_unsafe_backup_is_restored_only_by_choice_and_with_a_warning() -> None:
+    with site() as here:
+        here.fleet.repositories[REPOSITORY].append((Snapshot("dddd4444", VOLUME, 4.0, unsafe="no room"), b"torn"))
+        here.restore()
+        assert "--snapshot bbbb2222 restores the last safe one" in here.outcome().reason
+        assert here.data() == {"a1": {VOLUME: ROWS}}
+        here.restore(snapshot="dddd", machine="a2")
+        assert here.outcome().notes[0].startswith("backup dddd4444 is unsafe (no room)")
+        assert here.data()["a2"] == {VOLUME: b"torn"}
