@@ -264,6 +264,8 @@ def volume_restore(
         overwrite=overwrite,
     )
     row = volume_progress.read(session.call(restore))
+    for warning in row.warnings:
+        warn(f"warning: {warning}")
     if no_block:
         return _begun(row)
     return _ended(volume_progress.follow(session, row), [f"{name} is restored"])
