@@ -28,7 +28,7 @@ class Finding(Struct, frozen=True):
     identity: str
     is_empty: bool = False
     users: tuple[User, ...] = ()
-    #: of a volume: the Compose project that has created it, and a digest that changes with its files
+    #: the Compose project that has created a volume, and a digest that changes with its files
     project: str = ""
     stamp: str = ""
 

@@ -10,8 +10,8 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from tests import conda
 from tests.real.apps.project import Project
+from tests.real.network.current_engine import unpacked
 from tests.real.network.machine import child_of
 from tests.real.network.site import Site, missing, running_site
 
@@ -92,13 +92,16 @@ def _peak_mb(pid: int) -> float:
 
 
 def _start_sshd(site: Site) -> str:
-    """Start a server on the target; returns the client's command.  Debian's package would start one of its own."""
-    sshd, machine, key = conda.program("openssh", "openssh", "sshd"), site[_TARGET], site.folder / "ssh-key"
+    """Start a server on the target; returns the client's command.  It is unpacked: an installed one would stay up."""
+    root = unpacked("openssh-server", "openssh-server", "libwrap0", suite="bookworm")
+    sshd = ("env", f"LD_LIBRARY_PATH={next(root.rglob('libwrap.so.0')).parent}", str(root / "usr/sbin/sshd"))
+    machine, key = site[_TARGET], site.folder / "ssh-key"
     site.client.ok("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(key))
     (known := site.folder / "known-hosts").write_text(f"{machine.address} {key.with_suffix('.pub').read_text()}")
     machine.ok("sh", "-c", "id sshd || echo sshd:x:990:65534::/run:/bin/false >> /etc/passwd")  # its own /etc
+    machine.ok("mkdir", "/run/sshd")
     settings = (f"ListenAddress={machine.address}", f"AuthorizedKeysFile={key}.pub", "StrictModes=no", "PidFile=none")
-    machine.spawn(str(sshd), "-De", "-f", "/dev/null", "-h", str(key), *(f"-o{one}" for one in settings), log="sshd")
+    machine.spawn(*sshd, "-De", "-f", "/dev/null", "-h", str(key), *(f"-o{one}" for one in settings), log="sshd")
     ssh = ["ssh", "-F", "none", "-i", str(key), "-oBatchMode=yes", f"-oUserKnownHostsFile={known}", machine.address]
     until("sshd", lambda: site.client.run(*ssh, "true").returncode == 0)
     return shlex.join(ssh)

@@ -15,6 +15,7 @@ from fleet.apps.data_search import Copy, Search
 from fleet.apps.project import Project
 from fleet.apps.records import Checkout
 from fleet.deploy.pruning import REMOTE
+from runners.volumes.stamps import stamp_of
 
 from ..output import volume_progress
 from ..session import FAILED, ClientSession, die, warn
@@ -42,7 +43,8 @@ def search_of(project: Project, imports: Mapping[str, Path], options: AdoptOptio
         project.search,
         project="" if options.is_declined else options.project or project.search.project,
         other_projects=project.search.projects,
-        imports={volume: str(folder) for volume, folder in imports.items()},
+        imports={volume: str(folder.resolve()) for volume, folder in imports.items()},
+        stamps={volume: stamp_of(str(folder)) for volume, folder in imports.items()},
         machines=options.machines,
         expects_project=bool(options.project),
     )

@@ -7,9 +7,10 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING
 
 from actors.blobs.kinds import VOLUME
 from actors.operator.arguments import UnitFile
@@ -20,6 +21,7 @@ from fleet.sizes import format_size
 from fleet.unitfile import syntax
 from fleet.unitfile.syntax import UnitFileError
 from kernel.errors import outcome_of
+from runners.volumes.stamps import stamp_of
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -74,30 +76,31 @@ def import_folders(
 
 def _measure(folder: Path, volume: str) -> int | None:
     """The bytes in a folder; None if it is empty.  Exits unless all of it can be read."""
-
-    def refuse(error: OSError) -> NoReturn:
+    size, is_empty, folders = 0, True, [str(folder)]
+    try:
+        while folders:
+            with os.scandir(folders.pop()) as entries:
+                for entry in entries:
+                    is_empty = False
+                    if entry.is_dir(follow_symlinks=False):
+                        folders.append(entry.path)
+                    elif entry.is_file(follow_symlinks=False):
+                        file = os.open(entry.path, os.O_RDONLY)
+                        size += os.fstat(file).st_size
+                        os.close(file)
+    except OSError as error:
         remedy = "run the command as a user who can read it, or move the folder away to start with an empty volume"
         die(
             f"{folder} cannot be imported into the volume {volume}: {error.filename}: {error.strerror}; {remedy}", USAGE
         )
-
-    size, is_empty = 0, True
-    try:
-        for parent, folders, others in os.walk(folder, onerror=refuse):
-            is_empty = is_empty and not folders and not others
-            for path in (Path(parent, name) for name in others):
-                if not path.is_symlink() and path.is_file():
-                    with path.open("rb") as file:
-                        size += os.fstat(file.fileno()).st_size
-    except OSError as error:
-        refuse(error)
     return None if is_empty else size
 
 
 def _import(session: ClientSession, files: list[UnitFile], volume: str, folder: Path, size: int, machine: str) -> None:
     failure = f"{folder} was not imported into the volume {volume}"
     try:
-        row = volume_progress.read(session.try_call(volume_verbs.IMPORT(files, volume, size, machine)))
+        command = volume_verbs.IMPORT(files, volume, size, machine, stamp=stamp_of(str(folder)))
+        row = volume_progress.read(session.try_call(command))
         row = volume_progress.follow(session, _fill(session, row, folder, size))
     except RemoteError as error:
         cause = "its machine has restarted; repeat the command" if error.code == "not_now" else error
@@ -142,9 +145,11 @@ def _send(session: ClientSession, operation: str, folder: Path) -> None:
             tar = subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, stderr=errors)
         except OSError as error:
             die(f"{folder} cannot be imported: {error}; tar is needed (apt-get install tar)", FAILED)
-        with tar:
+        with tar, ThreadPoolExecutor(1) as reader:
             assert tar.stdout is not None
-            while data := tar.stdout.read(VOLUME.piece_bytes_max):
+            ahead = reader.submit(tar.stdout.read, VOLUME.piece_bytes_max)
+            while data := ahead.result():
+                ahead = reader.submit(tar.stdout.read, VOLUME.piece_bytes_max)
                 ticket = session.try_call(volume_verbs.IMPORT_PIECE(operation, ticket, offset, data), seconds)
                 offset += len(data)
         if tar.returncode:

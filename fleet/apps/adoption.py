@@ -154,7 +154,7 @@ class Adopter:
             return False
         if self._state.volumes.copies(volume):
             self._compare(one)
-        elif one.source == self._search.imports.get(volume):
+        elif self._is_imported(one):
             self._check_users(one)
         elif one.source.startswith("/"):
             how = "to import it, deploy from the project's folder on that machine"
@@ -168,21 +168,22 @@ class Adopter:
 
     def _compare(self, one: _Candidate) -> None:
         """The volume exists, as after a release that has failed; Compose may have run again since."""
-        volume = one.use.source
+        volume, is_imported = one.use.source, self._is_imported(one)
         stamps = [
-            operation.stamp
-            for operation in self._state.volumes.operations(volume)
-            if (operation.copy_of, operation.target, operation.phase) == (one.source, one.machine, VolumePhase.DONE)
+            done.stamp
+            for done in self._state.volumes.operations(volume)
+            if done.phase is VolumePhase.DONE and done.stamp
+            if is_imported or (done.copy_of, done.target) == (one.source, one.machine)
         ]
-        if not stamps or one.project != self._search.project:
-            if one.source != self._search.imports.get(volume):
-                self._result.warnings.append(f"{volume} exists, so {self._where(one)} is not copied into it")
+        if not stamps or (one.project != self._search.project and stamps[-1] != one.finding.stamp):
+            self._result.warnings.append(f"{volume} exists, so {self._where(one)} is not copied into it")
             return
-        self._check_users(one)
+        if self._search.project:
+            self._check_users(one)
         if stamps[-1] != one.finding.stamp:
             self._result.refusals.append(
                 f"{self._where(one)} has changed since it was copied into {volume}. To copy it again, run 'argosy "
-                f"volume forget {volume}', and 'docker volume rm {volume}' there; --no-adopt keeps the earlier copy"
+                f"volume forget {volume}', and 'docker volume rm {volume}' on its machine; --no-adopt keeps the copy"
             )
         self._result.notes.append(f"{volume} is a copy of {self._where(one)}, which is kept")
 
@@ -295,6 +296,12 @@ class Adopter:
                     f"the container {user.name} starts again with its engine, and then uses {self._where(one)}; "
                     f"run 'docker update --restart=no {user.name}' there"
                 )
+
+    def _is_imported(self, one: _Candidate) -> bool:
+        """Whether it is the client's own folder.  The stamp of one that is in use changes at any time."""
+        volume, finding = one.use.source, one.finding
+        is_same = finding.stamp == self._search.stamps.get(volume) or any(user.is_running for user in finding.users)
+        return one.source == self._search.imports.get(volume) and is_same
 
     def _is_own(self, use: Use) -> bool:
         return use.source.startswith(scoped(self._application, "")) and use.source not in self._search.required

@@ -16,8 +16,9 @@ class Search(Struct, frozen=True, omit_defaults=True):
     services: dict[str, str] = {}
     #: volumes with ``external: true``, which must exist
     required: tuple[str, ...] = ()
-    #: by volume, the client's folder that it starts with
+    #: by volume, the client's folder that it starts with, and the stamp of that
     imports: dict[str, str] = {}
+    stamps: dict[str, str] = {}
     #: ``--adopt-from``: the machines whose data counts
     machines: tuple[str, ...] = ()
     #: the operator has named the project, so it must have data

@@ -15,7 +15,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import IO, TypeVar
@@ -34,8 +34,9 @@ from ..containers.engine import Engine, EngineUnavailable, Refused
 from . import restic
 from .duplicates import copy_folder
 from .paths import NoVolume, VolumeDirectory, VolumeLocator, path_of, remove_entry, size_of
-from .search import search, stamp_of
+from .search import search
 from .staging import NotStaged, Staging, check_empty, copy_attributes, entries
+from .stamps import stamp_of
 
 T = TypeVar("T")
 #: Bytes of one piece of a stream.
@@ -57,6 +58,15 @@ class _Stream:
     operation: str = ""  # only of one that is written,
     part: str = ""  # to this entry of the staging directory
     used: float = field(default_factory=time.monotonic)
+    writer: ThreadPoolExecutor = field(default_factory=lambda: ThreadPoolExecutor(1, "tar"))
+    writing: Future[int] | None = None
+
+    def write(self, piece: bytes) -> None:
+        """Hand a piece to tar, which unpacks it while the next one arrives; raises what the previous one met."""
+        assert self.process.stdin is not None
+        if self.writing is not None:
+            self.writing.result()
+        self.writing = self.writer.submit(self.process.stdin.write, piece)
 
     def check(self, action: str) -> None:
         """Wait for tar to exit; raises :class:`VolumeError` if it failed."""
@@ -69,6 +79,7 @@ class _Stream:
         """Kill tar, and close its files."""
         self.process.kill()
         self.process.wait()
+        self.writer.shutdown()
         for pipe in (self.process.stdin, self.process.stdout):
             if pipe is not None:
                 with suppress(BrokenPipeError):
@@ -174,9 +185,8 @@ class MachineVolumes:
 
     def write(self, session: str, piece: bytes) -> None:
         stream = self._stream(session)
-        assert stream.process.stdin is not None
         try:
-            stream.process.stdin.write(piece)
+            stream.write(piece)
         except BrokenPipeError:
             try:
                 stream.check("written")
@@ -187,6 +197,7 @@ class MachineVolumes:
         stream = self._stream(session)
         try:
             with self._staging(stream.volume, stream.operation) as staging:
+                stream.writer.shutdown()
                 stream.process.communicate()
                 stream.check("written")
                 staging.seal(stream.part)

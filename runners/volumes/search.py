@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
 import re
-from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
-from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
@@ -16,9 +13,8 @@ from kernel.findings import ComposeMount, Finding, Findings, Question, User
 
 from ..containers.engine import QUERY_S_MAX, Engine, Missing
 from ..containers.record import CLUSTER
+from .stamps import stamp_of
 
-#: The most entries of a volume that its stamp covers; those nearest to the top come first.
-STAMP_ENTRIES_MAX = 10_000
 _PROJECT, _SERVICE, _NUMBER, _ONE_OFF = (
     f"com.docker.compose.{key}" for key in ("project", "service", "container-number", "oneoff")
 )
@@ -55,26 +51,11 @@ def search(engine: Engine, cluster: str, question: Question) -> Findings:
     found = {}
     for name in dict.fromkeys((*question.volumes, *question.paths, *(one.source for one in of_projects))):
         with suppress(Missing, FileNotFoundError, NotADirectoryError):
-            found[name] = (_of_path if name.startswith("/") else _of_volume)(engine, name, mounts)
+            if name.startswith("/"):
+                found[name] = _of_path(engine, name, mounts, is_of_project=name not in question.paths)
+            else:
+                found[name] = _of_volume(engine, name, mounts)
     return Findings(found, of_projects)
-
-
-def stamp_of(folder: str) -> str:
-    """A digest of the times at which the entries of a folder were last changed."""
-    digest = 0
-    for info in islice(_entries(folder), STAMP_ENTRIES_MAX):
-        digest += int.from_bytes(hashlib.sha256(f"{info.st_ino} {info.st_size} {info.st_ctime_ns}".encode()).digest())
-    return f"{digest % 2**64:016x}"
-
-
-def _entries(top: str) -> Iterator[os.stat_result]:
-    folders = deque([top])
-    while folders:
-        with suppress(OSError), os.scandir(folders.popleft()) as entries:  # it may be in use
-            for entry in entries:
-                yield entry.stat(follow_symlinks=False)
-                if entry.is_dir(follow_symlinks=False):
-                    folders.append(entry.path)
 
 
 def _foreign_mounts(engine: Engine, cluster: str) -> Iterator[_Mount]:
@@ -99,11 +80,11 @@ def _of_volume(engine: Engine, name: str, mounts: list[_Mount]) -> Finding:
     return Finding(_identity(folder), _is_empty(folder), users, project, stamp_of(folder))
 
 
-def _of_path(engine: Engine, path: str, mounts: list[_Mount]) -> Finding:
+def _of_path(engine: Engine, path: str, mounts: list[_Mount], is_of_project: bool) -> Finding:
     inside = f"{os.path.realpath(path)}/"
     users = _users(engine, [one for one in mounts if f"{one.path}/".startswith(inside)])
     try:
-        return Finding(_identity(path), _is_empty(path), users)
+        return Finding(_identity(path), _is_empty(path), users, stamp=stamp_of(path) if is_of_project else "")
     except PermissionError:  # the engine is root, and may well find data there
         return Finding(f"{_boot()}:{path}", False, users)
 

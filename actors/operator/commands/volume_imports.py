@@ -16,6 +16,7 @@ from fleet.volumes import operations, plans, usage
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...blobs.kinds import VOLUME
+from ...leader.volume_operations import PROGRESS_S
 from ...leader.volume_work import VolumeWork
 from ...volume_worker import Workers
 from ..arguments import FilesArguments
@@ -65,7 +66,8 @@ async def write(call: Call, args: ImportPieceArguments) -> str:
     work = VolumeWork(operation, Workers(call.actor, call.host.router, call.host.machine), confirm, None)
     ticket = args.ticket or await work.open_import()
     await work.write_import(ticket, args.offset, args.data)
-    await _record(call, args.id, args.offset + len(args.data), is_staged=not args.data)
+    if not args.data or not 0 <= call.wall() - operation.since < PROGRESS_S:
+        await _record(call, args.id, args.offset + len(args.data), is_staged=not args.data)
     return ticket
 
 
