@@ -20,6 +20,7 @@ from rich.console import Console
 from bench import (
     actors,
     alone,
+    backups,
     churn,
     containers,
     crowd,
@@ -71,6 +72,10 @@ WORKS: dict[str, Work] = {
     "kubernetes-create": kubernetes.creating,
     "kubernetes-list": kubernetes.listing,
     "kubernetes-failover": kubernetes.failover,
+    "backup-pause": backups.pause,
+    "backup-postgres": backups.postgres,
+    "backup-mariadb": backups.mariadb,
+    "backup-sqlite": backups.sqlite,
     "tell": actors.tell,
     "start": actors.start,
     "shim": shims.shim,

@@ -64,6 +64,7 @@ class Effort:
     deployments: int  # interleaved turns of each kind of first deployment
     churn: int  # units that are started and destroyed
     replacements: int = 50  # deployments of a single instance
+    backups: int = 20  # of each database
 
 
 _TRAFFIC, _LITTLE_TRAFFIC = Traffic(100, 10, 2_000, 20, 5_000), Traffic(3, 2, 100, 5, 50)
@@ -74,7 +75,7 @@ FULL = Effort(
 )  # fmt: skip
 QUICK = Effort(
     5, 2.0, 5, 2, 40, 6.0, 50_000, 5_000, 500, 5, 8, 3, 2.0, 1.0, 100_000, 2, 60, 3, _FLEET, _LITTLE_TRAFFIC, 1,
-    churn=8_000, replacements=5,
+    churn=8_000, replacements=5, backups=3,
 )  # fmt: skip
 
 

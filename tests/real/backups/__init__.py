@@ -1,0 +1,1 @@
+"""Backups of one instant, with real hosts and databases."""
