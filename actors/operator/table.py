@@ -9,8 +9,12 @@ from .call import Call, Definition, Right
 from .commands import (
     access,
     actors,
+    app_backups,
     app_data,
+    app_exports,
     app_releases,
+    app_restores,
+    app_tasks,
     apps,
     blobs,
     certificates,
@@ -69,6 +73,7 @@ from .verb import A, Verb
 from .verbs import access as access_verbs
 from .verbs import actor, blob, certificate, deploy, kv, lock, machine, release, secret, service, unit, volume
 from .verbs import app as app_verbs
+from .verbs import app_backup as app_backup_verbs
 from .verbs import backup as backup_verbs
 from .verbs import cluster as cluster_verbs
 from .verbs import figures as figure_verbs
@@ -151,6 +156,25 @@ _ROWS = (
     _define(app_verbs.STATUS, READ, apps.show_status),
     _define(app_verbs.RELEASES, READ, apps.list_releases),
     _define(app_verbs.FAILURE_LOG, READ, apps.show_failure_log),
+    # backups of applications
+    _define(app_backup_verbs.BACKUP, ADMINISTER, app_backups.back_up),
+    _define(app_backup_verbs.BACKUPS, ADMINISTER, app_backups.list_backups, is_logged=False),
+    _define(app_backup_verbs.PLAN_RESTORE, ADMINISTER, app_backups.plan_restore, is_logged=False),
+    _define(app_backup_verbs.RESTORE, ADMINISTER, app_backups.restore),
+    _define(app_backup_verbs.TASK, ADMINISTER, app_tasks.show, is_logged=False),
+    _define(app_backup_verbs.INVENTORY, ADMINISTER, app_exports.show_inventory, is_logged=False),
+    _define(app_backup_verbs.READ_FILE, ADMINISTER, app_exports.read_file, is_logged=False),
+    _define(app_backup_verbs.READ_LAYER, ADMINISTER, app_exports.read_layer, is_logged=False),
+    _define(app_backup_verbs.READ_SECRET, ADMINISTER, app_exports.read_secret, is_logged=False),
+    _define(app_backup_verbs.RENEW, ADMINISTER, app_restores.renew, is_logged=False),
+    _define(app_backup_verbs.PUT_SECRET, ADMINISTER, app_restores.put_secret),
+    _define(app_backup_verbs.IMAGE_TAG, ADMINISTER, app_restores.image_tag, is_logged=False),
+    _define(app_backup_verbs.CHECK, ADMINISTER, app_restores.check, is_logged=False),
+    _define(app_backup_verbs.FETCH, ADMINISTER, app_restores.fetch, is_logged=False),
+    _define(app_backup_verbs.STOP, ADMINISTER, app_restores.stop, is_logged=False),
+    _define(app_backup_verbs.SWITCH, ADMINISTER, app_restores.switch),
+    _define(app_backup_verbs.RELEASE, ADMINISTER, app_restores.release),
+    _define(app_backup_verbs.END, ADMINISTER, app_restores.end, is_logged=False),
     # shipped files and versions of secrets
     _define(file_verbs.OFFER, OPERATE, shipped.offer, is_logged=False),
     _define(file_verbs.PUT, OPERATE, shipped.put, is_logged=False),
