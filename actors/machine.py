@@ -239,6 +239,7 @@ class Machine(StoreClient):
             wanted.run,
             keeps_running,
             wanted.withdraws,
+            wanted.is_done,
             wanted.writes,
             item.mod if wanted.writes else 0,
         )

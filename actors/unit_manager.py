@@ -280,6 +280,8 @@ class UnitManager(Actor):
             if self.service.wanted or not is_idle:
                 self._stop_unit()
             self._executor.report()
+        elif placement.is_done:
+            self._executor.report()
         elif is_idle and not self.service.wanted and self._may_ask_to_start():
             self.start_task(self._start(placement))
         self._decline_start(placement)

@@ -20,6 +20,7 @@ class Placement:
     run: int = 0  # counts the starts that operators asked for, beyond the first
     keeps_running: bool = False  # while the machine holds no lease
     withdraws: bool = False  # it leaves the traffic now, and the next placement stops it
+    is_done: bool = False  # this run has completed, perhaps before a reboot
     writes: tuple[str, ...] = ()  # the storage that the scheduler has given it
     revision: int = 0  # of the record, if it has storage: a later one may have taken that away
 
