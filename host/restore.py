@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
@@ -18,7 +19,9 @@ from brain.image import Image
 from brain.restore import JUMP, founding_meta, jump
 from brain.store import Store, prefix_end
 from fleet.cluster.keyring import Keyring
-from fleet.records import ACCESS, SECRETS, TOKENS, UNITS, name_in
+from fleet.images.records import IMAGES
+from fleet.records import ACCESS, SECRETS, TOKENS, UNITS, VOLUMES, Access, name_in
+from fleet.troubles.losses import voided
 from fleet.unitfile import parser
 from fleet.unitfile.secrets import secret_of
 from kernel.atomic_file import AtomicFile, sync_directory
@@ -69,12 +72,27 @@ def restore(
     with _filling(folder, source):
         membership = found_cluster(config, folder)
         tls.PrivateFile(keyring_path(folder)).write(keyring.text().encode())
-        for prefix in (TOKENS, ACCESS):  # old tokens must not admit anybody, and roles belong to the old authority
-            store.apply(store.log_time_ms, commands.delete_range(prefix, prefix_end(prefix)))
+        store.apply(store.log_time_ms, commands.delete_range(TOKENS, prefix_end(TOKENS)))
+        _void_grants(store)
         forget_machines(store, membership.machine)
         _install(folder, source, bump)
     context, locked = str(folder / "context.toml"), _locked(store, keyring)
-    return Restored(store.revision, _count(source), context, locked, membership.cluster, source.notes)
+    return Restored(store.revision, _count(source), context, locked, membership.cluster, source.notes + _missing(store))
+
+
+def _void_grants(store: Store) -> None:
+    """Grants belong to the old authority.  Those that had not ended stay as a reminder, and admit nobody."""
+    for key, item in store.range(ACCESS, prefix_end(ACCESS)):
+        access = Access.load(item.value)
+        step = commands.put(key, voided(access).dump()) if access.ends > time.time() else commands.delete(key)
+        store.apply(store.log_time_ms, step)
+
+
+def _missing(store: Store) -> list[str]:
+    """A note about what a snapshot names, and does not hold."""
+    kinds = {VOLUMES: "the data of volumes", IMAGES: "pushed images", ACCESS: "valid grants"}
+    lacking = ", ".join(what for prefix, what in kinds.items() if store.range(prefix, prefix_end(prefix), 0, 1))
+    return [f"not in a snapshot: {lacking}; add the machines, then 'argosy doctor' names each step"] if lacking else []
 
 
 def restore_member(source: Source, folder: Path, found: Callable[[str], Membership], bump: int = 0) -> Restored:

@@ -153,6 +153,13 @@ def refused(trouble: Trouble, refusal: str) -> Trouble:
     if label := re.match(r"MachineMetadata=([\w./-]+=[^|:]+)[|:]", refusal):
         remedy = "Correct its file, or give a machine that label"
         return replace(trouble, remedy=remedy, fix=argosy("machine", "metadata", "MACHINE", label[1]))
+    if volume := re.match(r"its volume (\S+) could not be restored", refusal):
+        fix = argosy("volume", "restore", volume[1], "REPOSITORY", "--machine", "MACHINE")
+        return replace(trouble, remedy="Remove the cause, which 'argosy volume list' shows, and try again", fix=fix)
+    if re.match(r"its volume \S+ is being ", refusal):
+        return replace(trouble, remedy="Wait for that; this shows how far it is", fix=argosy("volume", "list"))
+    if refusal.startswith("MachineID="):
+        return replace(trouble, remedy="Add that machine, make room on it, or deploy a file that names another")
     if refusal == DRAINED:
         return replace(trouble, remedy="Add a machine, or end a drain", fix=argosy("machine", "undrain", "MACHINE"))
     return trouble

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
+from ..apps.backups.tasks import BackupTask
 from ..records import StateRecord
 from ..volumes import backups
 from ..volumes.backup_jobs import PROGRAM, Unsafe
@@ -14,6 +15,8 @@ from .trouble import argosy
 
 def judge(unit: str, content: str, states: Iterable[StateRecord]) -> Problem | None:
     """The problem of a backup's service that reads live files, or whose last run had to."""
+    if task := BackupTask.of_unit(content):
+        return _of_last_run(unit, f"the application {task.application}", states)
     found = re.search(r"^WithVolumes=(.+)", content, re.MULTILINE)
     if found is None or not (repository := backups.repository_in(content)):
         return None
@@ -31,9 +34,13 @@ def judge(unit: str, content: str, states: Iterable[StateRecord]) -> Problem | N
             remedy="Set them up again once all machines have version 0.4.0; their timer stays",
             fix=argosy("volume", "backup", volumes[0], shown, *(["--keep", *keep] if keep else [])),
         )
+    which = f"volume {volumes[0]}" if len(volumes) == 1 else f"one of the volumes {', '.join(volumes)}"
+    return _of_last_run(unit, which, states)
+
+
+def _of_last_run(unit: str, which: str, states: Iterable[StateRecord]) -> Problem | None:
     if (cause := Unsafe.of_exit(last_exit(states))) is None:
         return None
-    which = f"volume {volumes[0]}" if len(volumes) == 1 else f"one of the volumes {', '.join(volumes)}"
     return Problem(
         check=Check.BACKUPS,
         id=f"unsafe-backup/{unit}",
@@ -46,7 +53,7 @@ def judge(unit: str, content: str, states: Iterable[StateRecord]) -> Problem | N
 
 def is_current(content: str) -> bool:
     """Whether this is the file of a service that captures one instant."""
-    return f"\nExecStart={PROGRAM} " in content
+    return f"\nExecStart={PROGRAM} " in content or BackupTask.of_unit(content) is not None
 
 
 def last_exit(states: Iterable[StateRecord]) -> str | None:

@@ -14,7 +14,7 @@ from fleet.apps.records import APPS, AppRecord
 from fleet.files.records import SECRET_VERSIONS, Offer
 from fleet.images import names as image_names
 from fleet.records import SECRETS, UNITS, VOLUME_OPERATIONS, VOLUMES, Desired, VolumeCopy, VolumeOperation, key_of
-from fleet.unitfile import secrets
+from fleet.unitfile import parser, secrets
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import operations
 from kernel.errors import ArgosyError, Failed, Missing
@@ -163,8 +163,15 @@ def _homes_of_paths(fleet: FleetMirror, specs: list[UnitSpec], request: RestoreR
 
 async def fetch(call: Call, args: FetchArguments) -> None:
     """Have a machine fetch a unit's image; raises :class:`Failed` if that cannot be had."""
-    if why := await call.on(args.machine, deploy_verbs.FETCH_HERE(args.unit, args.content), FETCH_S):
-        raise Failed(f"{args.unit} on {call.fleet.machine_name(args.machine)}: {why}")
+    logins = list(filter(secrets.is_login, parser.secret_names(parser.load_shared(args.unit, args.content))))
+    has_login = await call.read(lambda store: any(key_of(SECRETS, login) in store.live for login in logins))
+    machine, records = args.machine, call.fleet.machines()
+    if has_login and machine in records and records[machine].role == "agent":  # it gets logins only with its units
+        machine = call.host.machine
+        if not records[machine].engine:
+            return
+    if why := await call.on(machine, deploy_verbs.FETCH_HERE(args.unit, args.content, has_login), FETCH_S):
+        raise Failed(f"{args.unit} on {call.fleet.machine_name(machine)}: {why}")
 
 
 async def stop(call: Call, args: AppArguments) -> list[str]:

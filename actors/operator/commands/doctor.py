@@ -18,7 +18,7 @@ from kernel.errors import ArgosyError
 
 from ..arguments import Arguments
 from ..call import Call
-from ..troubles import precautions
+from ..troubles import losses, precautions
 from ..troubles.network import MEMBERS_MAX, Network
 from ..troubles.probes import probe_all
 from ..troubles.stopped import stopped_services
@@ -105,6 +105,7 @@ async def _check_machines(
 
 async def _check_units(call: Call, findings: Findings) -> None:
     findings.made(Check.UNITS, await stopped_services(call))
+    findings.add([*await losses.lost_images(call), *await losses.void_grants(call)])
     services = await precautions.survey(call)
     if services.unread_timers:
         for one in (Check.HEALTH_CHECKS, Check.BACKUPS):
@@ -118,6 +119,8 @@ async def _check_units(call: Call, findings: Findings) -> None:
     findings.made(Check.BACKUPS, problems + unsafe)
     if unknown:
         findings.skip(Check.BACKUPS, f"{some(unknown)}: no run is known; 'argosy volume backups' shows which are safe")
+    if omitted := await precautions.left_out(call, services):
+        findings.skip(Check.BACKUPS, f"'app backup' leaves out {some(omitted)}")
     if spread:
         findings.skip(Check.BACKUPS, f"{some(spread)}: on several machines, which 'volume backup' does not support")
 

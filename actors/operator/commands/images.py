@@ -18,7 +18,8 @@ async def fetch_image(call: Call, args: FetchArguments) -> str:
     if container is None or engine is None or "Image" in container.late_keys:
         return ""
     login = secrets.login_of(secrets.registry_of(container.image))
-    needed = () if container.pull == "never" else (login,)  # an agent may read only the logins that it needs
+    # an agent may read only the logins that it needs
+    needed = (login,) if args.has_login and container.pull != "never" else ()
     kept = await call.ask(machine, ReadSecrets(needed))
     source = image_source(container, kept)
     why: str = await call.actor.outcome(lambda done: engine.fetch(args.unit, source, lambda why: done(why, None)))

@@ -22,6 +22,7 @@ from ..conditions import conditions
 from ..pace import Pace
 from ..troubles.index import TroubleIndex
 from ..troubles.ingress import IngressTroubles
+from ..troubles.losses import with_lost_volumes
 from ..verbs import trouble as trouble_verbs
 from ..verbs.trouble import LIMIT_MAX, TroublesArguments
 
@@ -103,6 +104,7 @@ class _Survey:
             return
         await self._read_index(status)
         await self._add_reasons(status.leader == call.host.machine)
+        self._found = await with_lost_volumes(call, self._found)
         if Kind.DISK_LOW in self._kinds:
             self._found += (await low_disks(call, self._found))[0]
         if Kind.LOCK_OVERDUE in self._kinds and fleet.items(LOCKS):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import NamedTuple
 
+from fleet.apps.backups import tasks
 from fleet.apps.records import APPS, AppRecord, owner_of
 from fleet.ingress.claims import claims_of, family
 from fleet.records import (
@@ -26,7 +27,7 @@ from fleet.records import (
     names_in,
 )
 from fleet.scheduling.members import Members, keep
-from fleet.troubles import machines, releases, units
+from fleet.troubles import app_backups, machines, releases, units
 from fleet.troubles.old_copies import left_behind
 from fleet.troubles.trouble import Trouble
 from fleet.troubles.units import Copy
@@ -100,6 +101,8 @@ class Examiner:
         copy = self.copy(unit, machine)
         if unit.startswith("backup-") and backups.repository_in(record.content):
             found = units.of_backup(copy, record.content, state)
+        elif tasks.is_task(record.content):
+            found = app_backups.of_task(copy, record.content, state, now)
         elif state.run_id != record.run_id:
             found = None
         elif state.is_over and state.active != "failed":

@@ -7,17 +7,21 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import chain
 
+from fleet.apps.backups import storage, tasks
+from fleet.apps.records import APPS
 from fleet.ingress.claims import family
 from fleet.ingress.records import UNIT as INGRESS_UNIT
 from fleet.records import UNITS, VOLUMES, Desired, UnitRecord, VolumeCopy, key_of, name_in, names_in
 from fleet.troubles import advice, unsafe_backups
 from fleet.troubles.report import Problem
 from fleet.unitfile import parser
+from fleet.version import GUARDS_DATA
 from fleet.volumes import backups
 
 from ...leader.stored_units import unit_record
 from ...replica.window import scan_items
 from ..call import Call
+from ..commands.app_exports import known_volumes, stored_specs
 from ..commands.edits import is_timer
 from ..fleet_mirror import FleetMirror
 from ..pace import Pace
@@ -106,19 +110,40 @@ async def without_backup(call: Call, services: Services) -> tuple[list[Problem],
         if (record := fleet.unit(service) or fleet.unit(family(service))) is not None:
             covered.update(volume for line in _WITH_VOLUMES.findall(record.content) for volume in line.split())
             await pace.spend(0)
+    apps: dict[str, str] = {}  # by volume
     for key, item in list(fleet.items(VOLUMES).items()):
         volume, copy = names_in(VOLUMES, key)[1], VolumeCopy.load(item.value)
         is_used = any(unit != INGRESS_UNIT and fleet.unit(unit) is not None for unit in copy.units)
         if is_used and covered.isdisjoint(_with_parents(volume)):
             homes.setdefault(volume, []).append(copy.machine)
+            apps[volume] = _app_using(fleet, volume, copy)
         await pace.spend(len(item.value))
-    problems = []
+    problems, is_upgraded = [], not fleet.older_machines(GUARDS_DATA)
     for volume, machines in sorted(homes.items()):
-        if len(machines) == 1:
-            has_service = fleet.unit(f"{backups.unit_stem(volume)}.service") is not None
-            problems.append(advice.no_backup(volume, machines[0], has_service))
+        app = apps[volume] if is_upgraded else ""
+        if len(machines) == 1 and tasks.backup_unit(app) not in services.scheduled:
+            has_service = any(map(fleet.unit, (f"{backups.unit_stem(volume)}.service", tasks.backup_unit(app))))
+            problems.append(advice.no_backup(volume, machines[0], has_service, app))
             await pace.spend(0)
     return problems, [volume for volume, machines in homes.items() if len(machines) > 1]
+
+
+def _app_using(fleet: FleetMirror, volume: str, copy: VolumeCopy) -> str:
+    """The application with a unit that still has a volume; empty if there is none."""
+    for unit in copy.units:
+        if (app := app_of(fleet, unit)) and fleet.unit(unit) is not None:
+            if (spec := fleet.stored_units().spec(unit)) is not None and volume in spec.volumes:
+                return app
+    return ""
+
+
+async def left_out(call: Call, services: Services) -> list[str]:
+    """The data that the scheduled backups of applications cannot hold."""
+    fleet, known, found = call.fleet, known_volumes(call.fleet), list[str]()
+    for key in list(fleet.items(APPS)):
+        if tasks.backup_unit(app := name_in(APPS, key)) in services.scheduled and key in fleet.items(APPS):
+            found += storage.coverage(await stored_specs(call, app), known).omitted
+    return found
 
 
 async def with_unsafe_backup(call: Call, services: Services) -> tuple[list[Problem], list[str]]:

@@ -18,6 +18,7 @@ class FetchArguments(UnitArguments, frozen=True):
     """``content``: the unit's new file."""
 
     content: str
+    has_login: bool = True  # False: the cluster has none for the image's registry
 
 
 class RollbackArguments(UnitArguments, frozen=True):

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from kernel.errors import Failed
 
 from ...compose import folders
-from ...compose.placement import PATH_VOLUME
+from ...container.mounts import PATH_VOLUME
 from ...scheduling import placement
 from ...scheduling.placement import Placements
 from ...unitfile.spec import DIRECTORY_ROOTS, UnitSpec

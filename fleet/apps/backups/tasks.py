@@ -70,6 +70,11 @@ def restore_unit(application: str) -> str:
     return f"restore.{application}.service"
 
 
+def is_task(text: str) -> bool:
+    """Whether this is the file of a service that backs up or restores an application."""
+    return f"\nExecStart={PROGRAM} " in text
+
+
 @dataclass(frozen=True, slots=True)
 class BackupTask:
     """Where an application's backups go; raises ``ValueError``."""

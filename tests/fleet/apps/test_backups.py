@@ -1,0 +1,86 @@
+"""Which snapshots make a backup of an application, and which of its data that holds."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from fleet.apps.backups import catalog, storage
+from fleet.apps.backups.catalog import IMAGE, MANIFEST, ORPHAN_S
+from fleet.apps.backups.manifest import Manifest
+from fleet.apps.backups.tasks import BackupTask
+from fleet.unitfile import parser
+from fleet.volumes.usage import Volumes
+from kernel.backups import Snapshot
+
+
+def part(name: str, volume: str = "shop.db", unsafe: str = "") -> Snapshot:
+    return Snapshot(name, volume, 0.0, unsafe=unsafe, run=name, series="app-shop")
+
+
+def manifest(name: str, *parts: Snapshot) -> Snapshot:
+    return replace(part(name, MANIFEST), tags=tuple(catalog.manifest_tags(1, parts, False)))
+
+
+OLD, NEW = part("i1", IMAGE), part("i2", IMAGE)
+A, B, C = part("a"), part("b"), part("c", unsafe="no room")
+SNAPSHOTS = [OLD, A, manifest("m1", OLD, A), NEW, B, manifest("m2", NEW, B), C, manifest("m3", NEW, C), part("orphan")]
+
+
+def test_retention_keeps_shared_images_the_last_safe_backup_and_what_others_made() -> None:
+    foreign = [replace(part("x"), series=series) for series in ("", "app-shop-admin")]
+
+    def expired(keep: int, now: float) -> set[str]:
+        return {one.id for one in catalog.expired([*foreign, *SNAPSHOTS], "shop", keep, now)}
+
+    assert expired(3, 1.0) == set()
+    assert expired(1, 1.0) == expired(2, 1.0) == {"i1", "a", "m1"}
+    assert expired(3, ORPHAN_S + 1) == {"orphan"}
+
+
+def test_a_backup_that_is_unsafe_or_lacks_a_part_is_not_taken_unasked() -> None:
+    with pytest.raises(ValueError, match="--snapshot m2 restores the last safe one"):
+        catalog.choose(SNAPSHOTS, "shop", "latest")
+    assert catalog.choose(SNAPSHOTS, "shop", "m3").volumes == {"shop.db": C}
+    with pytest.raises(ValueError, match="deleted from the repository"):
+        catalog.choose(SNAPSHOTS[1:], "shop", "m1")
+    unfinished = replace(manifest("m4", B), is_complete=False)
+    assert catalog.choose([*SNAPSHOTS[:3], B, unfinished], "shop", "latest").id == "m1"
+
+
+def test_a_copied_repository_has_the_same_backups() -> None:
+    copied = [replace(one, id=f"copy-{one.id}") for one in SNAPSHOTS]
+    assert catalog.choose(copied, "shop", "copy-m2").volumes["shop.db"].id == "copy-b"
+
+
+def test_all_data_is_either_covered_or_named() -> None:
+    mounts = ("rows", "nfs", "/srv/media", "/etc/localtime", "/var/lib/shop/inner", "twice")
+    text = "[Container]\nImage=x:1\n" + "".join(f"Volume={source}:/{n}\n" for n, source in enumerate(mounts))
+    text += "[Service]\nStateDirectory=shop shop/inner\n[X-Argosy]\nSharedVolumes=nfs\nWithVolumes=marker\n"
+    specs = [
+        parser.load("a.service", text)[0],
+        parser.load("b.service", "[Container]\nImage=x:1\nVolume=twice:/d\n")[0],
+    ]
+    known = Volumes()
+    for spec, machine in zip(specs, ("m1", "m2"), strict=True):
+        known.bind(spec, machine, machine)
+    found = storage.coverage(specs, known)
+    assert found.volumes == {"m1": ["/var/lib/shop", "rows"]}
+    assert [text.split()[0] for text in found.omitted] == ["/srv/media", "nfs", "twice:"]
+
+
+def test_settings_survive_in_the_unit_and_add_no_lines_to_it() -> None:
+    task = BackupTask("shop", "s3:https://s3.example.com/b", 7, 0.5)
+    assert BackupTask.of_unit(task.unit()) == task
+    with pytest.raises(ValueError, match="OnCalendar"):
+        task.timer("daily\nUnit=other.service")
+    with pytest.raises(ValueError, match="absolute path"):
+        BackupTask("shop", "/backups\nUser=x")
+
+
+def test_a_manifest_that_cannot_be_read_says_why() -> None:
+    with pytest.raises(ValueError, match="made by Argosy 9.0.0"):
+        Manifest.load(msgspec.msgpack.encode({"format": 2, "argosy": "9.0.0"}))
+    with pytest.raises(ValueError, match="damaged"):
+        Manifest.load(b"\x85")

@@ -1,0 +1,212 @@
+"""The program of ``app restore`` against a simulated cluster, with faults between its steps."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Callable, Iterator
+from contextlib import nullcontext
+from typing import Any
+
+import msgspec
+import pytest
+
+from actors.operator.call import Right
+from actors.operator.table import COMMANDS
+from actors.operator.verb import Verb
+from actors.operator.verbs import app_backup as verbs
+from cli.apps.backups.restore import restore
+from cli.apps.backups.session import PatientSession
+from fleet.apps.backups import catalog
+from fleet.apps.backups.manifest import FORMAT, Inventory, Manifest
+from fleet.apps.backups.tasks import RESUME_S
+from fleet.volumes.operations import RUNNING_MAX
+from kernel.backups import Snapshot
+from kernel.errors import ArgosyError, Failed
+from kernel.ports import VolumeError
+from runners.sim.volumes import SimVolumes
+
+from ..files.site import act_as, give_engine, open_site, until
+from ..shell import Shell
+from .shop import arguments, container, service
+
+REPOSITORY = "/backups"
+NAMES = [f"d{number}" for number in range(RUNNING_MAX + 1)]
+FILES = {"db": service(more=f"Affinity=machine=a1\n[Service]\nStateDirectory={' '.join(NAMES)}\n"), "web": service()}
+
+
+class Case:
+    """An application whose volumes hold ``present``, and a backup in which they hold ``saved``."""
+
+    def __init__(self, shell: Shell, patch: pytest.MonkeyPatch) -> None:
+        self.shell, self._patch = shell, patch
+        shell.ask("secret.set", {"name": "restic-password", "value": b"x"})
+        patch.setattr("cli.apps.backups.session.POLL_S", 0)
+
+    def back_up(self, files: dict[str, str]) -> None:
+        shell = self.shell
+        shell.ask("app.deploy", arguments(files))
+        until(shell, lambda: self.state() == "running")
+        inventory = msgspec.convert(shell.ask(verbs.INVENTORY.name, {"name": "shop"}), Inventory)
+        volumes = inventory.volumes["a1"]
+        shell.fleet.data["a1"].update(dict.fromkeys(volumes, b"present"))
+        parts = [Snapshot(f"aaa{n}", one, 1.0, unsafe="", series="app-shop") for n, one in enumerate(volumes)]
+        tags = tuple(catalog.manifest_tags(1, parts, False))
+        snapshots = [*parts, Snapshot("bbbb", catalog.MANIFEST, 1.0, series="app-shop", tags=tags)]
+        shell.fleet.repositories[REPOSITORY] = [(one, b"saved") for one in snapshots]
+        manifest = Manifest(FORMAT, "", inventory, {}, {}).dump()
+        self._patch.setattr("runners.backup.repository.snapshots", lambda: snapshots)
+        self._patch.setattr("runners.backup.repository.opened_dump", lambda _: nullcontext(io.BytesIO(manifest).read))
+
+    def request(self, *options: str) -> None:
+        self.shell.run("unit", "stop", "restore.shop")
+        self.shell.ok("app", "restore", "shop", REPOSITORY, "--no-block", *options)
+
+    def run(self) -> None:
+        restore(PatientSession(), "shop", REPOSITORY)
+
+    def before(self, verb: Verb[..., Any], fault: Callable[[], object]) -> None:
+        def relay(name: str, args: dict[str, Any]) -> Any:
+            if name == verb.name:
+                self.shell.relay = self.shell.ask
+                fault()
+            return self.shell.ask(name, args)
+
+        self.shell.relay = relay
+
+    def state(self) -> str:
+        return str(self.shell.ask("app.status", {"name": "shop"})["state"])
+
+    def await_running_with(self, data: bytes, machine: str = "a1") -> None:
+        until(self.shell, lambda: (self.state(), set(self.shell.fleet.data[machine].values())) == ("running", {data}))
+
+
+@pytest.fixture
+def case(monkeypatch: pytest.MonkeyPatch) -> Iterator[Case]:
+    with open_site() as shell:
+        yield Case(shell, monkeypatch)
+
+
+def interrupt() -> None:
+    raise KeyboardInterrupt
+
+
+def test_services_run_on_their_data_until_all_volumes_are_staged(case: Case) -> None:
+    case.back_up(FILES)
+    seen, data = [], case.shell.fleet.data["a1"]
+    case.before(verbs.STOP, lambda: seen.append((case.state(), sorted(data.values()))))
+    case.request()
+    case.run()
+    assert seen == [("running", [b"present"] * len(NAMES) + [b"saved"] * len(NAMES))]
+    case.await_running_with(b"saved")
+
+
+def test_services_start_again_if_a_volume_drops_out_while_they_stop(case: Case) -> None:
+    case.back_up(FILES)
+    case.before(verbs.SWITCH, lambda: case.shell.ask("volume.cancel", {"volume": "/var/lib/d3"}))
+    case.request()
+    with pytest.raises(Failed, match="d3 is no longer ready"):
+        case.run()
+    case.await_running_with(b"present")
+
+
+@pytest.mark.thorough
+def test_no_service_starts_on_half_of_a_backup(case: Case, monkeypatch: pytest.MonkeyPatch) -> None:
+    switch = SimVolumes.switch
+
+    def failing(volumes: SimVolumes, volume: str, *more: Any) -> None:
+        if volume.endswith("d2"):
+            raise VolumeError("Input/output error")
+        switch(volumes, volume, *more)
+
+    case.back_up(FILES)
+    monkeypatch.setattr(SimVolumes, "switch", failing)
+    case.request()
+    with pytest.raises(Failed, match="stays stopped"):
+        case.run()
+    case.shell.world.run(10)
+    assert case.state() == "stopped"
+    monkeypatch.setattr(SimVolumes, "switch", switch)
+    case.request()
+    case.run()
+    case.await_running_with(b"saved")
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("verb", [verbs.STOP, verbs.SWITCH, verbs.RELEASE], ids=lambda verb: verb.name)
+def test_an_interrupted_restore_is_resumed(case: Case, verb: Verb[..., Any]) -> None:
+    case.back_up(FILES)
+    case.before(verb, interrupt)
+    case.request()
+    with pytest.raises(KeyboardInterrupt):
+        case.run()
+    case.run()
+    case.await_running_with(b"saved")
+
+
+def test_a_run_that_comes_late_or_twice_replaces_no_data(case: Case) -> None:
+    case.back_up(FILES)
+    case.request()
+    case.shell.fleet.machines[0].offset += RESUME_S + 1
+    with pytest.raises(Failed, match="not resumed"):
+        case.run()
+    case.request()
+    case.before(verbs.END, lambda: case.before(verbs.END, interrupt))
+    with pytest.raises(KeyboardInterrupt):
+        case.run()
+    case.await_running_with(b"saved")
+    data = case.shell.fleet.data["a1"]
+    data.update(dict.fromkeys(data, b"newer"))
+    case.run()
+    with pytest.raises(Failed, match="is over"):
+        case.run()
+    case.await_running_with(b"newer")
+
+
+def test_the_volumes_of_a_lost_machine_are_restored_together_on_another(case: Case) -> None:
+    case.back_up(FILES)
+    case.shell.fleet.machines[1].crash(power=True)
+    case.shell.world.run(20)
+    assert "which is lost" in case.shell.run("app", "backup", "shop", REPOSITORY).output
+    case.request()
+    case.run()
+    case.await_running_with(b"saved", "m1")
+
+
+def test_foreign_and_missing_data_need_the_operators_word(case: Case) -> None:
+    shell = case.shell
+    give_engine(shell, shell.fleet.machines[1])
+    mounts = "WithVolumes=shop.path-srv\n[Container]\nVolume=external:/a\nVolume=/srv:/b\n"
+    case.back_up({"db": container("1", mounts)})
+    shell.ok("app", "remove", "shop")
+    shell.ok("volume", "forget", "shop.path-srv")
+    options: list[str] = []
+    for option in ("--overwrite", "--partial", "--machine=a1"):
+        case.request(*options)
+        with pytest.raises(Failed, match=f"{option.partition('=')[0]}.*no data was replaced"):
+            case.run()
+        options.append(option)
+    case.request(*options)
+    case.run()
+    case.await_running_with(b"saved")
+
+
+def test_a_backup_to_another_repository_leaves_the_schedule_alone(case: Case) -> None:
+    case.back_up(FILES)
+    for options in ((REPOSITORY, "--every=daily", "--keep=365"), ("/elsewhere", "--keep=1"), ()):
+        case.shell.ok("app", "backup", "shop", "--no-block", *options)
+    assert {f"Environment=RESTIC_REPOSITORY={REPOSITORY}", "--keep=365"} <= {
+        *case.shell.ok("unit", "cat", "backup.shop").split()
+    }
+    assert "/elsewhere" in case.shell.ok("unit", "cat", "backup.shop.extra")
+
+
+def test_only_administrators_back_up_and_none_reads_a_secret_from_afar(case: Case) -> None:
+    own = [verb.name for verb in vars(verbs).values() if isinstance(verb, Verb)]
+    assert {COMMANDS[name].right for name in own} == {Right.ADMINISTER}
+    act_as(case.shell, role="operator", applications=["shop"])
+    for verb in ("backup", "backups", "restore"):
+        assert "administrator" in case.shell.run("app", verb, "shop", REPOSITORY).output
+    act_as(case.shell, role="administrator")
+    for secret_verb in (verbs.READ_SECRET, verbs.PUT_SECRET):
+        with pytest.raises(ArgosyError, match="cannot be read back"):
+            case.shell.relay(secret_verb.name, {"name": "restic-password", "value": b"x"})
