@@ -371,7 +371,7 @@ class UnitManager(Actor):
 
     def _can_start(self, service: Service) -> bool:
         is_next = self.service is service and service.is_idle and not service.wanted
-        is_wanted = self.placement is not None and self.placement.launched
+        is_wanted = self.placement is not None and self.placement.launched and not self.placement.is_done
         return is_next and is_wanted and self._permission.covers(self.placement) and self.workload.link is Link.UP
 
     async def _unmet_condition(self, spec: UnitSpec) -> Condition | None:

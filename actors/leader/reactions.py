@@ -79,14 +79,19 @@ def _uphold(turn: Pass, unit: str, upheld: dict[str, float]) -> None:
 def finish_jobs(turn: Pass) -> None:
     """Store the completion of a oneshot, so that it does not run again; RemoveAfter= destroys it."""
     view = turn.view
-    for unit in sorted(view.watched.intersection(turn.units)):
+    once = set(filter(view.runs_once, view.involved))
+    for unit in sorted(view.watched.intersection(turn.units) | once):
         spec, wanted = view.specs.get(unit), view.units[unit]
-        if spec is None or not spec.is_job or wanted.desired is not Desired.LAUNCHED:
+        if spec is None or not (spec.is_job or unit in once) or wanted.desired is not Desired.LAUNCHED:
             continue
         end = view.job_end(unit)
         if end is None:
             states = sorted(view.states(unit).items())
-            ended = [(m, state) for m, state in states if state.is_over and state.is_well(wanted.run_id)]
+            ended = [
+                (m, state)
+                for m, state in states
+                if (state.is_over or state.sub == "exited") and state.is_well(wanted.run_id)
+            ]
             if ended:
                 machine, state = ended[0]
                 key, known = key_of(DONE, unit), view.kept(DONE, unit)

@@ -64,7 +64,7 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
         hold.reason if hold is not None else None,
         hold.blocked if hold is not None else None,
         writes=writes,
-        is_done=end is not None and spec is not None and spec.container is not None and bool(spec.application),
+        is_done=end is not None and view.runs_once(unit),
     )
     return dumped(record)
 

@@ -541,7 +541,7 @@ class View:
     def is_well(self, unit: str) -> bool:
         """Whether a unit runs as it is wanted, and is healthy, on a live machine."""
         wanted, end = self.units[unit], self.job_end(unit)
-        return (end is not None and not end.machine) or any(
+        return (end is not None and (not end.machine or self.runs_once(unit))) or any(
             state.is_well(wanted.on(machine).run_id) and (machine, unit) in self.places and machine in self.alive
             for machine, state in self.states(unit).items()
         )
@@ -566,6 +566,11 @@ class View:
         known = self._availability.get(template_of(unit)) if self._availability else None
         if known is not None:
             known.note(unit, unit in self.units)
+
+    def runs_once(self, unit: str) -> bool:
+        """Whether others start after this oneshot: its work is then for the cluster, and no machine repeats it."""
+        spec = self.specs.shared.get(unit)
+        return spec is not None and spec.type == "oneshot" and not spec.is_global and bool(self.graph.services_of(unit))
 
     def job_end(self, unit: str) -> JobEnd | None:
         """The completion of a job in the wanted run, if there is one."""

@@ -1,0 +1,239 @@
+"""``depends_on`` of a Compose file orders starts, and with ``restart: true`` carries restarts; nothing else."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import msgspec
+import pytest
+
+from cli.apps.folder import units_of
+from fleet.container.arguments import ContainerRun
+from fleet.workloads import HealthChanged
+from kernel.sim import Faults, World
+from runners.sim.processes import SimHandle
+
+from ...fleet.compose.projects import project, volume
+from ..stage import Stage
+from .shop import Shop, arguments, service
+
+HEALTHY, COMPLETED = {"condition": "service_healthy"}, {"condition": "service_completed_successfully"}
+CHECKED = {"restart": "always", "healthcheck": {"test": ["CMD", "true"]}}
+SHOP: dict[str, Any] = {
+    "db": CHECKED,
+    "migrate": {"depends_on": {"db": HEALTHY}},
+    "web": {"restart": "always", "depends_on": {"db": HEALTHY, "migrate": COMPLETED}},
+}
+
+
+class Composed(Shop):
+    """Containers become healthy after a second; ``started`` has their starts and those moments."""
+
+    def __init__(self, stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+        super().__init__(stage, monkeypatch)
+        run = SimHandle.run
+
+        def run_container(handle: SimHandle, step: str, command: Any) -> None:
+            run(handle, step, command)
+            if isinstance(command, ContainerRun) and (shim := handle._shim) is not None:
+                name, main = shim.unit.removeprefix("shop-").removesuffix(".service"), shim.main
+                self.started.append(name)
+
+                def check() -> None:
+                    if shim.alive and shim.main is main:
+                        self.started.append(f"{name} healthy")
+                        shim.emit(HealthChanged("healthy"))
+
+                if command.create.get("Healthcheck"):
+                    self.world.call_later(1.0, check)
+
+        monkeypatch.setattr(SimHandle, "run", run_container)
+
+    def up(self, services: dict[str, Any], *jobs: str, fails: str = "") -> str:
+        """Deploy, and let these jobs complete; returns why the release has failed."""
+        self.started.clear()
+        alone = {name: keys | {"network_mode": "none"} for name, keys in services.items()}
+        units = units_of(project(alone, volumes={"data": {"name": "shop_data"}}))
+        self.fleet.do("app.deploy", name="shop", files=msgspec.to_builtins(units.files), replicas=units.replicas)
+        for job in jobs:
+            self.world.run(5)
+            self.started.append(f"{job} ends")
+            self.complete(f"shop-{job}.service")
+        if fails:
+            self.stage.wait(lambda: fails in self.started)
+            self.stage.end(f"shop-{fails}")
+        return str(self.ended()["reason"])
+
+    def after(self, verb: str, *units: str) -> list[str]:
+        """What a command starts."""
+        self.started.clear()
+        self.stage.do(f"unit.{verb}", *(f"shop-{unit}" for unit in units), no_block=True)
+        self.world.run(5)
+        return self.started
+
+    def stopped(self) -> dict[str, str]:
+        """What the doctor says about stopped services, each with its command."""
+        problems = self.fleet.do("doctor")["problems"]
+        return {one["summary"]: one["fix"] for one in problems if one["id"].startswith("stopped/")}
+
+    def cut_power(self, unit: str) -> Any:
+        self.started.clear()
+        machine = self.stage.machine(self.stage.where(f"shop-{unit}"))
+        machine.crash()
+        return machine
+
+
+@pytest.fixture
+def shop(monkeypatch: pytest.MonkeyPatch) -> Iterator[Composed]:
+    with World(1, Faults()) as world:
+        yield Composed(Stage(world, 1, before=lambda fleet: setattr(fleet, "has_engines", True)), monkeypatch)
+
+
+def proxied(replicas: int, dependency: dict[str, Any] = HEALTHY, **more: Any) -> dict[str, Any]:
+    api = CHECKED | {"deploy": {"replicas": replicas}} | more
+    return {"api": api, "proxy": {"restart": "always", "depends_on": {"api": dependency}}}
+
+
+def test_a_database_stops_and_restarts_alone(shop: Composed) -> None:
+    assert not shop.up(SHOP, "migrate")
+    assert shop.started == ["db", "db healthy", "migrate", "migrate ends", "web"]
+    assert shop.after("restart", "db") == ["db", "db healthy"]
+    shop.after("stop", "db")
+    assert list(shop.running()) == ["web"]
+    assert shop.after("start", "db") == ["db", "db healthy"]
+
+
+def test_starts_and_stops_keep_their_order_and_repeat_no_job(shop: Composed) -> None:
+    shop.up(SHOP, "migrate")
+    shop.after("stop", "db", "web")
+    assert shop.stage.log()[-2:] == ["-shop-web", "-shop-db"]
+    assert shop.after("start", "web") == ["db", "db healthy", "web"]
+
+
+def test_a_power_cut_of_all_machines_repeats_no_job(shop: Composed) -> None:
+    shop.up(SHOP, "migrate")
+    shop.started.clear()
+    for machine in shop.fleet.machines:
+        machine.crash()
+    for machine in shop.fleet.machines:
+        machine.start()
+    shop.world.run(30)
+    assert set(shop.running()) == {"db", "web"} and "migrate" not in shop.started
+    assert (shop.status()["state"], shop.status()["healthy"]) == ("running", 3)
+    shop.after("stop", "web")
+    assert shop.after("start", "web") == ["web"]
+    assert shop.after("restart", "migrate") == ["migrate"]
+
+
+@pytest.mark.parametrize("is_drained", [False, True])
+def test_a_job_that_leaves_its_machine_is_not_repeated(shop: Composed, is_drained: bool) -> None:
+    shop.up(SHOP, "migrate")
+    shop.started.clear()
+    home = next(row["machine"] for row in shop.status()["instances"] if "migrate" in row["unit"])
+    if is_drained:
+        shop.fleet.do("machine.drain", machine=home)
+    else:
+        shop.stage.machine(home).crash()
+    shop.world.run(20)
+    assert "migrate" not in shop.started and shop.stage.state(home) == ("drained" if is_drained else "lost")
+    assert not [one for one in shop.fleet.do("doctor")["problems"] if one["check"] == "units"]
+    shop.stage.do("unit.start", "shop-migrate")
+    assert not shop.up(SHOP) and shop.started == []
+    assert not shop.up(SHOP | {"migrate": SHOP["migrate"] | {"image": "app:2"}}, "migrate")
+
+
+def test_a_failed_job_keeps_the_new_version_from_starting(shop: Composed) -> None:
+    shop.up(SHOP, "migrate")
+    changed = SHOP | {name: SHOP[name] | {"image": "app:2"} for name in ("migrate", "web")}
+    assert "shop-migrate.service" in shop.up(changed, fails="migrate")
+    assert shop.started == ["migrate"] and shop.running() == {"db": "1", "web": "1"}
+    assert shop.after("restart", "web") == ["web"]
+
+
+def test_every_instance_of_a_job_must_complete(shop: Composed) -> None:
+    assert not shop.up(SHOP | {"migrate": {"deploy": {"replicas": 2}}}, "migrate@1", "migrate@2")
+    assert shop.started[-2:] == ["migrate@2 ends", "web"]
+    assert shop.after("restart", "migrate@2", "web") == ["migrate@2"]
+    shop.stage.end("shop-migrate@2")
+    shop.stage.wait(lambda: "StartRequires=shop-migrate@2.service, which is failed" in shop.stage.why("shop-web"))
+
+
+def test_scaling_a_service_leaves_its_dependents_alone(shop: Composed) -> None:
+    shop.up(proxied(2))
+    assert not shop.up(proxied(3))
+    assert shop.started == ["api@3", "api@3 healthy"]
+    assert shop.after("restart", "api@1") == ["api@1", "api@1 healthy"]
+    shop.after("stop", "api@3")
+    assert set(shop.running()) == {"api@1", "api@2", "proxy"}
+    assert not shop.up(proxied(1)) and shop.started == []
+    shop.after("stop", "api@1", "proxy")
+    assert shop.after("start", "proxy") == ["api@1", "api@1 healthy", "proxy"]
+
+
+def test_a_lost_proxy_starts_beside_the_healthy_replicas(shop: Composed) -> None:
+    assert not shop.up(proxied(3, deploy={"replicas": 3, "placement": {"max_replicas_per_node": 1}}))
+    shop.cut_power("proxy")
+    shop.stage.wait(lambda: "proxy" in shop.running())
+    assert len(shop.running()) == 3
+
+
+@pytest.mark.parametrize("condition", ["service_started", "service_healthy"])
+def test_only_a_required_service_is_awaited_on_a_lost_machine(shop: Composed, condition: str) -> None:
+    assert not shop.up(proxied(1, {"condition": condition}, volumes=[volume("data")]))
+    machine = shop.cut_power("api@1")
+    shop.world.run(20)
+    assert shop.after("restart", "proxy") == ["proxy"] * (condition == "service_started")
+    machine.start()
+    shop.stage.until("shop-api@1", "shop-proxy")
+
+
+def test_restart_true_follows_restarts_and_updates_but_no_stop_crash_or_scaling(shop: Composed) -> None:
+    follows, in_order = HEALTHY | {"restart": True}, ["api@1", "api@1 healthy", "proxy"]
+    shop.up(proxied(1, follows))
+    assert shop.after("restart", "api@1") == in_order
+    assert not shop.up(proxied(1, follows, image="app:2")) and shop.started == in_order
+    assert not shop.up(proxied(2, follows, image="app:2"))
+    shop.stage.end("shop-api@1")
+    shop.world.run(5)
+    assert "proxy" not in shop.started
+    shop.after("stop", "api@1", "api@2")
+    assert list(shop.running()) == ["proxy"]
+
+
+def test_requires_still_stops_dependents_and_the_doctor_names_them(shop: Composed) -> None:
+    shop.deploy(replicas=2)
+    assert shop.stopped() == {}
+    shop.after("stop", "db")
+    shop.after("start", "db")
+    one, two = "shop-web@1.service", "shop-web@2.service"
+    assert shop.stopped() == {f"{one}, {two} are stopped": f"argosy unit start {one} {two}"}
+    shop.after("start", "web@1", "web@2")
+    shop.after("destroy", "web@2")
+    assert shop.stopped() == {}
+    shop.after("destroy", "web@1")
+    assert list(shop.stopped().values()) == ["argosy app deploy PATH --name shop"]
+
+
+def test_a_cycle_through_a_template_is_refused(shop: Composed) -> None:
+    texts = {"a@": service(more="StartAfter=shop-b.service\n"), "b": service(more="StartRequires=shop-a@.service\n")}
+    assert "would wait for each other" in shop.refusal("app.deploy", **arguments(texts))
+
+
+def test_unit_apply_waits_for_the_instances_of_a_job(shop: Composed) -> None:
+    def apply(version: str) -> None:
+        job = (
+            f"[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/migrate {version}\n[X-Argosy]\nReplicas=2\n"
+        )
+        web = f"[Service]\nExecStart=/bin/serve {version}\n[X-Argosy]\nStartRequires=shop-migrate@.service\n"
+        shop.fleet.do("unit.apply", files=arguments({"migrate@": job, "web": web})["files"])
+        shop.stage.wait(lambda: f"web {version}" in shop.started, 60)
+
+    for version in "12":
+        apply(version)
+        assert {f"migrate@1 {version}", f"migrate@2 {version}"} == set(shop.started[-3:-1])
+
+
+def test_a_cluster_with_older_machines_gets_the_keys_of_systemd() -> None:
+    text = project(proxied(2), is_upgraded=False).files["proxy.container"]
+    assert "\nRequires=api@1.service api@2.service\n" in text and "StartRequires" not in text
