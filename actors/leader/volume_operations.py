@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
-from fleet.records import ALIVE, VOLUME_OPERATIONS, VOLUMES, VolumeOperation, VolumePhase, key_of
+from fleet.records import ALIVE, VOLUME_OPERATIONS, VOLUMES, VolumeOperation, VolumePhase, key_of, name_in
 from fleet.volumes import operations
 from fleet.volumes.operations import KEPT_MAX, KEPT_S, Update, Work
 from fleet.volumes.usage import is_awaited
@@ -98,6 +98,19 @@ class VolumeOperations(LeaderActor):
             self._old_copies.note(key, item)
         elif item is not None and key.startswith(VOLUME_OPERATIONS):
             self._resume()
+        elif item is None and key.startswith(ALIVE):
+            self._abandon_copies(name_in(ALIVE, key))
+
+    def _abandon_copies(self, lost: str) -> None:
+        """Replace the tasks that may be waiting for an answer of a lost machine, while their units are stopped."""
+        for operation in stored_operations(self.items):
+            if (
+                operation.kind == "move"
+                and operation.phase is VolumePhase.COPYING
+                and lost in (operation.source, operation.target)
+            ):
+                self._runs.pop(operation.id, None)
+                self._resume()
 
     def is_current(self, run: _Run) -> bool:
         """Whether a task should continue."""

@@ -5,6 +5,8 @@ The faults of one release last for less than its ``deadline``, so none of them i
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from fleet.records import ALIVE, key_of
@@ -160,7 +162,8 @@ class Run:
 
 def play(seed, size=3, agents=1):
     """One run of a seed; raises :class:`FleetFailure` if it violates an invariant, or makes no progress."""
-    with pytest.MonkeyPatch.context() as patch, World(seed, faults_of(seed)) as world:
+    faults = replace(faults_of(seed), loss=0.0)  # that fault would never end
+    with pytest.MonkeyPatch.context() as patch, World(seed, faults) as world:
         run = Run(world, seed, size, agents, patch)
         run.begin()
         for number in (2,) if run.is_long else (2, 3):

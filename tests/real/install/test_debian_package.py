@@ -102,7 +102,9 @@ def test_the_package_is_installed_used_and_removed(machine: DebianMachine, share
     machine.ok("dpkg", "-i", package)  # an upgrade restarts the host
     wait_until("the key is there", lambda: machine.run("argosy", "kv", "get", "/kept").stdout == "yes\n")
 
-    machine.ok("sh", "-c", "printf '[Service]\\nExecStart=/bin/sleep 1234\\n' > /tmp/sleeps.service")
+    machine.ok(
+        "sh", "-c", "printf '[Service]\\nExecStart=/bin/sleep 1234\\nStateDirectory=rows\\n' > /tmp/sleeps.service"
+    )
     machine.ok("argosy", "unit", "start", "/tmp/sleeps.service")
     machine.ok("pgrep", "-f", "sleep 1234")
     machine.ok("dpkg", "--remove", "argosy")
@@ -111,6 +113,7 @@ def test_the_package_is_installed_used_and_removed(machine: DebianMachine, share
     machine.ok("test", "-e", "/var/lib/argosy/host.json", "-a", "-e", "/etc/argosy/host.toml")
     assert machine.run("test", "-e", "/opt/argosy").returncode == 1
     machine.ok("dpkg", "--purge", "argosy")
+    machine.ok("test", "-d", "/var/lib/rows")
     for path in ("/var/lib/argosy", "/etc/argosy"):
         assert machine.run("test", "-e", path).returncode == 1, path
 

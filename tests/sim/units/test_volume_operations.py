@@ -178,6 +178,18 @@ def test_an_interrupted_operation_finishes_or_rolls_back(kind: str, phase: str, 
             assert operation.phase == "done", operation
 
 
+@pytest.mark.parametrize("after_s", [0.25, 0.3, 0.35])
+def test_a_target_that_falls_silent_during_a_copy_stops_the_database_only_briefly(after_s: float) -> None:
+    """A piece may take two minutes, and nothing resets the connection to a machine without power."""
+    with site() as here:
+        here.move()
+        here.reach("copying")
+        here.world.run(after_s)
+        here.world.partition({"a2"})
+        here.wait(lambda: here.where("db") == "a1", 30)
+        assert here.starts == [("a1", ROWS)]
+
+
 @pytest.mark.parametrize("seed", few_of(range(15), 1))
 def test_faults_at_any_moment_on_a_bad_network(seed: int) -> None:
     kind = list(KINDS)[seed % len(KINDS)]
