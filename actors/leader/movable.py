@@ -41,7 +41,7 @@ def move_along(turn: Pass, spec: UnitSpec, source: str) -> bool:
         state.failed_on.setdefault(unit, set()).add(failed.target)
     last = view.kept(LAST_VOLUME_OPERATION, "")
     revision = last.mod if last is not None else 0
-    operation = movable.move(f"after-{revision}", volumes, source, _target(view, spec), state)
+    operation = movable.move(f"after{revision}", volumes, source, _target(view, spec), state)
     if operation is None:
         return False
     guards = [commands.modified_at(LAST_VOLUME_OPERATION, revision)]

@@ -73,7 +73,7 @@ class Systemd:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop
         #: the jobs of the shutdown wait for this host, so its own must neither wait for them nor conflict with them
-        self.is_shutting_down = False
+        self._is_shutting_down = False
         self._bus: MessageBus | None = None
         self._connected = asyncio.Event()
         self._requests = asyncio.Semaphore(_REQUESTS_MAX)
@@ -127,6 +127,12 @@ class Systemd:
         found = {row[0]: UnitState(active=row[3], job=row[8]) for row in rows}
         return [found.get(unit, UnitState()) for unit in units]
 
+    async def is_shutting_down(self) -> bool:
+        """Whether the machine shuts down; once that is known, jobs are requested accordingly."""
+        [target] = await self.states("shutdown.target")
+        self._is_shutting_down = target.job == "start"
+        return self._is_shutting_down
+
     async def setting(self, name: str) -> list[str]:
         """A property of systemd itself that is a list of strings."""
         found: list[str] = await self._call(_ROOT, _PROPERTIES, "Get", "ss", _MANAGER, name)
@@ -152,7 +158,7 @@ class Systemd:
         """Ask for a job.  systemd announces it before it answers."""
         self._requested[unit] += 1
         try:
-            mode = "ignore-dependencies" if self.is_shutting_down else "replace"
+            mode = "ignore-dependencies" if self._is_shutting_down else "replace"
             return self._job(await self._call_manager(member, "ss", unit, mode))
         finally:
             self._requested -= Counter([unit])

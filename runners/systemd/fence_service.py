@@ -53,6 +53,9 @@ class FenceService:
             await self._systemd.ready()
             try:
                 self._is_disturbed = False
+                if await self._systemd.is_shutting_down():  # it stops after the units, whose ExecStop= must run
+                    self._is_running.set()
+                    return
                 if await self._start() == "done":
                     [state] = await self._systemd.states(paths.FENCE)
                     if self._is_disturbed or state.job or state.active != "active":

@@ -125,14 +125,13 @@ class ManualJobs:
         if not (paths.FILES / self._unit).exists():
             return None  # it never ran here, or a service of the machine has its name
         try:
-            service, gate, shutdown = await self._systemd.states(self._unit, self._gate, "shutdown.target")
+            service, gate = await self._systemd.states(self._unit, self._gate)
+            if service.job == "stop" and await self._systemd.is_shutting_down():
+                return None  # the host stops the units itself: in order, and after their withdrawal
         except Disconnected:
             raise
         except SystemdError as error:
             logger.warning("%s: systemd does not list its jobs: %s", self._unit, error)
-            return None
-        if shutdown.job == "start":  # the host stops the units itself: in order, and after their withdrawal
-            self._systemd.is_shutting_down = True
             return None
         is_restart = service.job in _RESTARTS
         is_waiting = gate.job == "start" or gate.active in ("activating", "active")
