@@ -29,7 +29,7 @@ def writes_to(spec: UnitSpec, volume: str) -> bool:
     if any(command.words[0] == PROGRAM for command in spec.exec_start):
         return False
     sources = list(_sources(spec).values())
-    if spec.container is None or any(source.startswith("/") for source in sources):
+    if spec.container is None or spec.directories.get("state") or any(source.startswith("/") for source in sources):
         sources += used(spec)
     return any(contains(source, volume) or contains(volume, source) for source in sources)
 
@@ -51,5 +51,6 @@ def _sources(spec: UnitSpec) -> dict[str, str]:
         return {f"{STATE_ROOT}/{name}": f"{STATE_ROOT}/{name}" for name in spec.directories.get("state", ())}
     binds = [(*bind.split(":", 2), "") for bind in spec.container.binds]
     found = {target: source for source, target, options, *_ in binds if "ro" not in options.split(",")}
-    found |= {one["Target"]: one["Source"] for one in spec.container.mounts if "Source" in one and not one["ReadOnly"]}
+    mounts = (*spec.container.mounts, *spec.container.volumes)
+    found |= {one["Target"]: one["Source"] for one in mounts if "Source" in one and not one["ReadOnly"]}
     return {posixpath.normpath(target): source for target, source in found.items()}

@@ -171,7 +171,8 @@ def running_bank(folder: Path, database: Database, scale: int = 1, more: str = "
         engine.start()
         stock_images.load(engine.client(), database.image)
         hosts = stack.enter_context(Hosts.at_free_ports(folder, 3, *_OWN_CACHE))
-        hosts.found(1, 0, "--engine", engine.url)
+        hosts.start(1, "--bootstrap", "--engine", engine.url)
+        wait_until("the host", lambda: (folder / "h1/context.toml").exists() and hosts.ready())
         (folder / "password").write_text("hunter2")
         hosts.ok("secret", "set", "restic-password", "--file", str(folder / "password"))
         (folder / "db.container").write_text(

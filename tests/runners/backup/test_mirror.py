@@ -1,0 +1,126 @@
+"""The copy of a directory that changes between passes."""
+
+from __future__ import annotations
+
+import mmap
+import os
+import random
+import shutil
+import socket
+import stat
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from runners.backup.mirror import BLOCK_BYTES, TREE, Mirror, Pass
+from runners.backup.processes import mapped_inodes
+
+RECENT = Pass(3600)
+
+
+@pytest.fixture
+def source(tmp_path: Path) -> Path:
+    (tmp_path / "source").mkdir()
+    return tmp_path / "source"
+
+
+@pytest.fixture
+def mirror(source: Path) -> Iterator[Mirror]:
+    folders = [os.open(path, os.O_DIRECTORY) for path in (source, source.parent)]
+    yield Mirror(*folders, lambda: None)
+    for folder in folders:
+        os.close(folder)
+
+
+def described(root: Path) -> dict[Path, tuple]:
+    found, first = {}, {}
+    for path in sorted([root, *root.rglob("*")]):
+        info, name = path.lstat(), path.relative_to(root)
+        content = os.readlink(path) if path.is_symlink() else path.read_bytes() if path.is_file() else None
+        attributes = {} if path.is_symlink() else {key: os.getxattr(path, key) for key in os.listxattr(path)}
+        same = first.setdefault(info.st_ino, name) if stat.S_ISREG(info.st_mode) else None
+        found[name] = info.st_mode, info.st_uid, info.st_gid, info.st_mtime_ns, content, attributes, same
+    return found
+
+
+def change(root: Path, rng: random.Random) -> None:
+    one, other = (root.joinpath(*rng.choices(("a", "b", "c\n\udcff"), k=rng.randint(1, 2))) for _ in "12")
+
+    def write() -> None:
+        with open(os.open(one, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW), "wb") as file:
+            file.seek(rng.randrange(4 * BLOCK_BYTES))
+            file.write(rng.randbytes(rng.choice((1, BLOCK_BYTES))))
+
+    changes = (
+        *[write] * 4,
+        one.mkdir,
+        one.unlink,
+        lambda: one.is_dir() and shutil.rmtree(one),
+        lambda: one.rename(other),
+        lambda: os.link(one, other),
+        lambda: one.symlink_to("nowhere"),
+        lambda: os.mkfifo(one),
+        lambda: os.truncate(one, rng.choice((0, 5, 5 * BLOCK_BYTES))),
+        lambda: one.chmod(rng.choice((0o700, 0o4755))),
+        lambda: os.lchown(one, rng.randrange(9), 7),
+        lambda: os.setxattr(one, "user.note", rng.randbytes(3)),
+    )
+    with suppress(OSError):
+        rng.choice(changes)()
+
+
+@pytest.mark.parametrize("seed", range(25))
+def test_the_copy_equals_its_source_after_any_changes(source: Path, mirror: Mirror, seed: int) -> None:
+    """They also happen in the middle of files that are being copied."""
+    rng = random.Random(seed)
+    for _ in range(8):
+        for _ in range(15):
+            change(source, rng)
+        mirror.update(Pass(3600, check=lambda: change(source, rng)))
+        mirror.prune()
+    mirror.update(RECENT)
+    assert mirror.update(RECENT) == ""
+    mirror.finish()
+    assert described(source.parent / TREE) == described(source)
+
+
+def test_a_write_through_a_mapping_that_has_ended_is_copied(source: Path, mirror: Mirror) -> None:
+    """Only the first write to a page sets the file's time."""
+    (source / "db").write_bytes(b"000")
+    with (source / "db").open("r+b") as file, mmap.mmap(file.fileno(), 3) as memory:
+        memory[:] = b"old"
+        mirror.update(Pass(0, mapped_inodes([os.getpid()])))
+        memory[:] = b"new"
+    assert mirror.update(Pass(0)) == "./db"
+    mirror.finish()
+    assert (source.parent / TREE / "db").read_bytes() == b"new"
+
+
+def test_only_changed_files_are_read_again_also_if_their_time_was_put_back(source: Path, mirror: Mirror) -> None:
+    for name in ("same", "changed"):
+        (source / name).write_text("old")
+    mirror.update(Pass(0))
+    before, blocks = (source / "changed").stat(), []
+    while (source / "changed").stat().st_ctime_ns == before.st_ctime_ns:
+        (source / "changed").write_text("new")
+    os.utime(source / "changed", ns=(before.st_atime_ns, before.st_mtime_ns))
+    assert mirror.update(Pass(0, check=lambda: blocks.append(1))) == "./changed"
+    assert len(blocks) == 1
+
+
+def test_holes_stay_and_links_and_sockets_are_not_opened(
+    source: Path, mirror: Mirror, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (source / "sparse").write_text("head")
+    os.truncate(source / "sparse", 2**40)
+    (source / "link").symlink_to(source.parent)
+    monkeypatch.chdir(source)
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind("socket")
+    mirror.update(RECENT)
+    mirror.finish()
+    copy = source.parent / TREE
+    assert sorted(os.listdir(copy)) == ["link", "sparse"] and (copy / "link").is_symlink()
+    assert (copy / "sparse").stat().st_size == 2**40 and (copy / "sparse").stat().st_blocks * 512 <= BLOCK_BYTES

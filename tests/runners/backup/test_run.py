@@ -1,0 +1,209 @@
+"""Whole runs of a backup with the real restic and real writers; only the host process is a stand-in."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from fleet.volumes import backups
+from fleet.volumes.backup_jobs import BackupJob, Unsafe
+from fleet.volumes.writers import Writer
+from kernel.backups import UNKNOWN_INSTANT, Snapshot
+from kernel.ports import VolumeError
+from runners.backup import processes, repository, scratch
+from runners.backup.dumps import Dumps
+from runners.backup.job import BackupRun
+from runners.backup.mirror import Mirror, Pass
+from runners.backup.pause import Pause
+from runners.containers.engine import Engine
+from runners.volumes import restic
+from runners.volumes.paths import VolumeLocator
+from tests.waiting import wait_until
+
+from .writers import COUNTER, is_paused, needs_root, number, python
+
+pytestmark = [
+    pytest.mark.thorough,
+    needs_root,
+    pytest.mark.skipif(shutil.which("restic") is None, reason="apt-get install restic"),
+]
+MIB = 2**20
+
+
+class Machine:
+    """The volumes ``a`` and ``b`` on a disk of 20 MiB."""
+
+    def __init__(self, folder: Path, stack: ExitStack) -> None:
+        self.folder, self.lib, self._stack = folder, folder / "lib", stack
+        self.lib.mkdir()
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=20m", "none", self.lib], check=True)
+        stack.callback(subprocess.run, ["umount", "--lazy", self.lib], check=True)
+        for name in "ab":
+            (self.lib / name).mkdir()
+        self.repository = backups.opened(str(folder / "repository"), {backups.PASSWORD: b"p"})
+        self.pids: set[int] = set()
+        self.output: Callable[[], Iterator[bytes]] | None = None
+
+    def start_writer(self, name: str = "n") -> int:
+        pid = self._stack.enter_context(python(COUNTER, self.lib / "a" / name, self.lib / "b" / name)).pid
+        self.pids.add(pid)
+        return pid
+
+    def writers(self, volumes: tuple[str, ...], seconds: float) -> dict[str, list[Writer]]:
+        return {volume: [Writer("db.service", ("dump",) if self.output else ())] for volume in volumes}
+
+    def dump(self, writer: Writer) -> Iterator[bytes]:
+        return self.output()
+
+    def back_up(self, names: str = "a", **options) -> int:
+        job = BackupJob(
+            tuple(f"/var/lib/{name}" for name in names), self.repository.address, **{"max_pause": 600, **options}
+        )
+        return BackupRun(job, self.folder, VolumeLocator(Engine("unix:///nowhere"), str(self.lib)), self).run()
+
+    def restored(self, snapshot: Snapshot) -> Path:
+        restic.restore(self.repository, snapshot.id, str(self.folder / snapshot.id), lambda: True)
+        return self.folder / snapshot.id
+
+
+@pytest.fixture
+def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Machine]:
+    with ExitStack() as stack:
+        made = Machine(tmp_path, stack)
+        for name, value in (("REPOSITORY", made.repository.address), ("PASSWORD", "p"), ("CACHE_DIR", tmp_path / "c")):
+            monkeypatch.setenv(f"RESTIC_{name}", str(value))
+        monkeypatch.setattr(processes, "of_units", lambda *_: set(made.pids))
+        yield made
+        assert not any(map(is_paused, made.pids)) and sorted(os.listdir(made.lib)) == ["a", "b"]
+
+
+def reasons() -> list[str]:
+    return [one.unsafe for one in repository.snapshots()]
+
+
+def test_volumes_are_of_one_instant_also_with_a_writer_that_starts_in_the_pause(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    machine.start_writer()
+    include = Pause.include
+
+    def then_start(pause: Pause, find: Callable[[], set[int]]) -> set[int]:
+        found = include(pause, find)
+        if len(machine.pids) == 1:
+            machine.start_writer("late")
+        return found
+
+    monkeypatch.setattr(Pause, "include", then_start)
+    assert machine.back_up("ab") == 0 and reasons() == ["", ""]
+    a, b = map(machine.restored, repository.snapshots())
+    for name in ("n", "late"):
+        assert number(b / name) > 0 and number(a / name) - number(b / name) in (0, 1)
+
+
+def test_a_writer_that_is_no_unit_makes_the_backup_unsafe(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    machine.pids.remove(machine.start_writer())
+    update = Mirror.update
+
+    def after_a_write(mirror: Mirror, how: Pass) -> str:
+        before = number(machine.lib / "a/n")
+        wait_until("a write", lambda: number(machine.lib / "a/n") > before)
+        return update(mirror, how)
+
+    monkeypatch.setattr(Mirror, "update", after_a_write)
+    assert machine.back_up() == Unsafe.OTHER_WRITER.status and reasons() == [Unsafe.OTHER_WRITER.reason]
+
+
+def test_unsafe_backups_are_made_and_do_not_displace_the_last_safe_one(machine: Machine) -> None:
+    machine.start_writer()
+    repository.ensure()
+    subprocess.run(["restic", "backup", "-q", "--host=/var/lib/a", "."], cwd=machine.lib / "a", check=True)
+    assert machine.back_up() == 0 and reasons() == [UNKNOWN_INSTANT, ""]
+    assert machine.back_up(keep=1, max_pause=0.001) == Unsafe.TOO_SLOW.status
+    (machine.lib / "a/large").write_bytes(b"x" * 12 * MIB)
+    assert machine.back_up(keep=1) == Unsafe.NO_ROOM.status and reasons() == ["", Unsafe.NO_ROOM.reason]
+    assert (machine.restored(repository.snapshots()[-1]) / "large").stat().st_size == 12 * MIB
+
+
+def test_a_volume_that_does_not_change_is_safe_without_room(machine: Machine) -> None:
+    (machine.lib / "a/large").write_bytes(b"x" * 12 * MIB)
+    assert machine.back_up() == 0 and reasons() == [""]
+
+
+@pytest.mark.parametrize(("owner", "step"), [(Mirror, "update"), (repository, "save_files")])
+def test_the_copy_gives_way_to_a_database_that_grows(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch, owner: object, step: str
+) -> None:
+    machine.start_writer()
+    (machine.lib / "a/rows").write_bytes(b"x" * 6 * MIB)
+    real, free = getattr(owner, step), []
+
+    def after_growth(*arguments: object) -> str:
+        (machine.lib / "a/more").write_bytes(b"x" * 7 * MIB)
+        try:
+            return real(*arguments)
+        finally:
+            free.append(shutil.disk_usage(machine.lib).free)
+
+    monkeypatch.setattr(owner, step, after_growth)
+    assert machine.back_up() == Unsafe.NO_ROOM.status and reasons()[-1] == Unsafe.NO_ROOM.reason
+    assert free[-1] > 1.8 * MIB
+
+
+def test_only_the_copy_of_a_dead_backup_is_swept(machine: Machine) -> None:
+    script = """if True:
+        import pathlib, signal, sys
+        from runners.backup.scratch import Scratch
+        from runners.volumes.paths import VolumeLocator
+        with VolumeLocator(None, sys.argv[2]).open("/var/lib/a") as volume:
+            print(copy := Scratch(pathlib.Path(sys.argv[1]), volume), flush=True)
+            signal.pause()"""
+    with python(script, machine.folder, machine.lib):
+        scratch.sweep(machine.folder)
+        assert len(os.listdir(machine.lib)) == 3
+    scratch.sweep(machine.folder)
+    assert len(os.listdir(machine.lib)) == 2
+
+
+def test_backups_of_one_writer_share_a_repository_with_a_stale_lock(machine: Machine) -> None:
+    machine.start_writer()
+    with ThreadPoolExecutor(2) as threads:
+        assert list(threads.map(machine.back_up, "ab")) == [0, 0]
+        with subprocess.Popen(["restic", "backup", "--stdin", "--quiet"], stdin=subprocess.PIPE) as killed:
+            locks = machine.folder / "repository/locks"
+            wait_until("its lock", lambda: [name for name in os.listdir(locks) if "tmp" not in name])
+            killed.kill()
+        assert list(threads.map(lambda name: machine.back_up(name, keep=1), "ab")) == [0, 0]
+    assert reasons() == ["", ""] and len(os.listdir(machine.folder / "repository/keys")) == 1
+
+
+def test_a_dump_replaces_the_files_unless_it_fails(machine: Machine) -> None:
+    def failing() -> Iterator[bytes]:
+        yield b"half" * MIB
+        raise VolumeError("it has failed")
+
+    (machine.lib / "a/rows").write_text("rows")
+    machine.output = lambda: iter([b"whole"])
+    assert machine.back_up() == 0
+    machine.output = failing
+    assert machine.back_up(keep=1) == 1
+    dump, files = [one for one in repository.snapshots() if one.is_safe]
+    assert (dump.dump, files.dump) == ("db.service", "")
+    dumps = Dumps()
+    session = dumps.open(machine.repository, dump.id)
+    assert (dumps.read(session, 0), dumps.read(session, 5)) == (b"whole", b"")
+    for snapshot, offset in ((files.id, 0), (dump.id, 1)):
+        with pytest.raises(VolumeError, match="the dump is incomplete"):
+            dumps.read(dumps.open(machine.repository, snapshot), offset)
+
+
+def test_a_series_has_empty_volumes_too_and_deletes_only_its_own_backups(machine: Machine) -> None:
+    (machine.lib / "a/rows").write_text("rows")
+    assert machine.back_up("ab") == machine.back_up("ab", series="app", keep=1) == 0
+    assert [(one.volume[-1], one.series) for one in repository.snapshots()] == [("a", ""), ("a", "app"), ("b", "app")]
