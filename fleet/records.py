@@ -143,7 +143,7 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     hold: str | None = None  # why it may not start yet
     blocked: bool | None = None  # whether waiting does not help; stored with ``hold``
     withdraws: bool = False  # it leaves the traffic, but runs on until the units after it have stopped
-    writes: tuple[str, ...] = ()  # the storage that it may be started with; see ``fleet/volumes/writers.py``
+    writes: tuple[str, ...] = ()  # the storage that it may be started with; see ``fleet/volumes/writes.py``
     is_done: bool = False  # this run of a job has completed, perhaps on another machine or before a reboot
 
     def __post_init__(self) -> None:

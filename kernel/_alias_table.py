@@ -152,6 +152,7 @@ NAMES = {
     "actors.company:Company": "actors.host_actors:HostActors",
     "actors.leader.electorate:Electorate": "actors.leader.voter_manager:VoterManager",
     "actors.leader.electorate:LOOK_S": "actors.leader.voter_manager:POLL_S",
+    "actors.leader.releases:TROUBLE_S": "fleet.deploy.health:TROUBLE_S",
     "actors.leader.rollouts:LOOK_S": "actors.leader.rollouts:POLL_S",
     "actors.leader.timers:LOOK_S_MAX": "actors.leader.timers:POLL_S_MAX",
     "actors.leader.view:AVOIDED_LOOK_S": "actors.leader.view:AVOIDED_POLL_S",

@@ -2,25 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
-from dataclasses import replace as changed
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
-from fleet.apps.parts import Run, Seen
+from fleet.apps.parts import Seen
 from fleet.apps.records import owner_of, set_of
-from fleet.apps.release import Delete, Edit, Put, Revert, Roll
-from fleet.deploy import rollout
-from fleet.deploy.rollout import Target
+from fleet.apps.release import Delete, Edit, Halt, Put, Revert, Roll
+from fleet.deploy import health, rollout
+from fleet.deploy.health import Run
 from fleet.records import (
     DONE,
     ROLLOUTS,
     UNITS,
     VERSIONS,
-    Desired,
     JobEnd,
     PlaceRecord,
     RolloutRecord,
@@ -30,10 +28,10 @@ from fleet.records import (
     key_of,
 )
 from fleet.unitfile import names
+from fleet.volumes.writes import written_by
 
-from ..operator.commands.versions import StoredVersions, begin, with_version
+from ..operator.commands.versions import StoredVersions, begin, halt, with_version
 from .leader_actor import Transaction
-from .rollouts import target_of
 from .stored_units import StoredUnits, new_record, skip
 
 
@@ -45,6 +43,7 @@ class UnitStates:
     items: Callable[[bytes], Mapping[bytes, Item]]
     states_of: Callable[[str], Mapping[str, StateRecord]]
     places_of: Callable[[str], Mapping[str, PlaceRecord]]
+    refusals: Mapping[str, str] = field(default_factory=dict)  # the scheduler's reasons for units without a machine
 
     def seen(self, application: str, parts: Iterable[str]) -> dict[str, Seen]:
         """What is stored under the names of an application's parts."""
@@ -55,46 +54,34 @@ class UnitStates:
         units = stored.instances(name) if names.parse(name).is_template else [name] * (name in stored)
         runs = {unit: self._run(unit, stored[unit].record) for unit in units}
         if name not in stored:
-            return Seen(runs=runs, is_foreign=any(self.owner(unit) != application for unit in units))
+            is_foreign = any(self.owner(unit) != application for unit in units)
+            return Seen(runs=runs, is_foreign=is_foreign, writes=self._writes(units, set()))
         record, item = stored[name].record, self.items(ROLLOUTS).get(key_of(ROLLOUTS, name))
         is_own = item is not None and item.mod > stored.created(name)  # else it is that of a destroyed unit
         last = RolloutRecord.load(item.value) if item is not None and is_own else None
         extra = [unit for unit in rollout.surge_names(name, last) if unit in stored] if last is not None else []
         beside = {unit: self._run(unit, stored[unit].record) for unit in extra}
-        return Seen(record.hash, record.replicas, runs, last, self.owner(name) != application, beside)
+        files = {record.content, (record.next or record).content}
+        if last is not None and not last.phase.is_over:
+            known = StoredVersions(stored, {}, self.items(VERSIONS))
+            files |= {version.content for version in known.versions_of(name) if version.hash in (last.old, last.new)}
+        is_foreign = self.owner(name) != application
+        return Seen(record.hash, record.replicas, runs, last, is_foreign, beside, self._writes(units, files))
+
+    def _writes(self, units: list[str], files: set[str]) -> dict[str, Collection[str]]:
+        """``Seen.writes`` of units that may get these files."""
+        found: dict[str, Collection[str]] = {unit: written_by(unit, self.stored[unit].record.content) for unit in units}
+        found[""] = {storage for unit in units for content in files for storage in written_by(unit, content)}
+        return {unit: storage for unit, storage in found.items() if storage}
 
     def owner(self, unit: str) -> str:
         """The application of a stored unit; empty if it has none.  Its file tells if a ``unit`` command has made it."""
         return owner_of(self.stored[unit].record) or (spec.application if (spec := self.stored.spec(unit)) else "")
 
     def _run(self, unit: str, wanted: UnitRecord) -> Run:
-        is_launched, end = wanted.desired is Desired.LAUNCHED, self.items(DONE).get(key_of(DONE, unit))
-        if unit.endswith(".timer") or (end is not None and JobEnd.load(end.value).run_id == wanted.run_id):
-            return Run(Target(wanted.hash, True), is_launched, has_ended=not unit.endswith(".timer"))
-        states, places = self.states_of(unit), self.places_of(unit)
-        spec = self.stored.spec(unit) if not places and wanted.desired is not Desired.INACTIVE else None
-        if spec is not None and spec.is_global:  # the scheduler reports only the others
-            target = Target(wanted.hash, not is_launched, reason="no machine can take it", unplaced=True)
-            return Run(target, is_launched, is_placed=False, is_troubled=True)
-        if not places:
-            return Run(Target(wanted.hash, not is_launched, reason="it has no machine"), is_launched, is_placed=False)
-        targets = {machine: target_of(wanted.on(machine), states, machine) for machine in places}
-        updated = [machine for machine in targets if targets[machine].version != wanted.hash]  # of a global unit
-        machine = min(updated or targets, key=lambda m: (not targets[m].failed, targets[m].well, -targets[m].since))
-        wanted, target, place, state = wanted.on(machine), targets[machine], places[machine], states.get(machine)
-        if place.hold and place.run_id == wanted.run_id:
-            return Run(changed(target, reason=place.hold), is_launched, is_troubled=bool(place.blocked))
-        if state is None or state.run_id != wanted.run_id:
-            return Run(target, is_launched)
-        return Run(
-            target,
-            is_launched,
-            is_starting=state.active == "activating" and state.sub != "auto-restart",
-            is_checked=state.health == "passing",
-            is_troubled=state.health == "failing" and not state.starting,
-            has_ended=state.is_over,
-            restarts=state.restarts,
-        )
+        done = self.items(DONE).get(key_of(DONE, unit))
+        end = JobEnd.load(done.value) if done is not None else None
+        return health.judge(unit, wanted, self.places_of(unit), self.states_of(unit), end, self.refusals.get(unit, ""))
 
 
 def transaction(application: str, number: int, edits: Iterable[Edit], known: StoredVersions, now: float) -> Transaction:
@@ -109,9 +96,12 @@ def transaction(application: str, number: int, edits: Iterable[Edit], known: Sto
             case Put():
                 steps += _put(application, number, edit, known, now)
             case Roll():
-                begun = begin(known, unit, edit.part.content, edit.policy, now, of_release=True)
+                begun = begin(known, unit, edit.part.content, edit.policy, now, of_release=True, is_undo=edit.is_undo)
                 guards += begun.guards
                 steps += begun.steps
+            case Halt():
+                guards.append(known.guard(ROLLOUTS, unit))
+                steps += halt(known, unit, now)
             case Revert():
                 active = known.active(unit)
                 assert active is not None

@@ -15,8 +15,9 @@ from typing import Any, ClassVar
 from brain import commands
 from brain.store import Item
 from fleet.apps import release
-from fleet.apps.parts import Run, Seen
+from fleet.apps.parts import Seen
 from fleet.apps.records import APPS, RELEASES, AppRecord, Change, Contents, Phase, release_key
+from fleet.deploy.health import Run
 from fleet.records import (
     ALIVE,
     DONE,
@@ -25,12 +26,14 @@ from fleet.records import (
     STATES,
     UNITS,
     VERSIONS,
+    VOLUME_OPERATIONS,
     PlaceRecord,
     R,
     StateRecord,
     key_of,
     name_in,
 )
+from kernel._aliases import keep_old_names
 from transport.router import Router
 
 from ..operator.commands.versions import StoredVersions
@@ -38,6 +41,7 @@ from ..ports import Ports
 from .app_units import UnitStates, transaction
 from .fetches import Fetch, Fetches
 from .indexed import IndexedActor
+from .inventory import volume_operations
 from .leader_actor import NotWritten, Transaction
 from .scheduler import Unplaced
 
@@ -45,10 +49,8 @@ logger = logging.getLogger("argosy.releases")
 
 #: Seconds between polls while a release is deployed, and for which changes are collected before one.
 POLL_S, DEBOUNCE_S = 0.25, 0.02
-#: Seconds for which a unit may be unhealthy, blocked or refused by all machines before its release fails.
-TROUBLE_S = 5.0
 #: What is mirrored only while a release is deployed.
-_WHILE_BUSY = (RELEASES, UNITS, ROLLOUTS, VERSIONS, STATES, PLACES, DONE, ALIVE)
+_WHILE_BUSY = (RELEASES, UNITS, ROLLOUTS, VERSIONS, STATES, PLACES, DONE, ALIVE, VOLUME_OPERATIONS)
 
 _contents = lru_cache(16)(Contents.load)
 
@@ -136,6 +138,7 @@ class Releases(IndexedActor):
             self.items,
             lambda unit: self._records(StateRecord, STATES, unit),
             lambda unit: self._records(PlaceRecord, PLACES, unit),
+            self._unplaced,
         )
 
     def _records(self, kind: type[R], prefix: bytes, unit: str) -> dict[str, R]:
@@ -155,7 +158,8 @@ class Releases(IndexedActor):
             return None  # that mirror is behind
         new, old = (_contents(item.value) if item is not None else Contents() for item in stored)
         is_stopping = self._is_stopping(name)
-        seen = self._judged(name, units.seen(name, sorted({*new.parts, *old.parts, *newest.changes})), is_stopping)
+        seen = units.seen(name, sorted({*new.parts, *old.parts, *newest.changes}))
+        seen = self._timed(name, seen, is_stopping or self._moves_volumes(name))
         images = self._images(name, record, new, seen) if record.deployment.phase is Phase.FETCHING else {}
         step = release.step(record, release.Facts(new, old, seen, now, images, is_stopping))
         if step.record == record and not step.edits:
@@ -179,19 +183,21 @@ class Releases(IndexedActor):
             if unit.startswith(prefix)
         )
 
-    def _judged(self, name: str, seen: dict[str, Seen], is_stopping: bool) -> dict[str, Seen]:
-        """The parts with the scheduler's reasons; a unit that has been in trouble for a while counts as failed."""
+    def _moves_volumes(self, name: str) -> bool:
+        """Whether a volume of a unit with the application's prefix is being moved or restored."""
+        running = (one for one in volume_operations(self.items) if not one.phase.is_over)
+        return any(unit.startswith(f"{name}-") for one in running for unit in one.units)
+
+    def _timed(self, name: str, seen: dict[str, Seen], expects_room: bool) -> dict[str, Seen]:
+        """The parts, judged by how long each unit's trouble lasts.  ``expects_room``: lacking a machine is none."""
         before, now = self._troubled.get(name, {}), self.now()
         troubled = self._troubled[name] = {}
 
         def judged(unit: str, run: Run) -> Run:
-            if not run.is_placed and unit in self._unplaced:
-                state = replace(run.state, unplaced=True, reason=f"no machine can take it: {self._unplaced[unit]}")
-                run = replace(run, state=state, is_troubled=not is_stopping)
-            if run.is_troubled:
-                since = troubled[f"{unit} {run.state.version}"] = before.get(f"{unit} {run.state.version}", now)
-                run = replace(run, state=replace(run.state, failed=run.state.failed or now - since > TROUBLE_S))
-            return run
+            if not run.is_troubled or (run.state.unplaced and expects_room):
+                return run
+            since = troubled[f"{unit} {run.state.version}"] = before.get(f"{unit} {run.state.version}", now)
+            return run.troubled_for(now - since)
 
         def all_judged(runs: Mapping[str, Run]) -> dict[str, Run]:
             return {unit: judged(unit, run) for unit, run in runs.items()}
@@ -221,3 +227,6 @@ class Releases(IndexedActor):
                 outcomes = [fetches.outcome(Fetch(machine, unit, part.hash), part.content) for machine in alive]
                 found[unit] = next(filter(None, outcomes), None if None in outcomes else "")
         return found
+
+
+keep_old_names(globals())

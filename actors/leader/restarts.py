@@ -10,8 +10,9 @@ from brain import commands
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
 from fleet.deploy import restart
+from fleet.deploy.census import Target
 from fleet.deploy.restart import RESTARTS, Member, RestartRecord
-from fleet.deploy.rollout import Policy, Target
+from fleet.deploy.rollout import Policy
 from fleet.records import Desired, key_of
 from fleet.scheduling import dependencies
 from fleet.unitfile import names

@@ -8,19 +8,19 @@ leader continues.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Mapping
-from functools import lru_cache
+from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache, partial
 from typing import Any, ClassVar
 
 from msgspec.structs import replace
 
 from brain import commands
-from brain.commands import Compare, Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
-from fleet.deploy import gates, rollout
+from fleet.deploy import gates, health, rollout
+from fleet.deploy.census import Census, Target
 from fleet.deploy.restart import RESTARTS, RestartRecord
-from fleet.deploy.rollout import Target, surge_names
+from fleet.deploy.rollout import surge_names
 from fleet.records import (
     ALIVE,
     DONE,
@@ -32,6 +32,7 @@ from fleet.records import (
     Desired,
     JobEnd,
     NextVersion,
+    PlaceRecord,
     RolloutKind,
     RolloutPhase,
     RolloutRecord,
@@ -42,8 +43,8 @@ from fleet.records import (
     key_of,
     load_versions,
     name_in,
+    names_in,
 )
-from fleet.troubles.units import RESULTS
 from fleet.unitfile import names
 from kernel._aliases import keep_old_names
 from transport.router import Router
@@ -53,17 +54,24 @@ from . import restarts
 from .fetches import Fetch, Fetches
 from .indexed import IndexedActor
 from .leader_actor import NotWritten, Transaction
+from .rollout_targets import TURN_TARGETS, RolloutTargets
 from .scheduler import Unplaced
-from .stored_units import StoredUnits, new_record, skip
+from .stored_units import StoredUnits, dumped, new_record, skip, template_of
 
 logger = logging.getLogger("argosy.rollouts")
 
 #: Seconds between polls while a rollout is in progress, and for which changes are collected before one.
 POLL_S, DEBOUNCE_S = 1.0, 0.05
-#: The maximum number of targets that one step changes.
+#: Seconds that each target in progress adds to the time between steps, all of which examine and store it.
+TARGET_S = 0.0002
+#: The characters of unit files after which a step changes no further targets.
+STEP_CHARS_MAX = 4 * 1024 * 1024
+#: The maximum number of targets that one transaction changes.
 CHANGES_MAX = (TXN_OPERATIONS_MAX - 10) // 2
 #: Each change of a unit or a state asks whether a restart is under way.
 _restart_record = lru_cache(64)(RestartRecord.load)
+#: The instances of a template have equal placements.
+_place_record = lru_cache(64)(PlaceRecord.load)
 
 
 class Rollouts(IndexedActor):
@@ -75,10 +83,13 @@ class Rollouts(IndexedActor):
         super().__init__(ports, raft_ref)
         self._machine = machine
         self._router = router
-        self._fetches: dict[str, Fetches] = {}  # of each rollout that waits for images
+        self._under_way: dict[str, RolloutRecord] = {}  # the rollouts that are not over, by unit or template
+        self._targets: dict[str, RolloutTargets] = {}  # of those that have been examined
+        self._may_have_orphans = True  # a unit may have been destroyed that has versions or a rollout
+        self._pause = DEBOUNCE_S
         self._unplaced: dict[str, str] = {}  # why units had no machine when the scheduler was last asked
         self._armed = False
-        self._last = ""  # the rollout that was written last: the others come first next time
+        self._last = ""  # the rollout that was examined last: the others come first next time
 
     def on_start(self) -> None:
         """Wait for leadership; poll while a rollout is in progress."""
@@ -86,33 +97,62 @@ class Rollouts(IndexedActor):
         self.every(POLL_S, self._poll_again)
 
     def on_lead(self) -> None:
-        """Forget which machines have pulled their images."""
+        """Forget what another term has observed."""
         super().on_lead()
-        self._fetches = {}
+        self._under_way, self._targets = {}, {}
 
     def on_mirror_ready(self) -> None:
-        """Check whether a rollout is in progress."""
+        """Find the rollouts in progress; changes of their targets may have been missed."""
+        self._under_way, self._targets, self._may_have_orphans = {}, {}, True
+        for key, item in self.items(ROLLOUTS).items():
+            self._note_rollout(name_in(ROLLOUTS, key), item)
         self._arm()
 
     def on_indexed(self, key: bytes, item: Item | None) -> None:
         """Poll soon if a rollout is in progress, or if a unit was destroyed."""
-        if self._is_busy() or (item is None and key.startswith(UNITS)):
+        if key.startswith(ROLLOUTS):
+            self._note_rollout(name_in(ROLLOUTS, key), item)
+        elif self._targets and key.startswith((STATES, PLACES)):
+            machine, unit = names_in(STATES if key.startswith(STATES) else PLACES, key)
+            self._touch(unit, machine)
+        elif self._targets and key.startswith((UNITS, DONE)):
+            self._touch(name_in(UNITS if key.startswith(UNITS) else DONE, key))
+        self._may_have_orphans |= key.startswith(VERSIONS) or (item is None and key.startswith(UNITS))
+        if self._may_have_orphans or self._is_busy():
             self._arm()
+
+    def _note_rollout(self, name: str, item: Item | None) -> None:
+        before, record = self._under_way.pop(name, None), RolloutRecord.load(item.value) if item is not None else None
+        if record is not None and not record.phase.is_over:
+            self._under_way[name] = record
+        if record is None or before is None or _stretch(record) != _stretch(before):
+            self._targets.pop(name, None)
+            self._may_have_orphans = True
+
+    def _touch(self, unit: str, machine: str = "") -> None:
+        """Judge a unit again, in the rollouts that have it or its machines as targets."""
+        if (targets := self._targets.get(unit)) is not None:
+            kind = self._under_way[unit].kind
+            if kind is RolloutKind.GLOBAL:
+                for one in [machine] if machine else self.machines_of(PLACES, unit):
+                    targets.touch(one)
+            elif kind is RolloutKind.UNIT:
+                targets.touch(unit)
+        if (targets := self._targets.get(template_of(unit))) is not None:
+            targets.touch(unit)
 
     async def _poll_again(self) -> None:
         if not self._is_busy():
             self._unplaced = {}
             return
         try:
-            self._unplaced = await self.ask(self.system.find("scheduler"), Unplaced(), POLL_S)
-        except Exception:  # it is busy or restarting; the rollout only lacks a reason
-            self._unplaced = {}
+            unplaced: dict[str, str] = await self.ask(self.system.find("scheduler"), Unplaced(), POLL_S)
+        except Exception:  # it is busy or restarting; the rollout only lacks newer reasons
+            unplaced = self._unplaced
+        for unit, _ in sorted(unplaced.items() ^ self._unplaced.items()):
+            self._touch(unit)
+        self._unplaced = unplaced
         self._arm()
-
-    def _under_way(self) -> dict[str, RolloutRecord]:
-        """The rollouts that are not over, by unit or template."""
-        records = {name_in(ROLLOUTS, k): RolloutRecord.load(item.value) for k, item in self.items(ROLLOUTS).items()}
-        return {name: record for name, record in sorted(records.items()) if not record.phase.is_over}
 
     def _restarts(self) -> dict[str, Item]:
         """The rolling restarts that have not failed."""
@@ -120,38 +160,57 @@ class Rollouts(IndexedActor):
         return {name_in(RESTARTS, key): item for key, item in items if not _restart_record(item.value).failure}
 
     def _is_busy(self) -> bool:
-        return bool((self.items(ROLLOUTS) and self._under_way()) or (self.items(RESTARTS) and self._restarts()))
+        return bool(self._under_way or (self.items(RESTARTS) and self._restarts()))
 
     def _arm(self) -> None:
         if not self._armed:
             self._armed = True
-            self.after(DEBOUNCE_S, self._poll)
+            self.after(self._pause, self._poll)
 
     async def _poll(self) -> None:
-        """Advance one rollout by a step."""
+        """Advance the rollouts by a step."""
         self._armed = False
         if self.active and self._pictures:
             for prefix in (STATES, PLACES, DONE):  # there are many of them
                 self.follow(prefix, self._is_busy())
         if not self.may_decide:
             return
-        transaction = self._forget_destroyed() or self._advance_restarts()
-        if transaction is None:
-            waiting = self._under_way()
-            self._fetches = {name: one for name, one in self._fetches.items() if name in waiting}
-            for name in sorted(waiting, key=lambda name: (name <= self._last, name)):
-                transaction = self._advance(name, waiting[name])
-                if transaction is not None:
-                    self._last = name
-                    break
-        if transaction is None:
+        forgotten = self._forget_destroyed() if self._may_have_orphans else None
+        self._may_have_orphans, self._pause = forgotten is not None, DEBOUNCE_S
+        first = forgotten or self._advance_restarts()
+        transactions = [first] if first is not None else self._advance_rollouts()
+        if not transactions:
             return
         try:
-            await self.decide(*transaction)
+            await self.decide_all(transactions)
         except NotWritten as error:
             logger.info("a step of a rollout was not written: %s", error)  # the next poll retries
         else:
             self._arm()
+
+    def _advance_rollouts(self) -> list[Transaction]:
+        """The next steps of as many rollouts as fit into a turn."""
+        transactions, left, now = list[Transaction](), TURN_TARGETS, self._ports.clock.wall()
+        for name in sorted(self._under_way, key=lambda name: (name <= self._last, name)):
+            record = self._under_way[name]
+            if name not in self.stored or record.phase in (RolloutPhase.PAUSED, RolloutPhase.WAITING):
+                continue
+            self._last = name
+            if record.jobs and record.phase is not RolloutPhase.ROLLING_BACK:
+                steps = list(filter(None, [self._pass_gate(name, record, self.stored)]))
+            else:
+                left -= self._targets_of(name, record).refresh(partial(self._target, name, record.kind), now, left)
+                if not left:
+                    self._pause = 0.0
+                    self._arm()
+                    break
+                steps = self._advance(name, record)
+            transactions += steps
+            self._pause = min(self._pause + TARGET_S * (len(record.changed) + len(record.failed)), POLL_S)
+            left -= CHANGES_MAX * len(steps)
+            if left <= 0:
+                break
+        return transactions
 
     def _forget_destroyed(self) -> Transaction | None:
         """Delete the versions and rollouts of destroyed units, and the instances that ran beside them."""
@@ -190,56 +249,65 @@ class Rollouts(IndexedActor):
                 return [commands.modified_at(key, item.mod)], [commands.delete(key)]
         if not (active := self._restarts()):
             return None
-        stored, updated = self.stored, self._under_way()
-
-        def state_of(unit: str) -> Target:
-            return self._instance(unit, stored[unit].record)
-
         now = self._ports.clock.wall()
         steps = (
-            restarts.advance(name, item, stored, state_of, now) for name, item in active.items() if name not in updated
+            restarts.advance(name, item, self.stored, self._instance, now)
+            for name, item in active.items()
+            if name not in self._under_way
         )
         return next(filter(None, steps), None)
 
     # -- one rollout -------------------------------------------------------------------------
 
-    def _advance(self, name: str, record: RolloutRecord) -> Transaction | None:
-        """The next step of a rollout; None while there is nothing to write."""
-        stored = self.stored
-        if record.jobs and record.phase in (RolloutPhase.CANARY, RolloutPhase.ROLLING):
-            return self._pass_gate(name, record, stored)
-        if record.kind is RolloutKind.GLOBAL:
-            machines, own = self.machines_of(PLACES, name), self._states(name)
-            targets = {m: target_of(stored[name].record.on(m), own, m) for m in machines}
-        else:
-            units = stored.instances(name) if record.kind is RolloutKind.TEMPLATE else [name]
-            targets = {unit: self._instance(unit, stored[unit].record) for unit in units}
-        surge = [unit for unit in surge_names(name, record) if unit in stored]
-        beside = {unit: self._instance(unit, stored[unit].record) for unit in surge}
-        is_fetching = record.fetch and record.phase in (RolloutPhase.CANARY, RolloutPhase.ROLLING)
-        contents = self._contents(stored, name)
-        images = self._images(name, record, targets, contents[record.new]) if is_fetching else {}
-        now = self._ports.clock.wall()
-        step = rollout.step(replace(record, targets=tuple(sorted(targets))), targets, now, beside, images)
-        if not is_fetching or None not in images.values():
-            self._fetches.pop(name, None)  # a resumed or repeated rollout pulls again
-        if (seconds := rollout.monitored_for(record, targets, now)) is not None and seconds < POLL_S:
+    def _targets_of(self, name: str, record: RolloutRecord) -> RolloutTargets:
+        if name not in self._targets:
+            found: Iterable[str] = [name]
+            if record.kind is RolloutKind.GLOBAL:
+                found = self.machines_of(PLACES, name)
+            elif record.kind is RolloutKind.TEMPLATE:
+                found = self.stored.scan_instances(name)
+            is_fetching = record.fetch and record.phase is not RolloutPhase.ROLLING_BACK
+            fetches = Fetches(self, self._machine, self._router, self._arm) if is_fetching else None
+            self._targets[name] = RolloutTargets(record.goal, found, fetches)
+        return self._targets[name]
+
+    def _target(self, name: str, kind: RolloutKind, target: str) -> Target | None:
+        """The state of a target of the rollout ``name``; None if there is no such target."""
+        if kind is RolloutKind.GLOBAL:
+            return self._instance(name, target) if key_of(PLACES, target, name) in self.items(PLACES) else None
+        is_surge = kind is RolloutKind.TEMPLATE and "@surge-" in target
+        return self._instance(target) if target in self.stored and not is_surge else None
+
+    def _advance(self, name: str, record: RolloutRecord) -> list[Transaction]:
+        """The next step of a rollout whose census is up to date.
+
+        A large step takes several transactions.  The record is in the last, so all fail if somebody has changed it.
+        """
+        stored, targets, now = self.stored, self._targets[name], self._ports.clock.wall()
+        beside = {unit: self._instance(unit) for unit in surge_names(name, record) if unit in stored}
+        contents, images = self._contents(stored, name), None
+        if targets.fetches is not None:
+            images = targets.images(partial(self._image, targets.fetches, name, record, contents[record.new]))
+        step = rollout.step(record, targets.census, now, beside, images)
+        if (seconds := rollout.monitored_for(record, targets.census, now)) is not None and seconds < POLL_S:
             self.after(seconds, self._arm)
-        guards, edits = self._edits(stored, name, step, contents)
         key = key_of(ROLLOUTS, name)
-        item, value = self.items(ROLLOUTS)[key], step.record.dump()
-        if value == item.value and not edits:
-            return None
+        batches = _batches([*self._target_edits(step, contents, now), *self._own_edits(name, step, contents)])
+        if step.record == record and not batches[0][1]:
+            return []
         if step.record.phase is not record.phase:
             logger.info("rollout of %s: %s: %s", name, step.record.phase, step.record.reason)
-        return [commands.modified_at(key, item.mod), *guards], [commands.put(key, value), *edits]
+        batches[-1][1].append(commands.put(key, step.record.dump()))
+        return [
+            ([commands.modified_at(key, self.items(ROLLOUTS)[key].mod), *guards], edits) for guards, edits in batches
+        ]
 
     def _pass_gate(self, name: str, record: RolloutRecord, stored: StoredUnits) -> Transaction | None:
         """The next step of a rollout that waits for jobs."""
         jobs, rollouts = {}, self.items(ROLLOUTS)
         for unit in stored.launched(list(record.jobs)):
             last = rollouts.get(key_of(ROLLOUTS, unit)) or rollouts.get(key_of(ROLLOUTS, names.parse(unit).template))
-            state = self._instance(unit, stored[unit].record)
+            state = self._instance(unit)
             jobs[unit] = gates.Job(state, RolloutRecord.load(last.value) if last is not None else None)
         after, key = gates.step(record, jobs, self._ports.clock.wall()), key_of(ROLLOUTS, name)
         if after == record:
@@ -252,19 +320,16 @@ class Rollouts(IndexedActor):
             steps[u] for u in some
         ]
 
-    def _instance(self, unit: str, wanted: UnitRecord) -> Target:
-        """The state of a unit that runs on one machine."""
-        end = self.items(DONE).get(key_of(DONE, unit))
-        if end is not None and (done := JobEnd.load(end.value)).run_id == wanted.run_id:
-            return Target(wanted.hash, True, since=done.at)
-        states = self._states(unit)
-        if wanted.desired is Desired.LAUNCHED and not states and unit in self._unplaced:
-            return Target(wanted.hash, False, reason=f"no machine can take it: {self._unplaced[unit]}", unplaced=True)
-        return target_of(wanted, states)
-
-    def _states(self, unit: str) -> dict[str, StateRecord]:
-        """The states of a unit by machine."""
-        return {machine: StateRecord.load(item.value) for machine, item in self.items_of(STATES, unit).items()}
+    def _instance(self, unit: str, only: str = "") -> Target:
+        """The state of a unit; of a global one, ``only`` on that machine."""
+        places, states = dict[str, PlaceRecord](), dict[str, StateRecord]()
+        for machine in [only] if only else self.machines_of(PLACES, unit):
+            places[machine] = _place_record(self.items(PLACES)[key_of(PLACES, machine, unit)].value)
+            if (item := self.items(STATES).get(key_of(STATES, machine, unit))) is not None:
+                states[machine] = StateRecord.load(item.value)
+        done = self.items(DONE).get(key_of(DONE, unit))
+        end = JobEnd.load(done.value) if done is not None else None
+        return health.judge(unit, self.stored[unit].record, places, states, end, self._unplaced.get(unit, "")).state
 
     def _contents(self, stored: StoredUnits, name: str) -> dict[str, str]:
         """The stored versions of a unit's file, by hash."""
@@ -277,82 +342,91 @@ class Rollouts(IndexedActor):
 
     # -- images --------------------------------------------------------------------------------
 
-    def _images(self, name: str, record: RolloutRecord, targets: Iterable[str], content: str) -> dict[str, str | None]:
-        """Ask the targets' machines to pull the new image.  The result is ``images`` of :func:`rollout.step`."""
-        found: dict[str, str | None] = {}
+    def _image(self, fetches: Fetches, name: str, record: RolloutRecord, content: str, target: str) -> str | None:
+        """Ask a target's machine to pull the new image; see :meth:`Fetches.outcome`."""
         is_global = record.kind is RolloutKind.GLOBAL
-        fetches = self._fetches.setdefault(name, Fetches(self, self._machine, self._router, self._arm))
-        for unit in [name] if is_global else targets:
-            for machine in self.machines_of(PLACES, unit):
-                if key_of(ALIVE, machine) in self.items(ALIVE):  # else it will run somewhere else
-                    found[machine if is_global else unit] = fetches.outcome(Fetch(machine, unit, record.new), content)
-        return found
+        for machine in [target] if is_global else self.machines_of(PLACES, target):
+            unit = name if is_global else target
+            if key_of(ALIVE, machine) in self.items(ALIVE) and key_of(PLACES, machine, unit) in self.items(PLACES):
+                return fetches.outcome(Fetch(machine, unit, record.new), content)
+        return ""  # it will run somewhere else
 
     # -- what a step changes -----------------------------------------------------------------------
 
-    def _edits(self, stored: StoredUnits, name: str, step: rollout.Step, contents: dict[str, str]) -> Transaction:
-        """The conditions and steps that carry out a step of a rollout."""
-        record, now = step.record, stored[name].record
-        changed: dict[str, UnitRecord | None] = {}  # None: deleted
-        guards: list[Compare] = []
-        edits: list[Operation] = []
+    def _target_edits(self, step: rollout.Step, contents: dict[str, str], now: float) -> Iterator[Transaction]:
+        """The changes of the units that a step names; the next step names those again that do not fit."""
+        record, stored = step.record, self.stored
         if record.kind is RolloutKind.GLOBAL:
-            changed[name] = _next_global(now, step, contents)
-        else:
-            for unit in step.change[:CHANGES_MAX]:
-                changed[unit] = new = replace(stored[unit].record, hash=step.version, content=contents[step.version])
-                if record.skips_old:  # each change is a run of its own
-                    changed[unit] = new = replace(new, run=new.run + 1)
-                    edits += [skip(unit, new, self._ports.clock.wall())] if step.version == record.old else []
-            for unit in step.restart:
-                changed[unit] = replace(stored[unit].record, run=stored[unit].record.run + 1)
+            return
+        for unit in step.change[: STEP_CHARS_MAX // len(contents[step.version])] if step.change else ():
+            before = stored[unit].record  # each change of a job is a run of its own
+            new = replace(before, hash=step.version, content=contents[step.version], run=before.run + record.skips_old)
+            guards, edits = self._edit(unit, new)
+            yield guards, edits + ([skip(unit, new, now)] if record.skips_old and step.version == record.old else [])
+        for unit in step.restart:
+            yield self._edit(unit, replace(stored[unit].record, run=stored[unit].record.run + 1))
+
+    def _own_edits(self, name: str, step: rollout.Step, contents: dict[str, str]) -> Iterator[Transaction]:
+        """The changes of a template or a global unit, of its extra instances, and of its versions."""
+        record, own = step.record, self.stored[name].record
+        if record.kind is RolloutKind.GLOBAL:
+            yield self._edit(name, _next_global(own, step, contents, self._targets[name].census))
+        elif record.kind is RolloutKind.TEMPLATE and record.phase is RolloutPhase.DONE and own.hash == record.old:
             # a template gets the new file last, unless an operator gave it another one meanwhile
-            if record.kind is RolloutKind.TEMPLATE and record.phase is RolloutPhase.DONE and now.hash == record.old:
-                changed[name] = replace(now, hash=record.new, content=contents[record.new])
+            yield self._edit(name, replace(own, hash=record.new, content=contents[record.new]))
         for unit in surge_names(name, record):
             if not step.surge:
-                changed[unit] = None
-            elif unit not in stored:
-                changed[unit] = replace(new_record(contents[record.new], now), desired=Desired.LAUNCHED)
-        for unit, value in changed.items():
-            if value != (stored[unit].record if unit in stored else None):
-                guards.append(stored.guard(unit))
-                key = key_of(UNITS, unit)
-                edits.append(commands.put(key, value.dump()) if value is not None else commands.delete(key))
+                yield self._edit(unit, None)
+            elif unit not in self.stored:
+                yield self._edit(unit, replace(new_record(contents[record.new], own), desired=Desired.LAUNCHED))
         if record.phase.is_over:
             verdict = "good" if record.phase is RolloutPhase.DONE and not record.failed else "bad"
             versions = [replace(v, verdict=verdict) if v.hash == record.new else v for v in self._versions(name)]
-            edits.append(commands.put(key_of(VERSIONS, name), dump_list(versions)))
-        return guards, edits
+            yield [], [commands.put(key_of(VERSIONS, name), dump_list(versions))]
+
+    def _edit(self, unit: str, record: UnitRecord | None) -> Transaction:
+        """Store a unit's record, or delete it (None)."""
+        stored, key = self.stored, key_of(UNITS, unit)
+        if record == (stored[unit].record if unit in stored else None):
+            return [], []
+        return [stored.guard(unit)], [commands.put(key, dumped(record)) if record is not None else commands.delete(key)]
+
+
+def _stretch(record: RolloutRecord) -> tuple[float, str, RolloutPhase, bool]:
+    """While this stays the same, a rollout keeps its census.  One that is resumed or repeated pulls its image again."""
+    return record.began, record.goal, record.phase, record.fetch
+
+
+def _batches(changes: list[Transaction]) -> list[Transaction]:
+    """Join the changes of single units into transactions; there is at least one."""
+    changes = [change for change in changes if change[1]]
+    groups = [changes[at : at + CHANGES_MAX] for at in range(0, len(changes) or 1, CHANGES_MAX)]
+    return [([g for guards, _ in group for g in guards], [e for _, edits in group for e in edits]) for group in groups]
 
 
 def target_of(wanted: UnitRecord, states: Mapping[str, StateRecord], machine: str = "") -> Target:
-    """The state of a unit, on one machine if it is named, compared with what is wanted."""
-    if wanted.desired is not Desired.LAUNCHED:
-        return Target(wanted.hash, True)
-    for where, state in states.items():
-        if state.run_id != wanted.run_id or machine not in ("", where):
-            continue
-        is_checked = "HealthCheck=" not in wanted.content or state.health == "passing" or state.is_over
-        detail = state.problem or state.health_detail or state.last_exit or ""
-        failed = state.active == "failed"
-        reason = f"{state.active} ({state.sub})" + (f", {detail}" if detail else "")
-        if failed:
-            reason = ", ".join(filter(None, (RESULTS.get(state.result or "", state.result), detail)))
-        return Target(wanted.hash, state.is_well(wanted.run_id) and is_checked, failed, reason, state.since)
-    return Target(wanted.hash, False, reason="it has not started")
+    """As :func:`health.judge`, for a caller without placements; on one machine if it is named."""
+    current = (one for where, one in states.items() if one.run_id == wanted.run_id and machine in ("", where))
+    state = next(current, None)
+    return health.of_state(state.unit if state is not None else "", wanted, state).state
 
 
-def _next_global(wanted: UnitRecord, step: rollout.Step, contents: dict[str, str]) -> UnitRecord:
-    """A global unit's record: its next version, and the machines that have it already."""
-    record = step.record
-    if record.phase.is_over:
-        final = record.new if record.phase is RolloutPhase.DONE else record.old
-        return replace(wanted, next=None, hash=final, content=contents[final])
-    following = wanted.next or NextVersion(record.new, contents[record.new], ())
-    machines, changed = set(following.machines), set(step.change[:CHANGES_MAX])
-    machines = machines | changed if step.version == record.new else machines - changed
-    return replace(wanted, next=replace(following, machines=tuple(sorted(machines))))
+def _next_global(wanted: UnitRecord, step: rollout.Step, contents: dict[str, str], census: Census) -> UnitRecord:
+    """A global unit's record after a step.  It has room for two versions, so a third replaces the rarer one at once."""
+    goal, other = step.record.goal, wanted.next
+    if step.record.phase.is_over and not census.todo:
+        return replace(wanted, next=None, hash=goal, content=contents[goal])
+    if not step.change:
+        return wanted
+    machines = set(other.machines if other is not None else ())
+    if other is not None and goal == wanted.hash:
+        return replace(wanted, next=replace(other, machines=tuple(sorted(machines.difference(step.change)))))
+    if other is not None and goal != other.hash and machines:
+        if 2 * len(machines) > len(census):
+            wanted, machines = replace(wanted, hash=other.hash, content=other.content), set(census) - machines
+    else:
+        machines.update(step.change)
+    return replace(wanted, next=NextVersion(goal, contents[goal], tuple(sorted(machines))))
 
 
 keep_old_names(globals())

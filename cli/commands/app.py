@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from actors.operator.verbs import app as app_verbs
+from fleet.apps.records import ROLLBACK_STOPPED
 
 from ..apps.progress import SERVICE_COLUMNS, follow
 from ..output import show
@@ -230,7 +231,8 @@ def _release(session: ClientSession, plan: dict[str, Any], no_block: bool, as_js
         print_json(plan | {"state": state, "reason": row.get("reason", "")})
     if state == "failed":
         then = f"{name} has release {row['live']}" if row["live"] else "its units were destroyed"
-        die(show.cell(f"release {number} was undone, and {then}: {row['reason']}"), FAILED)
+        outcome = "was only partly undone" if row["reason"].endswith(ROLLBACK_STOPPED) else f"was undone, and {then}"
+        die(show.cell(f"release {number} {outcome}: {row['reason']}"), FAILED)
     if row and not as_json and row["ended"]:
         click.echo(f"release {number} of {name} is live")
     elif row and not as_json:

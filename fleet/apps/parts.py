@@ -8,7 +8,7 @@ from functools import cache
 
 from msgspec.structs import replace
 
-from ..deploy.rollout import Target
+from ..deploy.health import Run
 from ..records import RolloutRecord
 from ..scheduling.dependencies import START_ORDER, START_REQUIRES, Graph, started_after
 from ..unitfile import names, parser, syntax
@@ -22,25 +22,6 @@ _STARTS = ("Wants", "Requires", "BindsTo", "Upholds", *START_ORDER)
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
-    """The present state of a stored unit that is no template."""
-
-    state: Target
-    is_launched: bool
-    is_placed: bool = True
-    is_starting: bool = False  # of a job: its command runs
-    is_checked: bool = False  # a health check passes
-    is_troubled: bool = False  # it fails its checks, or cannot start; that may pass
-    has_ended: bool = False  # by itself
-    restarts: int = 0
-
-    @property
-    def is_ailing(self) -> bool:
-        """Whether it is not well for another reason than that it has only just been started."""
-        return not self.state.well and (self.state.failed or self.is_troubled or self.restarts > 0)
-
-
-@dataclass(frozen=True, slots=True)
 class Seen:
     """What is stored under the name of a part."""
 
@@ -50,6 +31,8 @@ class Seen:
     rollout: RolloutRecord | None = None  # the last one
     is_foreign: bool = False  # it does not belong to the application
     beside: Mapping[str, Run] = field(default_factory=dict)  # the extra instances of a rollout (start-first)
+    #: the storage of each unit that has some; under the empty name, what the template or a rollout may give them
+    writes: Mapping[str, Collection[str]] = field(default_factory=dict)
 
     @property
     def active(self) -> RolloutRecord | None:
@@ -174,13 +157,14 @@ def _others(name: str, found: Iterable[str]) -> tuple[str, ...]:
 def changes(new: Contents, old: Contents, seen: Mapping[str, Seen]) -> dict[str, Change]:
     """What must be done so that the stored units are those of a release."""
     found = {name: change for name, part in new.parts.items() if (change := _change(part, seen[name]))}
-    return found | {name: Change.DESTROY for name in old.parts if name not in new.parts}
+    left = [name for name, one in sorted(seen.items()) if (one.hash or one.runs) and not one.is_foreign]
+    return found | {name: Change.DESTROY for name in (*old.parts, *left) if name not in new.parts}
 
 
 def _change(part: Part, seen: Seen) -> Change | None:
     if not seen.hash:
         return Change.CREATE
-    if seen.differs(part):
+    if seen.differs(part) or seen.active is not None:
         return Change.UPDATE
     if seen.replicas != part.replicas or seen.surplus(part) or any(unit not in seen.runs for unit in part.units):
         return Change.SCALE
@@ -189,12 +173,17 @@ def _change(part: Part, seen: Seen) -> Change | None:
 
 
 def order(
-    new: Contents, changed: Mapping[str, Change], seen: Mapping[str, Seen], is_first: bool
+    new: Contents,
+    changed: Mapping[str, Change],
+    seen: Mapping[str, Seen],
+    is_first: bool,
+    stopping: Collection[str] = (),
 ) -> dict[str, tuple[str, ...]]:
     """For each part that is created or changed, those that must be up before its turn.
 
     The jobs that others need come before all services, except for those that they need and that are not up.  The
     first release has no services to protect, so each waits only for its own dependencies.
+    ``stopping``: the parts that hand storage over, and may be down before their turn.
     """
     parts = new.parts
     names_ = [name for name in changed if name in parts]
@@ -202,7 +191,7 @@ def order(
     required = {name: _reachable(name, lambda one: parts[one].requires) for name in names_}
     needed = {other for part in parts.values() if part.units for other in (*part.after, *part.requires)}
     gates = {name for name in names_ if parts[name].is_job and parts[name].units and name in needed}
-    down = {name for name in names_ if not any(map(seen[name].is_up, parts[name].units))}
+    down = {name for name in names_ if name in stopping or not any(map(seen[name].is_up, parts[name].units))}
     of_gates = {
         other for gate in gates for other in _reachable(gate, lambda one: parts[one].after + parts[one].requires)
     }

@@ -18,6 +18,8 @@ RELEASES = b"/_argosy/app-releases/"
 RELEASES_KEPT = 10
 #: The most applications of a cluster; the most unit files of one, their bytes, and the units that they make.
 APPS_MAX, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX = 1_000, 200, 2 * 1024 * 1024, 2_000
+#: How ``Release.failure`` ends if the rollback is incomplete.
+ROLLBACK_STOPPED = "was stopped, because the old version fails too; healthy instances stay until you deploy again"
 _SET_PREFIX = "app:"
 
 

@@ -6,14 +6,30 @@ record is written in one transaction with those changes, so any leader can conti
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 
 from msgspec.structs import replace
 
-from ..records import Desired, RolloutPhase, RolloutPolicy
-from .parts import Run, Seen
-from .records import RELEASES_KEPT, AppRecord, Change, Contents, Deployment, Part, Phase, Progress, Release, Stage
+from ..deploy.health import Run
+from ..deploy.rollout import TRIAL_S, failure_of
+from ..records import Desired, RolloutKind, RolloutPhase, RolloutPolicy
+from . import handover
+from .parts import Seen
+from .records import (
+    RELEASES_KEPT,
+    ROLLBACK_STOPPED,
+    AppRecord,
+    Change,
+    Contents,
+    Deployment,
+    Part,
+    Phase,
+    Progress,
+    Release,
+    Stage,
+)
 
 #: The most edits of one step, each of which is up to three operations of a transaction, and the characters of their
 #: files after which it takes no more.
@@ -54,6 +70,7 @@ class Roll:
     unit: str
     part: Part
     policy: RolloutPolicy
+    is_undo: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +80,14 @@ class Revert:
     unit: str
 
 
-Edit = Put | Delete | Roll | Revert
+@dataclass(frozen=True, slots=True)
+class Halt:
+    """End a rollout where it is, and destroy its extra instances."""
+
+    unit: str
+
+
+Edit = Put | Delete | Roll | Revert | Halt
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,12 +120,35 @@ class _Failure(Exception):
 
 
 def begin(
-    record: AppRecord | None, release: Release, waits: dict[str, tuple[str, ...]], fetch_on: dict[str, str]
+    record: AppRecord | None,
+    release: Release,
+    waits: dict[str, tuple[str, ...]],
+    fetch_on: dict[str, str],
+    rolling_back: Collection[str] = (),
 ) -> AppRecord:
-    """The record of an application whose next release is to be deployed."""
-    record = record or AppRecord(())
-    deployment = Deployment(Phase.FETCHING, waits, fetch_on=fetch_on)
+    """The record of an application whose next release is to be deployed.
+
+    It takes over from a release that is being rolled back, and from the rollouts of the parts ``rolling_back``.
+    """
+    record, inherited = record or AppRecord(()), set(rolling_back)
+    if record.deployment is not None:
+        inherited.update(_unreturned(record.deployment.progress))
+        record = _ended(record, release.began)
+    deployment = Deployment(
+        Phase.FETCHING, waits, fetch_on=fetch_on, inherited=tuple(sorted(inherited & release.changes.keys()))
+    )
     return replace(record, releases=(*record.releases, release), deployment=deployment)
+
+
+def _unreturned(progress: Mapping[str, Progress]) -> list[str]:
+    return [name for name, one in progress.items() if one.stage is not Stage.RETURNED]
+
+
+def _ended(record: AppRecord, now: float) -> AppRecord:
+    releases = (*record.releases[:-1], replace(record.releases[-1], ended=now))
+    good = [release.number for release in releases if not release.failure][-RELEASES_KEPT:]
+    kept = tuple(one for one in releases if one.number in good or one in releases[-RELEASES_KEPT:])
+    return replace(record, releases=kept, deployment=None)
 
 
 def fail(record: AppRecord, why: str, culprit: str = "") -> AppRecord:
@@ -110,7 +157,10 @@ def fail(record: AppRecord, why: str, culprit: str = "") -> AppRecord:
     *earlier, release = record.releases
     if not release.failure:
         release = replace(release, failure=why, culprit=culprit)
-    deployment = replace(record.deployment, phase=Phase.RETURNING, is_canceled=why == CANCELED)
+    progress = (
+        dict.fromkeys(record.deployment.inherited, Progress(Stage.BEGUN, release.began)) | record.deployment.progress
+    )
+    deployment = replace(record.deployment, phase=Phase.RETURNING, progress=progress, is_canceled=why == CANCELED)
     return replace(record, releases=(*earlier, release), deployment=deployment)
 
 
@@ -132,6 +182,7 @@ class _Turn:
         self._progress = dict(record.deployment.progress)
         self._edits: list[Edit] = []
         self._chars = 0  # of their files
+        self._edited: set[str] = set()  # the parts whose facts these edits make obsolete
 
     def take(self) -> Step:
         """The step of the present phase."""
@@ -154,11 +205,14 @@ class _Turn:
     def _fetch(self) -> Step:
         """Place the new units without starting them, and wait until every machine has its images."""
         facts, changes = self._facts, self._release.changes
+        if halts := [Halt(name) for name in self._deployment.inherited if facts.seen[name].active is not None]:
+            self._add(halts)
+            return self._step()
         may_get_room = any(change in (Change.UPDATE, Change.SCALE, Change.DESTROY) for change in changes.values())
         waiting = [unit for unit, why in facts.images.items() if why is None]
         for name in self._deployment.waits:
             part, seen = facts.new.parts[name], self._own(name)
-            if changes[name] is not Change.CREATE or self._skips(part):
+            if changes[name] is not Change.CREATE or self._skips(name):
                 continue
             desired = Desired.INACTIVE if name.endswith(".timer") else Desired.LOADED
             edits: list[Edit] = [Put(name, part)] if not seen.hash and name not in part.units else []
@@ -186,10 +240,12 @@ class _Turn:
         for name in waits:
             if self._stage(name) in (Stage.STARTED, Stage.UP, Stage.DONE):
                 self._watch(name)
-        for name, first in waits.items():
-            if self._stage(name) in (Stage.BEGUN, Stage.ROLLING) or (
-                self._stage(name) in (None, Stage.PLACED) and all(self._lets_start(other, name) for other in first)
-            ):
+        for name in sorted(waits, key=lambda name: name in self._givers):  # a giver that rolls need not be stopped
+            is_due = self._stage(name) in (Stage.BEGUN, Stage.ROLLING) or (
+                self._stage(name) in (None, Stage.PLACED)
+                and all(self._lets_start(other, name) for other in waits[name])
+            )
+            if is_due and self._has_storage(name):
                 self._advance(name)
         if self._edits or any(self._stage(name) is not Stage.DONE for name in waits):
             return self._step()
@@ -229,8 +285,9 @@ class _Turn:
                 unit, _, rest = why.partition(": ")
                 raise _Failure(unit, rest) if unit in seen.runs or "@surge-" in unit else _Failure(name, why)
         if seen.active is not None:
+            untried = {*seen.active.changed, *seen.beside}.difference(seen.active.healthy)
             for unit, run in (*seen.runs.items(), *seen.beside.items()):
-                if run.state.version == part.hash:
+                if run.state.version == part.hash and (unit in untried or not run.state.is_pending):
                     self._check(unit, run, RESTARTS_MAX)
         elif has_rolled and seen.differs(part):
             raise _Failure(name, "another command has changed its file")
@@ -240,32 +297,38 @@ class _Turn:
             policy = replace(part.policy, canary=0) if self._release.is_proven else part.policy
             self._change(name, [Roll(name, part, policy)], Stage.BEGUN, Stage.ROLLING)
         elif not is_at_work(part, seen) or self._now - self._release.began > part.policy.deadline:
-            edits = _puts(name, part, seen, self._skips(part), retries=not has_rolled)
-            self._change(name, edits, Stage.ROLLING if has_rolled else Stage.BEGUN, Stage.STARTED)
+            edits = _puts(name, part, seen, self._skips(name), retries=not has_rolled)
+            reached = Stage.UP if has_rolled and not edits else Stage.STARTED
+            self._change(name, edits, Stage.ROLLING if has_rolled else Stage.BEGUN, reached)
 
     def _watch(self, name: str) -> None:
-        """Follow a part that was started until it is done, and after that for failures."""
+        """Follow a part that was started until it is done, and after that for failures.
+
+        Once it has been up, a unit that moves or has no machine is waited for until the deadline, and is no failure.
+        """
         part, seen, progress = self._facts.new.parts[name], self._own(name), self._progress[name]
         if not seen.hash or seen.differs(part) or seen.active is not None:
             raise _Failure(name, "another command has changed or destroyed it")
         if progress.stage is Stage.DONE and part.is_job:
             return
-        is_settled, is_excused = True, self._is_excused(name)
+        is_up, is_settled, is_excused = True, True, self._is_excused(name)
+        is_late = progress.stage is not Stage.DONE and self._now - progress.since > part.policy.deadline
         for unit in part.units:
             run = seen.runs.get(unit)
             if run is None or not run.is_launched:
                 if progress.stage is Stage.DONE:
                     continue
                 raise _Failure(unit, "another command has stopped it")
-            if is_excused and not run.state.well:
+            is_moving = run.state.is_pending and progress.stage is not Stage.STARTED
+            is_up &= run.state.well or (is_moving and is_late)
+            if is_moving or (is_excused and not run.state.well):
                 continue
             self._check(unit, run, RESTARTS_MAX if self._release.changes[name] is Change.UPDATE else FIRST_RESTARTS_MAX)
-            is_late = progress.stage is not Stage.DONE and self._now - progress.since > part.policy.deadline
             if is_late and not run.state.well and not (part.is_job and run.is_starting):
-                raise _Failure(unit, f"it is not well after {part.policy.deadline:g} s: {run.state.reason}")
+                raise _Failure(unit, failure_of(run.state, part.policy))
             needs_s = min(CHECKED_SETTLE_S if run.is_checked else SETTLE_S, part.policy.monitor)
             is_settled &= part.is_job or not needs_s or self._now - run.state.since >= needs_s
-        if progress.stage is not Stage.DONE and all(map(seen.is_up, part.units)):
+        if progress.stage is not Stage.DONE and is_up:
             since = self._now if progress.stage is Stage.STARTED and part.serves_early else progress.since
             self._progress[name] = Progress(Stage.DONE if is_settled else Stage.UP, since)
 
@@ -274,7 +337,7 @@ class _Turn:
         if run.state.unplaced and run.state.failed:
             obsolete = [name for name, change in self._release.changes.items() if change is Change.DESTROY]
             for name in obsolete:
-                if not any(edit.unit == name for edit in self._edits) and (edits := self._deletions([name])):
+                if name not in self._edited and (edits := self._deletions([name])):
                     self._change(name, edits, Stage.BEGUN, Stage.DONE)
             if self._deletions(obsolete):
                 return
@@ -289,41 +352,130 @@ class _Turn:
             raise _Failure(name, "a unit that does not belong to the application has taken this name")
         return seen
 
-    def _skips(self, part: Part) -> bool:
+    def _skips(self, name: str) -> bool:
         """Whether a job gets its file without running: it is an old one, or it runs only when something starts it."""
-        return part.is_job and (self._release.is_proven or not part.units)
+        part = self._facts.new.parts[name]
+        is_old = self._release.is_proven or (
+            name in self._deployment.inherited and part == self._facts.old.parts.get(name)
+        )
+        return part.is_job and (is_old or not part.units)
+
+    # -- storage that changes hands, in either direction ------------------------------------------
+
+    @cached_property
+    def _goal(self) -> Contents:
+        return self._facts.old if self._deployment.phase is Phase.RETURNING else self._facts.new
+
+    @cached_property
+    def _givers(self) -> dict[str, set[str]]:
+        """By part, those that have to give up storage before it gets its file."""
+        facts, found = self._facts, dict[str, set[str]]()
+        for one in handover.pending(self._goal, facts.new if self._goal is facts.old else facts.old, facts.seen):
+            found.setdefault(one.taker, set()).add(one.giver)
+        return found
+
+    def _has_storage(self, name: str) -> bool:
+        """Whether a part may be changed now; if not, the parts that have its storage are stopped.
+
+        The scheduler then holds its units until those have ended.
+        """
+        if name in self._edited or name not in self._givers:
+            return name not in self._edited
+        givers = sorted(self._givers[name])
+        if not any(self._may_finish(giver, name) for giver in givers):
+            is_giver = any(name in others for others in self._givers.values())  # its rollout would keep them down
+            for giver in givers + [name] * is_giver:
+                self._stop(giver)
+        return False
+
+    def _may_finish(self, giver: str, taker: str) -> bool:
+        """Whether a part is left alone for now: its rollout frees the storage, or it is a job that runs."""
+        seen, facts = self._facts.seen[giver], self._facts
+        is_job = any(side.parts[giver].is_job for side in (facts.old, facts.new) if giver in side.parts)
+        is_working = is_job and any(run.is_starting for run in seen.runs.values())
+        if self._deployment.phase is Phase.RETURNING:
+            return giver in self._edited or (is_working and not self._deployment.is_canceled)
+        is_late = self._now - self._release.began > facts.new.parts[taker].policy.deadline
+        return giver in self._edited or self._stage(giver) is Stage.ROLLING or (is_working and not is_late)
+
+    def _stop(self, name: str) -> None:
+        """Stop a part until its turn.  It gets its next file now, so that nothing can start it with the present one."""
+        part, seen = self._goal.parts.get(name), self._facts.seen[name]
+        if self._deployment.phase is Phase.ROLLING and name not in self._release.changes:
+            raise _Failure(name, "another command has changed its file")
+        if seen.active is not None:
+            edits: list[Edit] = [Halt(name)]
+        elif part is None:
+            edits = self._deletions([name])
+        else:
+            edits = [Delete(unit) for unit in seen.surplus(part)] or _stops(name, part, seen)
+        self._change(name, edits, Stage.PLACED, Stage.PLACED)
 
     # -- backwards --------------------------------------------------------------------------------
 
     def _return(self) -> Step:
-        """Undo the parts in the reverse order; one that is not well at once, because it serves nobody."""
-        left = [name for name, progress in self._progress.items() if progress.stage is not Stage.RETURNED]
-        awaited = {first for name in left for first in self._deployment.waits.get(name, ())}
+        """Undo the parts in the reverse order; one that is not healthy at once, because it serves nobody.
+
+        A part whose old version fails keeps its healthy instances, and the new parts that they come after.
+        """
+        left, waits = _unreturned(self._progress), self._deployment.waits
+        stuck = [name for name in left if self._is_stuck(name)]
+        kept = {first for name in stuck for first in waits.get(name, ()) if first not in self._facts.old.parts}
+        left = [name for name in left if name not in stuck and name not in kept]
+        awaited = {first for name in left for first in waits.get(name, ())}
         for name in left:
             seen, part = self._facts.seen[name], self._facts.new.parts.get(name)
             is_job = part is not None and part.is_job
             if is_job and not self._deployment.is_canceled and any(run.is_starting for run in seen.runs.values()):
                 continue  # a migration is not interrupted
-            if name not in awaited or seen.active is not None or not all(map(seen.is_up, seen.runs)):
+            is_due = name not in awaited or seen.active is not None or not all(map(seen.is_up, seen.runs))
+            if is_due and self._has_storage(name):
                 self._undo(name, seen)
-        return self._step() if left else self._end()
+        if left:
+            return self._step()
+        if stuck:
+            failure = f"{self._release.failure}; the rollback of {', '.join(stuck[:5])} {ROLLBACK_STOPPED}"
+            releases = (*self._record.releases[:-1], replace(self._release, failure=failure))
+            self._record = replace(self._record, releases=releases)
+        return self._end()
+
+    def _is_stuck(self, name: str) -> bool:
+        """Whether the old version of a part has failed, and no service that it comes after has returned since."""
+        seen, old = self._facts.seen[name], self._facts.old.parts
+        last, part = seen.rollout, old.get(name)
+        if part is None or last is None or last.phase is not RolloutPhase.FAILED or last.goal != part.hash:
+            return False
+        has_newer = any(map(seen.is_up, _stale(part, seen)))
+        if not (has_newer or (last.kind is RolloutKind.GLOBAL and seen.differs(part))):
+            return False
+        others = (
+            self._progress.get(first)
+            for first in self._deployment.waits.get(name, ()) + part.after
+            if first in old and not old[first].is_job
+        )
+        has_news = any(one is not None and one.stage is Stage.RETURNED and one.since > last.ended for one in others)
+        return not has_news and not all(map(seen.is_up, last.failed))
 
     def _undo(self, name: str, seen: Seen) -> None:
         part, active = self._facts.old.parts.get(name), seen.active
+        edits: Sequence[Edit]
+        reached = Stage.BEGUN
         if seen.is_foreign or part is None:
-            self._change(name, self._deletions([name]), Stage.BEGUN, Stage.RETURNED)
+            edits, reached = self._deletions([name]), Stage.RETURNED
         elif not seen.hash and seen.runs:  # a destroyed template: its instances return one by one all the same
-            self._add([Put(name, part)])
+            edits = [Put(name, part)]
         elif active is not None:
-            leads_back = active.new == part.hash and active.phase is not RolloutPhase.WAITING
-            if not leads_back and active.phase is not RolloutPhase.ROLLING_BACK:
-                self._add([Revert(name)])
+            if active.goal == part.hash and active.phase is not RolloutPhase.WAITING:
+                return
+            edits = [Revert(name) if active.old == part.hash else Halt(name)]
         elif surplus := seen.surplus(part):
-            self._add([Delete(unit) for unit in surplus])
-        elif _needs_rollout(name, part, seen):  # whatever happens to it, it must not end with the new file
-            self._add([Roll(name, part, replace(part.policy, canary=0, monitor=0.0, on_failure="continue"))])
+            edits = [Delete(unit) for unit in surplus]
+        elif _needs_rollout(name, part, seen) and (name in seen.runs or _stale(part, seen)):
+            policy = replace(part.policy, canary=0, monitor=min(part.policy.monitor, TRIAL_S), on_failure="continue")
+            edits = [Roll(name, part, policy, is_undo=True)]
         else:
-            self._change(name, _puts(name, part, seen, part.is_job, retries=False), Stage.BEGUN, Stage.RETURNED)
+            edits, reached = _puts(name, part, seen, part.is_job, retries=False), Stage.RETURNED
+        self._change(name, edits, Stage.BEGUN, reached)
 
     # -- the step ---------------------------------------------------------------------------------
 
@@ -346,21 +498,20 @@ class _Turn:
         return True
 
     def _is_full(self) -> bool:
-        return len(self._edits) >= EDITS_MAX or self._chars >= EDIT_CHARS_MAX
+        has_halt = bool(self._edits) and isinstance(self._edits[-1], Halt)  # it takes many operations
+        return has_halt or len(self._edits) >= EDITS_MAX or self._chars >= EDIT_CHARS_MAX
 
     def _change(self, name: str, edits: Sequence[Edit], partly: Stage, wholly: Stage) -> None:
         """Add the edits of a part, and note the stage that they bring it to."""
         if not self._is_full() or not edits:
+            self._edited.add(name)
             self._progress[name] = Progress(wholly if self._add(edits) else partly, self._now)
 
     def _step(self) -> Step:
         return Step(replace(self._record, deployment=replace(self._deployment, progress=self._progress)), self._edits)
 
     def _end(self) -> Step:
-        releases = (*self._record.releases[:-1], replace(self._release, ended=self._now))
-        good = [release.number for release in releases if not release.failure][-RELEASES_KEPT:]
-        kept = tuple(one for one in releases if one.number in good or one in releases[-RELEASES_KEPT:])
-        return Step(replace(self._record, releases=kept, deployment=None), self._edits)
+        return Step(_ended(self._record, self._now), self._edits)
 
 
 def is_at_work(part: Part, seen: Seen) -> bool:
@@ -374,6 +525,19 @@ def _needs_rollout(name: str, part: Part, seen: Seen) -> bool:
     return is_running and seen.differs(part) and not part.is_job and not name.endswith(".timer")
 
 
+def _stale(part: Part, seen: Seen) -> list[str]:
+    """The units that have another file."""
+    return [unit for unit, run in seen.runs.items() if run.state.version != part.hash]
+
+
+def _stops(name: str, part: Part, seen: Seen) -> list[Edit]:
+    """The edits that give a part its file, and stop the units that run with another."""
+    units = dict.fromkeys([*_stale(part, seen), name])
+    return [
+        Put(unit, part, Desired.LOADED if unit in seen.runs and seen.runs[unit].is_launched else None) for unit in units
+    ]
+
+
 def _puts(name: str, part: Part, seen: Seen, skips: bool, retries: bool) -> list[Edit]:
     """The edits that give a part its file and start its units.  ``retries``: also those that have failed."""
     edits: list[Edit] = []
@@ -385,7 +549,8 @@ def _puts(name: str, part: Part, seen: Seen, skips: bool, retries: bool) -> list
         is_stale = run is None or run.state.version != part.hash
         is_down = run is None or not run.is_launched or (retries and run.state.failed)
         if unit in wanted and (is_stale or is_down):
-            again = part.is_job or (run is not None and run.state.failed)
+            # as a new run: the clean end of a stopped one would count as its completion
+            again = part.is_job or (run is not None and (run.state.failed or not run.is_launched))
             edits.append(Put(unit, part, Desired.LAUNCHED, again, skips))
         elif is_stale and run is not None and run.has_ended and not part.is_job:
             edits.append(Put(unit, part, Desired.LOADED))  # it must not start before its timer says so

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from ..records import RolloutPhase, RolloutRecord
 from ..unitfile.spec import UnitSpec
 from . import rollout
-from .rollout import Target
+from .census import Target
 
 _REQUIRES = ("Requires", "Requisite", "BindsTo", "StartRequires")
 

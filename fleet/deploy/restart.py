@@ -11,7 +11,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from ..records import Record, RunId
-from .rollout import Target
+from .census import Target
 
 #: :class:`RestartRecord` by template, or by the first of the other units.
 RESTARTS = b"/_argosy/restarts/"

@@ -1,7 +1,8 @@
 """Rollouts: how targets get a new version, decided one step at a time.
 
 :func:`step` gets the record of a rollout and the present state of its targets, and returns what to
-change next.  All that it remembers is in the record, so any leader can continue.  Pure.
+change next.  All that it remembers is in the record, so any leader can continue.  The record and the work of a step
+grow with the targets that are being changed or have failed, not with the others.  Pure.
 """
 
 from __future__ import annotations
@@ -9,18 +10,24 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
+from itertools import islice
 from typing import Any
 
 from msgspec.structs import replace
 
 from ..records import RolloutKind, RolloutPhase, RolloutPolicy, RolloutRecord
 from ..unitfile import names, syntax
+from .census import Census, Target
 
 Phase = RolloutPhase
 Policy = RolloutPolicy
 
 #: The maximum number of targets that are changed at once, and of surge instances.
 PARALLEL_MAX, SURGE_MAX = 1_000, 20
+#: The targets that a record names, unless it has more canaries.
+NAMED_MAX = 100
+#: The most seconds for which the first target of a rollback must be healthy before further healthy ones follow.
+TRIAL_S = 2.0
 
 _ORDERS = ("stop-first", "start-first")
 _ON_FAILURE = ("rollback", "pause", "continue")
@@ -63,22 +70,6 @@ def _value(key: str, value: str) -> Any:
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
-    """The present state of one target."""
-
-    version: str  # the hash of the file that it is to run
-    #: it runs that version, and is active and healthy, or has completed
-    well: bool
-    #: it failed with that version
-    failed: bool = False
-    reason: str = ""
-    #: when it became healthy, on the same clock as ``now``
-    since: float = 0.0
-    #: it has no machine, and ``reason`` says why
-    unplaced: bool = False
-
-
-@dataclass(frozen=True, slots=True)
 class Step:
     """What to do next: change targets to ``version``, and store the record."""
 
@@ -110,11 +101,13 @@ def begin(
 
     ``fetch``: the machines of the targets need an image before anything is changed.
     """
+    named = tuple(sorted(targets)[: max(NAMED_MAX, how.canary)])
     return RolloutRecord(
         old=old,
         new=new,
         kind=kind,
-        targets=tuple(sorted(targets)),
+        targets=named,
+        counts=(len(targets), 0) if len(named) < len(targets) else None,
         policy=how,
         phase=Phase.CANARY if how.canary and len(targets) > how.canary else Phase.ROLLING,
         resume="",
@@ -147,138 +140,214 @@ def step(
 ) -> Step:
     """Decide what to change next.
 
-    ``targets``: those that exist; one that has vanished is left out.  ``now``: seconds since 1970.
+    ``targets``: those that exist; a caller that takes many steps keeps a :class:`Census` of them.
+    ``now``: seconds since 1970.
     ``surge``: the instances that run beside them (start-first).
     ``images``: by target, why its machine cannot have the new image; empty once it has it, None while it fetches it.
     """
     if record.phase.is_over or record.phase in (Phase.PAUSED, Phase.WAITING):
         return Step(record)
-    beside = surge or {}
-    goal = record.old if record.phase is Phase.ROLLING_BACK else record.new
+    beside, census = surge or {}, targets if isinstance(targets, Census) else _count(record.goal, targets, now)
+    named = tuple(islice(census, max(NAMED_MAX, record.policy.canary)))
+    counts = (len(census), len(census) - len(census.todo)) if len(named) < len(census) else None
+    record = replace(record, targets=named, counts=counts)
     if record.again:
-        failed = [name for name, one in {**targets, **beside}.items() if one.failed and one.version == goal]
-        return Step(replace(record, again=False), restart=tuple(sorted(failed)))
-    if record.phase is Phase.ROLLING_BACK:
-        return _return(record, _survey(record, targets, goal, 0.0, now), now)
-    if record.fetch:
+        return _start_again(record, census, beside, now)
+    if record.fetch and record.phase is not Phase.ROLLING_BACK:
         return _fetch(record, images or {}, now)
-    return _advance(record, _survey(record, targets, goal, record.policy.monitor, now), beside, now)
+    survey = _Survey(record, census, beside if record.phase is not Phase.ROLLING_BACK else {}, now)
+    return _return(survey, now) if _is_return(record) else _advance(survey, now)
 
 
-@dataclass(frozen=True, slots=True)
+def _count(goal: str, targets: Mapping[str, Target], now: float) -> Census:
+    census = Census(goal)
+    for name, target in targets.items():
+        census.note(name, target, now)
+    return census
+
+
+def _is_return(record: RolloutRecord) -> bool:
+    return record.phase is Phase.ROLLING_BACK or record.is_undo
+
+
+def _start_again(record: RolloutRecord, census: Census, beside: Mapping[str, Target], now: float) -> Step:
+    failed = sorted(name for name in census.broken if census[name].failed)[:PARALLEL_MAX]
+    changed = record.changed | dict.fromkeys(failed, round(now, 3))
+    failed += [name for name, one in beside.items() if one.failed and one.version == record.goal]
+    return Step(replace(record, again=False, changed=changed), restart=tuple(failed))
+
+
 class _Survey:
-    """The existing targets, grouped by their progress."""
+    """Judges the targets that are being changed, and those that have become unhealthy since their change.
 
-    targets: dict[str, Target]
-    failures: dict[str, str]  # with the reasons
-    given_up: list[str]  # targets that failed, and were not healthy before either
-    settled: list[str]
-    moving: list[str]  # they have the version, and may become healthy
-    todo: list[str]
+    The deadline ends when a target is first healthy.  If it then moves or loses its machine, the rollout waits for it
+    for as long again, and goes on without it.
+    """
+
+    def __init__(self, record: RolloutRecord, census: Census, beside: Mapping[str, Target], now: float) -> None:
+        census.expire(now - record.policy.deadline)
+        self.record, self.census, self._beside, self._now = record, census, beside, now
+        self.is_proven = record.is_proven
+        self.changed: dict[str, float] = {}
+        self._healthy, self._ailing = set(record.healthy), set(record.ailing)
+        self._lost: dict[str, str] = {}  # those that fail in this step, with the reasons
+        for name, at in record.changed.items():
+            if (target := census.get(name)) is not None and target.version == census.goal:
+                self._follow(name, target, at)
+        for name, target in beside.items():
+            if target.version == census.goal:
+                self._has_failed(name, target, record.fetched if record.fetched is not None else record.began)
+        #: unhealthy targets that are not being changed; each counts against ``parallel``
+        self.recovering = self._survey_others() if record.phase is not Phase.ROLLING_BACK else []
+        self.failed = {*record.failed, *self._lost}
+        #: the new failures, except of targets that were unhealthy before their change
+        self.failures = {name: why for name, why in self._lost.items() if name not in self._ailing}
+
+    def _follow(self, name: str, target: Target, at: float) -> None:
+        if self._has_failed(name, target, at):
+            return
+        if target.well and self._now - max(target.since, at) >= _monitor(self.record, self.census):
+            self.is_proven = True
+        elif name not in self._healthy or name not in self.census.absent:
+            self.changed[name] = at
+
+    def _has_failed(self, name: str, target: Target, at: float) -> bool:
+        if target.well:
+            self._healthy.add(name)
+        is_excused = target.well or (target.is_pending and name in self._healthy)
+        if target.failed or (not is_excused and self._now - at > self.record.policy.deadline):
+            self._lost[name] = failure_of(target, self.record.policy)
+        return name in self._lost
+
+    def _survey_others(self) -> list[str]:
+        record, census = self.record, self.census
+        known = {*record.changed, *record.failed}
+        self._lost |= {name: failure_of(census[name], record.policy) for name in census.broken - known}
+        others = list(islice((name for name in census.recovering if name not in known), record.policy.parallel))
+        if record.is_proven:
+            return others
+        if len(self.changed) < PARALLEL_MAX:  # an earlier rollout gave them the version; they may never have run
+            self.changed |= dict.fromkeys(others, round(self._now, 3))
+        return []
+
+    @property
+    def waiting(self) -> list[str]:
+        """The targets that have the version, and are waited for."""
+        return [*self.changed, *self.recovering]
+
+    @property
+    def at_fault(self) -> list[str]:
+        """The targets that have failed so far, and were healthy before their change."""
+        return sorted(self.failed - self._ailing)
+
+    def surge_delay(self) -> str:
+        """Why no healthy target may be changed yet (start-first); empty if they may."""
+        if not self.record.surge or not self.census.todo or self.record.phase is Phase.ROLLING_BACK:
+            return ""
+        early = [
+            name
+            for name, one in self._beside.items()
+            if not one.well and name not in self.failed and not (one.is_pending and name in self._healthy)
+        ]
+        if self._beside and not early:
+            return ""
+        return f"starting {self.record.surge} more first" + (f": {_waiting(early, self._beside)}" if early else "")
+
+    def step(self, chosen: list[str], reason: str = "") -> Step:
+        """Change these targets."""
+        changed = self.changed | dict.fromkeys(chosen, round(self._now, 3))
+        ailing = self._ailing
+        if not _is_return(self.record):
+            ailing = (ailing & {*changed, *self.failed}) | {name for name in chosen if not self.census[name].well}
+        record = replace(
+            self.record,
+            changed=changed,
+            healthy=tuple(name for name in sorted(self._healthy) if name in self.changed or name in self._beside),
+            ailing=tuple(sorted(ailing)),
+            failed=tuple(sorted(self.failed)),
+            is_proven=self.is_proven,
+            reason=reason or self._progress(chosen),
+        )
+        return Step(record, tuple(chosen), self.census.goal)
+
+    def forgive(self) -> None:
+        """At the end: targets that have recovered, or are gone, have not failed."""
+        found = ((name, self.census.get(name) or self._beside.get(name)) for name in self.failed)
+        self.failed = {name for name, target in found if target is not None and not target.well}
+
+    def _progress(self, chosen: list[str]) -> str:
+        census = self.census
+        monitored = sum(census[name].well for name in self.changed)
+        left = monitored + sum(map(len, (census.todo, census.recovering, census.broken, census.absent)))
+        text = f"{len(census) - left} of {len(census)} are done"
+        if waiting := sorted([*self.waiting, *chosen]):
+            text += f"; {_waiting(waiting, census)}"
+        return text + (f"; failed: {_some(at_fault)}" if (at_fault := self.at_fault) else "")
 
 
-def _survey(record: RolloutRecord, targets: Mapping[str, Target], goal: str, monitor: float, now: float) -> _Survey:
-    there = {name: targets[name] for name in record.targets if name in targets}
-    changed = record.changed
-    reasons = {name: _failure(one, changed.get(name), goal, record.policy, now) for name, one in there.items()}
-    failed = {name: why for name, why in reasons.items() if why}
-    settled = [name for name, one in there.items() if _is_settled(one, changed.get(name), goal, monitor, now)]
-    return _Survey(
-        there,
-        {name: why for name, why in failed.items() if name not in record.ailing},
-        [name for name in record.ailing if name in failed],
-        settled,
-        [name for name, one in there.items() if one.version == goal and name not in settled and name not in failed],
-        [name for name, one in there.items() if one.version != goal],
-    )
-
-
-def _failure(target: Target, changed: float | None, goal: str, how: Policy, now: float) -> str:
-    """Why a target that was changed has failed; empty if it has not."""
-    if changed is None or target.version != goal:
-        return ""
+def failure_of(target: Target, how: Policy) -> str:
+    """What to say of a target that has failed, or has missed its deadline."""
     if target.failed:
         return target.reason or "it failed"
-    if not target.well and now - changed > how.deadline:
-        return f"it is not well {how.deadline:g} s after its change" + (f": {target.reason}" if target.reason else "")
-    return ""
+    return f"it did not become healthy within {how.deadline:g} s" + (f": {target.reason}" if target.reason else "")
 
 
-def _is_settled(target: Target, changed: float | None, goal: str, monitor: float, now: float) -> bool:
-    """Whether a target has been healthy with the version for long enough to continue."""
-    if target.version != goal or not target.well:
-        return False
-    return changed is None or now - max(target.since, changed) >= monitor
+def _monitor(record: RolloutRecord, census: Census) -> float:
+    """Seconds for which a changed target must be healthy."""
+    if not _is_return(record):
+        return record.policy.monitor
+    return min(record.policy.monitor, TRIAL_S) if census.todo and not record.is_proven else 0.0
 
 
 def monitored_for(record: RolloutRecord, targets: Mapping[str, Target], now: float) -> float | None:
     """Seconds until the next target has been healthy for long enough; None if none is being monitored."""
-    healthy = (
-        (one.since, record.changed[name]) for name, one in targets.items() if one.well and name in record.changed
-    )
-    left = (max(times) + record.policy.monitor - now for times in healthy)
+    found = ((targets.get(name), at) for name, at in record.changed.items())
+    left = (max(one.since, at) + record.policy.monitor - now for one, at in found if one is not None and one.well)
     return min((seconds for seconds in left if seconds > 0), default=None)
 
 
-def _advance(record: RolloutRecord, survey: _Survey, beside: Mapping[str, Target], now: float) -> Step:
+def _advance(survey: _Survey, now: float) -> Step:
     """Change more targets to the new version, as far as the policy allows."""
-    how, targets = record.policy, survey.targets
-    began = record.fetched if record.fetched is not None else record.began
-    reasons = {name: _failure(one, began, record.new, how, now) for name, one in beside.items()}
-    failures = survey.failures | {name: why for name, why in reasons.items() if why}
-    if failures and how.on_failure != "continue":
-        return Step(_stopped(record, failures))
-    if record.surge and any(name not in record.changed for name in targets):
-        early = [name for name, one in beside.items() if not one.well and name not in failures]
-        if early or not beside:
-            waiting = f": {_waiting(early, beside)}" if early else ""
-            return Step(replace(record, reason=f"starting {record.surge} more first{waiting}"))
-    todo, width = survey.todo, how.parallel
-    if record.phase is Phase.CANARY and targets:
-        first = list(targets)[: how.canary]
-        if all(name in survey.settled or name in survey.given_up or name in failures for name in first):
-            healthy = sum(name in survey.settled for name in first)
-            detail = f"{healthy} of {len(first)} canaries are healthy: promote, or roll back"
-            return Step(replace(record, phase=Phase.WAITING, reason=detail))
-        todo, width = [name for name in todo if name in first], how.canary
-    is_proven = record.overlaps and any(name in record.changed for name in survey.settled)
-    busy = [name for name in survey.moving if not (is_proven and targets[name].well)]
-    chosen = todo[: max(0, width - len(busy))]
-    ailing = [name for name in chosen if not targets[name].well and name not in record.ailing]
-    record = replace(
-        record,
-        ailing=(*record.ailing, *ailing),
-        changed=record.changed | dict.fromkeys(chosen, round(now, 3)),
-        reason=_progress(survey, [*survey.moving, *chosen], failures),
-    )
-    if not todo and not survey.moving:
-        failed = tuple(sorted({*failures, *survey.given_up}))
-        record = replace(record, phase=Phase.DONE, ended=round(now, 3), failed=failed)
-    return Step(record, tuple(chosen), record.new)
+    record, census, how = survey.record, survey.census, survey.record.policy
+    if survey.failures and how.on_failure != "continue":
+        return Step(_stopped(record, survey.failures))
+    if delay := survey.surge_delay():
+        return survey.step([], delay)
+    todo, width, waiting = list(islice(census.todo, how.parallel)), how.parallel, survey.waiting
+    if record.phase is Phase.CANARY and census:
+        first = record.targets[: how.canary]
+        todo, width = [name for name in first if name in census.todo], how.canary
+        if not todo and set(waiting).isdisjoint(first):
+            detail = f"{sum(census[name].well for name in first)} of {len(first)} canaries are healthy"
+            return Step(replace(survey.step([], f"{detail}: promote, or roll back").record, phase=Phase.WAITING))
+    if not todo and not waiting:
+        survey.forgive()
+        return Step(replace(survey.step([]).record, phase=Phase.DONE, ended=round(now, 3)), version=record.new)
+    busy = [name for name in waiting if not (record.overlaps and survey.is_proven and census[name].well)]
+    return survey.step(todo[: max(0, width - len(busy))])
 
 
-def _return(record: RolloutRecord, survey: _Survey, now: float) -> Step:
-    """Roll targets back to the old version; failing ones at once, because they serve nobody."""
-    moving = [name for name in survey.moving if name in record.changed]  # the others were not healthy before either
-    down = [name for name in survey.todo if not survey.targets[name].well]
-    working = [name for name in survey.todo if name not in down]
-    chosen = [*down, *working[: max(0, record.policy.parallel - len(moving))]]
-    if survey.todo or moving:
-        changed = record.changed | dict.fromkeys(chosen, round(now, 3))
-        reason = _progress(survey, [*moving, *chosen], survey.failures)
-        return Step(replace(record, changed=changed, reason=reason), tuple(chosen), record.old)
-    failures = sorted(survey.failures)
-    detail = "; the version before does not work either: " + ", ".join(failures) if failures else ""
-    return Step(
-        replace(
-            record,
-            phase=Phase.FAILED if failures else Phase.ROLLED_BACK,
-            ended=round(now, 3),
-            failed=tuple(sorted({*failures, *survey.given_up})),
-            reason=record.cause + detail,
-        ),
-        version=record.old,
-    )
+def _return(survey: _Survey, now: float) -> Step:
+    """Roll targets back: unhealthy ones at once, because they serve nobody, and others while the version works."""
+    record, census, waiting = survey.record, survey.census, survey.waiting
+    chosen = list(islice(census.down, max(0, PARALLEL_MAX - len(waiting))))
+    is_broken = any(name not in census or not census[name].unplaced for name in survey.at_fault)
+    delay = "" if is_broken else survey.surge_delay()
+    if not is_broken and not delay and len(chosen) == len(census.down):
+        room = record.policy.parallel - len(waiting) if survey.is_proven else 1 - len(waiting) - len(chosen)
+        chosen += islice((name for name in census.todo if name not in census.down), max(0, room))
+    if chosen or waiting or delay:
+        return survey.step(chosen, delay)
+    if not census.todo:
+        survey.forgive()
+    phase, reasons = Phase.ROLLED_BACK if record.phase is Phase.ROLLING_BACK else Phase.DONE, [record.cause]
+    if at_fault := survey.at_fault:
+        phase = Phase.FAILED
+        reasons.append(f"the version before does not work either: {_some(at_fault)}")
+    if census.todo:
+        reasons.append(f"{len(census.todo)} of {len(census)} are healthy with the newer one, and keep it")
+    ended = survey.step([], "; ".join(filter(None, reasons))).record
+    return Step(replace(ended, phase=phase, ended=round(now, 3)), version=census.goal)
 
 
 def _fetch(record: RolloutRecord, images: Mapping[str, str | None], now: float) -> Step:
@@ -307,7 +376,14 @@ def _stopped(record: RolloutRecord, failures: Mapping[str, str]) -> RolloutRecor
 
 def back(record: RolloutRecord, why: str) -> RolloutRecord:
     """Begin a rollback to the old version."""
-    return replace(record, phase=Phase.ROLLING_BACK, cause=why, reason=why, changed={})
+    return replace(
+        record, phase=Phase.ROLLING_BACK, cause=why, reason=why, changed={}, healthy=(), failed=(), is_proven=False
+    )
+
+
+def halt(record: RolloutRecord, why: str, now: float) -> RolloutRecord:
+    """End a rollout where it is; each target keeps the version that it has."""
+    return replace(record, phase=Phase.FAILED, reason=why, failed=(), ended=round(now, 3))
 
 
 def pause(record: RolloutRecord, why: str) -> RolloutRecord:
@@ -347,12 +423,3 @@ def _waiting(units: list[str], targets: Mapping[str, Target]) -> str:
     """The units that a rollout waits for, and why the first that has no machine has none."""
     stuck = next((name for name in units if targets[name].unplaced), "")
     return f"waiting for {_some(units)}" + (f" ({stuck}: {targets[stuck].reason})" if stuck else "")
-
-
-def _progress(survey: _Survey, waiting: list[str], failures: Mapping[str, str]) -> str:
-    text = f"{len(survey.settled)} of {len(survey.targets)} are done"
-    if waiting:
-        text += f"; {_waiting(waiting, survey.targets)}"
-    if failures:
-        text += f"; failed: {', '.join(sorted(failures)[:5])}"
-    return text

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import lru_cache
 
 from ..container.section import ContainerSpec
@@ -81,7 +81,7 @@ def enclosing(storage: str) -> Iterator[str]:
     yield from filter(None, ("/".join(parts[:depth]) for depth in range(1, len(parts))))
 
 
-def beyond(mine: Iterable[str], others: Collection[str]) -> list[str]:
+def beyond(mine: Iterable[str], others: Iterable[str]) -> list[str]:
     """Those of ``mine`` that are not within any of ``others``."""
     known = set(others)
     return [storage for storage in mine if known.isdisjoint(enclosing(storage))]
@@ -92,6 +92,22 @@ def common(mine: Collection[str], others: Collection[str]) -> list[str]:
     if not mine or not others:
         return []
     return sorted(set(mine).difference(beyond(mine, others)) | set(others).difference(beyond(others, mine)))
+
+
+def matches(first: Mapping[str, Iterable[str]], second: Mapping[str, Iterable[str]]) -> list[tuple[str, str, str]]:
+    """Each pair of different owners, one from either mapping, with each piece of storage that is within both."""
+    found = {*_within(first, second), *((one, other, storage) for other, one, storage in _within(second, first))}
+    return sorted(match for match in found if match[0] != match[1])
+
+
+def _within(inner: Mapping[str, Iterable[str]], outer: Mapping[str, Iterable[str]]) -> Iterator[tuple[str, str, str]]:
+    owners: dict[str, list[str]] = {}
+    for owner, pieces in outer.items():
+        for storage in pieces:
+            owners.setdefault(storage, []).append(owner)
+    for name, pieces in inner.items():
+        for storage in pieces:
+            yield from ((name, owner, storage) for path in enclosing(storage) for owner in owners.get(path, ()))
 
 
 def surge_warning(spec: UnitSpec, content: str, count: int, order: str) -> str:

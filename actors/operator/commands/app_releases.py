@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
-from fleet.apps import identity, parts, release, storage
+from fleet.apps import handover, identity, parts, release, storage
 from fleet.apps.adoption import Adoption
 from fleet.apps.backups.tasks import RestoreRecord
 from fleet.apps.data_search import Copy, Search
@@ -31,12 +31,13 @@ from fleet.apps.records import (
     release_key,
 )
 from fleet.apps.restart_with import stamped
-from fleet.records import key_of
+from fleet.records import RolloutPhase, key_of
 from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements, lasting_refusal
 from fleet.unitfile import diff, names, parser
 from fleet.unitfile.dialect import unmarked
-from fleet.version import HAS_APPLICATIONS
+from fleet.version import HAS_APPLICATIONS, REPAIRS_RELEASES
 from fleet.volumes.usage import Volumes
+from fleet.volumes.writes import surge_warning
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader.inventory import placements
@@ -46,6 +47,7 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..pace import Pace
 from ..verbs.app import DeployArguments, RollbackArguments
+from . import handovers
 from .app_data import homes_transaction, plan_data
 from .app_records import catch_up, contents, find_app, unit_states
 from .app_tasks import refuse_during_restore
@@ -99,16 +101,21 @@ class _Draft:
     @property
     def is_new(self) -> bool:
         """Whether it takes a new release: it changes something, and is not the one that is being deployed."""
-        return bool(self.changes) and (self.record is None or self.record.deployment is None)
+        return bool(self.changes) and not _is_deploying(self.record)
 
     @property
     def number(self) -> int:
         """The release that has these contents, or will have."""
         if self.record is None:
             return 1
-        if self.is_new or self.record.deployment is not None:
+        if self.is_new or _is_deploying(self.record):
             return self.record.releases[-1].number + self.is_new
         return self.record.current
+
+
+def _is_deploying(record: AppRecord | None) -> bool:
+    """Whether the newest release is on its way to become live.  One that is being rolled back blocks no other."""
+    return record is not None and record.deployment is not None and not record.releases[-1].failure
 
 
 async def plan(call: Call, args: DeployArguments) -> AppPlan:
@@ -234,6 +241,9 @@ async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tup
         for unit, part in new.parts.items()
         if names.parse(unit).is_template and not part.units and part.replicas is None and not part.is_job
     )
+    for unit, spec in files.services.items():
+        part = new.parts[unit]
+        files.warnings.extend(filter(None, [surge_warning(spec, part.content, len(part.units), part.policy.order)]))
     return files, new
 
 
@@ -265,19 +275,14 @@ async def _draft(
     await parse_related(call, fleet.stored_units(), [])
     record, known = fleet.find(AppRecord, APPS, name), fleet.stored_units()
     old = contents(fleet, name, record.current if record is not None else 0)
-    seen = unit_states(fleet).seen(name, {*new.parts, *old.parts})
+    left = record.releases[-1].changes if record is not None and record.releases[-1].failure else {}
+    seen = unit_states(fleet).seen(name, {*new.parts, *old.parts, *left})
     revision = fleet.items(APPS)[key_of(APPS, name)].mod if record is not None else 0
     changes = parts.changes(new, old, seen)
-    if record is not None and record.deployment is not None:
-        newest = record.releases[-1]
-        if record.deployment.phase is Phase.REMOVING:
-            raise Failed(f"{name} is being removed; try again when 'argosy app list' no longer shows it")
-        if newest.failure or contents(fleet, name, newest.number) != new:
-            how = "wait for it" if newest.failure else f"wait for it, or undo it with 'argosy app rollback {name}'"
-            raise Failed(
-                f"release {newest.number} of {name} is being {'undone' if newest.failure else 'deployed'}; {how}"
-            )
-        return _Draft(name, record, revision, new, seen, newest.changes)
+    _refuse_during_deployment(fleet, name, record, new)
+    if record is not None and _is_deploying(record):
+        return _Draft(name, record, revision, new, seen, record.releases[-1].changes)
+    is_repair = record is not None and record.deployment is not None
     if record is None and len(fleet.items(APPS)) >= APPS_MAX:
         raise Failed(f"apps_max: a cluster has at most {APPS_MAX} applications")
     for unit in new.parts:
@@ -285,23 +290,44 @@ async def _draft(
             if unit in known and (owner := unit_states(fleet).owner(unit)):
                 raise Failed(f"{unit} belongs to the application {owner}; rename the service, or choose another --name")
             raise Failed(f"{unit} exists, and does not belong to {name}; destroy it, or choose another --name")
-        if (active := seen[unit].active) is not None:
+        active = seen[unit].active
+        if (
+            active is not None
+            and not is_repair
+            and (active.phase is not RolloutPhase.ROLLING_BACK or fleet.older_machines(REPAIRS_RELEASES))
+        ):
             raise Failed(f"{unit} is being rolled out ({active.phase}); see 'argosy unit rollout {unit}'")
         if unit not in changes and (unit not in old.parts or old.parts[unit] != new.parts[unit]):
             changes[unit] = Change.UPDATE  # it was given this file by hand, and the release takes note of that
     refuse_other_names(known, files)
-    warnings = refuse_cycles(known, files)
+    changing = handover.pending(new, old, seen)
+    handovers.refuse_older_machines(fleet, changing)
+    warnings = refuse_cycles(known, files) + handover.warnings(changing)
     files.warnings.extend(warning for warning in warnings if warning not in files.warnings)
     if call.keeps_rights:
         await check_release(call, name, new, [unit for unit in changes if unit in new.parts])
     claiming = {unit: part.content for file, part in new.parts.items() for unit in (file, *part.units)}
     own = {unit for file, one in seen.items() if not one.is_foreign for unit in (file, *one.runs)}
     reservation = await reserve(call, claiming, own) if changes else None
-    waits = parts.order(new, changes, seen, is_first=record is None or not record.current)
+    waits = parts.order(new, changes, seen, record is None or not record.current, {one.giver for one in changing})
     given = [unit for unit in waits if changes[unit] in (Change.CREATE, Change.UPDATE) and not is_timer(unit)]
     machines = await _qualified(call, {unit: new.parts[unit] for unit in given}, volumes)
     data = await plan_data(call, name, new, old, search) if changes else Adoption()
     return _Draft(name, record, revision, new, seen, changes, reservation, waits, machines, data)
+
+
+def _refuse_during_deployment(fleet: FleetMirror, name: str, record: AppRecord | None, new: Contents) -> None:
+    """Raise :class:`Failed` unless a release is the one that is being deployed, or may replace its rollback."""
+    if record is None or record.deployment is None:
+        return
+    newest = record.releases[-1]
+    busy = f"release {newest.number} of {name} is being"
+    if record.deployment.phase is Phase.REMOVING:
+        raise Failed(f"{name} is being removed; try again when 'argosy app list' no longer shows it")
+    if newest.failure and (older := fleet.older_machines(REPAIRS_RELEASES)):
+        raise Failed(f"{busy} undone; wait for it, or upgrade {', '.join(older[:5])} to Argosy {REPAIRS_RELEASES}")
+    if not newest.failure and contents(fleet, name, newest.number) != new:
+        raise Failed(f"{busy} deployed; wait for it, or end it with 'argosy app rollback {name} --no-block'")
 
 
 async def _qualified(call: Call, given: Mapping[str, Part], volumes: Volumes | None) -> dict[str, list[str]]:
@@ -354,12 +380,15 @@ async def _begin(
         entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores)
         if request is not None:
             entry = replace(entry, who=request.who, backup=request.backup)
-        begun = release.begin(draft.record, entry, draft.waits, _fetch_on(call.fleet, draft, answer.rows))
+        rolling_back = [unit for unit, one in draft.seen.items() if one.active is not None and not one.is_foreign]
+        begun = release.begin(draft.record, entry, draft.waits, _fetch_on(call.fleet, draft, answer.rows), rolling_back)
         key = key_of(APPS, name)
         begun = replace(begun, checkout=checkout or begun.checkout)
         guards, steps = homes_transaction(call, draft.data)
         guards += [commands.modified_at(key, draft.revision)]
         steps += [commands.put(key, begun.dump()), commands.put(release_key(name, draft.number), new.dump())]
+        dropped = draft.record.kept - begun.kept if draft.record is not None else set()
+        steps += [commands.delete(release_key(name, number)) for number in sorted(dropped)]
         if draft.reservation is not None:
             guards, steps = [*guards, draft.reservation.guard], [*steps, draft.reservation.step]
         if revision := await call.transaction(guards, steps):

@@ -239,7 +239,7 @@ def _about_stage(unit: str, stage: str, deployment: Deployment, seen: Seen, part
     if stage == "rolling-back" and part.is_job and any(run.is_starting for run in seen.runs.values()):
         return "the job is not interrupted; 'argosy app rollback' stops it"
     for name, run in seen.runs.items() if stage in ("starting", "updating") else ():
-        if run.is_ailing and run.is_launched:
+        if (run.is_ailing or run.is_held) and run.is_launched:
             return f"{name}: " * (name != unit) + run.state.reason
     return seen.active.reason if seen.active is not None else ""
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import dataclasses
 import hashlib
 import re
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -14,6 +16,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
+from fleet.apps import handover
 from fleet.apps.records import owner_of
 from fleet.deploy import pruning
 from fleet.records import ROLLOUTS, UNITS, Desired, Origin, RolloutPhase, UnitRecord, VolumeCopy, key_of, name_in
@@ -21,6 +24,7 @@ from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements
 from fleet.unitfile import diff, names, parser, readings
 from fleet.unitfile.dialect import unmarked
+from fleet.volumes.writes import surge_warning
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
@@ -31,6 +35,7 @@ from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
 from ..pace import Pace
 from ..verbs.deploy import ApplyArguments, PlanArguments
+from . import handovers
 from .edits import (
     CheckedFiles,
     Edits,
@@ -109,6 +114,7 @@ class ApplyPlan:
     origin: Origin  # with its application; without a place if the units keep the origins that they have
     warnings: list[str]
     gates: dict[str, Gate]  # by unit or template
+    givers: tuple[str, ...] = ()  # those that give up storage, and get their files before anything is started
 
     def names(self, *changes: str) -> list[str]:
         """The units with these changes."""
@@ -176,7 +182,43 @@ async def _make(call: Call, args: PlanArguments) -> ApplyPlan:
         if (gate := gates.get(row.unit)) is not None and gate.jobs and not row.reason:
             row.reason = f"after {', '.join(gate.jobs)}"
     origin = replace(origin, application=verdict.application)
-    return ApplyPlan(rows, token, files, timed, counts, seen, origin, warnings, gates)
+    for unit, spec in specs.items():
+        if spec.update.order == "start-first":
+            count = counts[unit] if unit in counts else len(units.instances(unit))
+            warnings += filter(None, [surge_warning(spec, files[unit], count, spec.update.order)])
+    made = ApplyPlan(rows, token, files, timed, counts, seen, origin, warnings, gates)
+    return await _with_handovers(call, stored, made, verdict, _origin(args))
+
+
+async def _with_handovers(
+    call: Call, stored: StoredVersions, made: ApplyPlan, verdict: pruning.Verdict, origin: Origin
+) -> ApplyPlan:
+    """Add the storage that changes hands to a plan; raises :class:`Failed` if its old writer would run on."""
+    known, destroyed, gone = stored.units, set(made.names("destroy")), set(verdict.gone)
+    change = await handovers.StorageChange.of(call, stored, made.files, [*destroyed, *gone, *verdict.kept])
+    changing, warnings = [], dict[str, str]()
+    for one in change.handovers():
+        if one.giver in made.files or one.giver in destroyed:
+            changing.append(one)
+            continue
+        theirs = known[one.giver].record.origin if one.giver in known else None
+        text = f"{one.taker} would write to {one.storage} beside {one.giver}, whose file is not among these"
+        if not origin.listed and (one.giver in gone or (theirs is not None and theirs.place == origin.place)):
+            raise Failed(f"{text}; nothing was changed. Add --prune to replace it, or its file to run both")
+        warnings[one.taker] = text
+    handovers.refuse_older_machines(call.fleet, changing)
+    # a unit is started with the file that it has, and another one may have that file's storage by now
+    stopped = [
+        unit for unit in made.names("create", "start", "update") if "@." not in unit and not known.launched([unit])
+    ]
+    starting = Counter(unit if unit in made.files else names.parse(unit).template for unit in stopped)
+    givers = sorted({*(one.giver for one in changing if one.giver in made.files), *filter(change.lost, starting)})
+    for name in givers:
+        if jobs := made.gates.get(name, NO_GATE).jobs:
+            raise Failed(f"{name} gives up storage, and so cannot wait for {min(jobs)}; apply that job first")
+    at_once = handovers.check_at_once(known, givers, sum(starting[name] for name in givers))
+    notes = [*made.warnings, *warnings.values(), *handover.warnings(changing), *at_once]
+    return dataclasses.replace(made, warnings=notes, givers=tuple(givers))
 
 
 async def _check_routes(call: Call, rows: list[PlanRow], files: dict[str, str], units: StoredUnits) -> None:
@@ -209,7 +251,7 @@ def _file_row(stored: StoredVersions, unit: str, content: str) -> PlanRow:
         return PlanRow(unit, "none", reason=f"its rollout is {active.phase}: {active.reason}")
     instances = stored.units.instances(unit) if names.parse(unit).is_template else []
     behind = [name for name in instances if stored.units[name].record.hash != digest]
-    if old.hash == digest:
+    if old.hash == digest and (old.next is None or active is not None):
         return (
             PlanRow(unit, "update", reason=f"{len(behind)} instances have another version")
             if behind
@@ -374,16 +416,20 @@ async def apply(call: Call, args: ApplyArguments) -> Applied:
     def edit(units: StoredUnits, left: list[str]) -> Edits:
         for unit in left:
             check(made.seen[unit].record == _wanted(units, unit))
-        return _edits(made, _group(args), units, left)
+        return _edits(made, _group(args), units, left, starts=not made.givers)
 
     def update(stored: StoredVersions, unit: str) -> PlannedChange[Begun]:
         check(made.seen[unit].rollout == stored.revision(ROLLOUTS, unit))  # else somebody rolls it out, or did
         return begin(stored, unit, made.files[unit], None, call.wall(), gate=made.gates.get(unit, NO_GATE))
 
     check(args.plan == made.token)
-    units = sorted({*made.files, *made.names("create", "start", "destroy")})
-    await call.fleet.catch_up(UNITS, await change_units(call, units, edit))
-    updated = in_order({*made.names("update"), *made.gates}, made.gates)
+    units = sorted({*made.files, *made.names("create", "start")})
+    destroyed = sorted(made.names("destroy"))  # first, because new units may get their storage
+    await call.fleet.catch_up(UNITS, await change_units(call, list(dict.fromkeys(destroyed + units)), edit))
+    if made.givers:
+        await handovers.replace_at_once(call, {name: made.files[name] for name in made.givers})
+        await call.fleet.catch_up(UNITS, await change_units(call, units, partial(_edits, made, _group(args))))
+    updated = in_order({*made.names("update"), *made.gates}.difference(made.givers), made.gates)
     begun = [await transact(call, partial(update, unit=unit)) for unit in updated]
     rollouts = [one.unit for one in begun if one.change == "rollout"]
     held = _held(made)  # clients start the units that have a machine
@@ -396,8 +442,11 @@ def _held(made: ApplyPlan) -> set[str]:
     return {unit for gate in made.gates.values() for unit in gate.launches}
 
 
-def _edits(made: ApplyPlan, group: str, units: StoredUnits, left: Iterable[str]) -> Edits:
-    """The steps that create, start and destroy units; new files of known units come later."""
+def _edits(made: ApplyPlan, group: str, units: StoredUnits, left: Iterable[str], starts: bool = True) -> Edits:
+    """The steps that create, start and destroy units; new files of known units come later.
+
+    Without ``starts``, the units that are to be started are only loaded.
+    """
     edits: Edits = {}
     destroyed, held = set(made.names("destroy")), _held(made)
     for unit in left:
@@ -409,13 +458,14 @@ def _edits(made: ApplyPlan, group: str, units: StoredUnits, left: Iterable[str])
         stored = units[unit].record if unit in units else None
         record = stored or _created(made, units, unit)
         runs = not names.parse(unit).is_template and unit not in made.timed
+        waits = unit in held or (runs and not starts and record.desired is not Desired.LAUNCHED)
         if not _is_of_application(units, unit):
             origin = made.origin if made.origin.place else record.origin if record.set == group else None
             record = replace(record, set=group, origin=origin)
         changed = replace(
             record,
             replicas=made.counts.get(unit, record.replicas),
-            desired=Desired.LOADED if unit in held else Desired.LAUNCHED if runs else record.desired,
+            desired=Desired.LOADED if waits else Desired.LAUNCHED if runs else record.desired,
         )
         if changed != stored:
             edits[unit] = commands.put(key, changed.dump())

@@ -9,9 +9,11 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from brain import commands
+from fleet.apps import handover
 from fleet.deploy import rollout
 from fleet.records import ROLLOUTS, RolloutKind, RolloutPhase, RolloutRecord, UnitVersion, key_of, name_in
 from fleet.unitfile import names
+from fleet.volumes.writes import surge_warning
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -20,6 +22,7 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..rights import check_change
 from ..verbs.deploy import RollbackArguments, RolloutArguments, UpdateArguments
+from . import handovers
 from .edits import check_files, new_meanings, parse_related, refuse_cycles, refuse_many_instances, refuse_other_names
 from .route_claims import reserve
 from .shipped import require_stored
@@ -77,9 +80,24 @@ async def update(call: Call, args: UpdateArguments) -> Updated:
         return _give_up(stored, planned) if planned.answer.change == "none" else planned
 
     known = call.fleet.stored_units()
-    targets = {name: files[unit] for unit in files for name in (unit, *known.instances(unit))}
+    instances = {unit: known.instances(unit) for unit in files}
+    targets = {name: files[unit] for unit in files for name in (unit, *instances[unit])}
     await reserve(call, targets, updated=targets.keys())  # no rollout begins if a later one would be refused
-    return Updated([await transact(call, partial(change, unit=unit)) for unit in sorted(files)], warnings)
+    for unit, spec in checked.services.items():
+        warnings += filter(None, [surge_warning(spec, files[unit], len(instances[unit]), (how or spec.update).order)])
+    before = await read_stored(call)
+    changing = (await handovers.StorageChange.of(call, before, files)).handovers()
+    givers = {one.giver: files[one.giver] for one in changing}
+    handovers.refuse_older_machines(call.fleet, changing)
+    warnings += handover.warnings(changing) + handovers.check_at_once(known, givers)
+    for unit in files if givers else ():
+        change(before, unit)  # raises what would prevent a part of the handover
+    await handovers.replace_at_once(call, givers)
+    begun = [
+        Begun(unit, "replaced") if unit in givers else await transact(call, partial(change, unit=unit))
+        for unit in sorted(files)
+    ]
+    return Updated(begun, warnings)
 
 
 def _give_up(stored: StoredVersions, planned: PlannedChange[Begun]) -> PlannedChange[Begun]:
@@ -113,7 +131,10 @@ async def roll_back(call: Call, args: RollbackArguments) -> Begun:
         begun = begin(stored, unit, version.content, None, call.wall())
         return PlannedChange(replace(begun.answer, to=version.hash), begun.guards, begun.steps, begun.files)
 
-    await require_stored(call, change(await read_stored(call)).files.values())
+    before = await read_stored(call)
+    if (content := change(before).files.get(unit)) is not None:
+        await require_stored(call, [content])
+        await handovers.refuse_taken(call, before, unit, content)
     return await transact(call, change)
 
 
@@ -173,7 +194,10 @@ def list_rollouts(call: Call, _: Arguments) -> list[RolloutRow]:
 
 
 def _row(fleet: FleetMirror, unit: str, record: RolloutRecord) -> RolloutRow:
-    if record.kind is RolloutKind.GLOBAL:
+    targets = len(record.targets)
+    if record.counts is not None:
+        targets, changed = record.counts
+    elif record.kind is RolloutKind.GLOBAL:
         stored = fleet.unit(unit)
         following = stored.next if stored is not None else None
         changed = len(following.machines) if following is not None else 0
@@ -187,7 +211,7 @@ def _row(fleet: FleetMirror, unit: str, record: RolloutRecord) -> RolloutRow:
         record.phase,
         record.old,
         record.new,
-        len(record.targets),
+        targets,
         changed,
         record.reason,
         record.failed,

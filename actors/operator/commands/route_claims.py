@@ -14,9 +14,9 @@ from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item, Store, prefix_end
 from fleet.apps.records import APPS, AppRecord, Contents, release_key
-from fleet.ingress.claims import MARK, Claim, claims_of, conflict, family
+from fleet.ingress.claims import MARK, Claim, claims_of, conflict
 from fleet.ingress.records import CONFIG, LAST_CLAIM
-from fleet.records import ROLLOUTS, UNITS, VERSIONS, RolloutRecord, key_of, load_versions, name_in
+from fleet.records import ROLLOUTS, UNITS, VERSIONS, RolloutKind, RolloutRecord, key_of, load_versions, name_in
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import BadRequest
 
@@ -80,7 +80,7 @@ def _releases(store: Store) -> list[Item]:
     return [store.live[key] for key in keys if key in store.live and MARK.encode() in store.live[key].value]
 
 
-async def _held(snapshot: _Snapshot, pace: Pace) -> list[Claim]:
+async def _held(snapshot: _Snapshot, known: StoredUnits, pace: Pace) -> list[Claim]:
     """The claims of the stored units, and of both sides of each rollout and release, which may end with either."""
     held: list[Claim] = []
     for key, item in snapshot.units.items():
@@ -89,7 +89,7 @@ async def _held(snapshot: _Snapshot, pace: Pace) -> list[Claim]:
     for name, item, versions in snapshot.rollouts:
         rollout = RolloutRecord.load(item.value)
         if not rollout.phase.is_over:
-            units = sorted({name, *(target for target in rollout.targets if family(target) == name)})
+            units = [name, *(known.instances(name) if rollout.kind is RolloutKind.TEMPLATE else ())]
             files = [kept.content for kept in load_versions(versions.value) if kept.hash in (rollout.old, rollout.new)]
             for unit, content in ((unit, content) for unit in units for content in files):
                 held += claims_of(unit, content)
@@ -118,7 +118,7 @@ async def reserve(
     snapshot = await call.read(_snapshot)
     # a unit that gets a claim from now on has it from a rollout or release of the snapshot, or ends the reservation
     snapshot.units.update(await in_parts(call.actor, partial(call.read, linearizable=False), UNITS, _with_routes))
-    held = [claim for claim in await _held(snapshot, pace) if claim.unit not in gone]
+    held = [claim for claim in await _held(snapshot, call.fleet.stored_units(), pace) if claim.unit not in gone]
     if reason := conflict(held, new, updated):
         raise BadRequest(reason)
     return Reservation(snapshot.revision)

@@ -38,7 +38,7 @@ from .route_claims import CLAIM_TRIES, reserve
 
 #: The most versions of a unit that are retained, and their bytes; the newest two are always retained.
 VERSIONS_KEPT, VERSIONS_BYTES_MAX = 10, 256 * 1024
-#: The most stopped units whose files are replaced in one transaction.
+#: The most units whose files are replaced in one transaction.
 AT_ONCE_MAX = 50
 
 T = TypeVar("T")
@@ -151,10 +151,12 @@ def begin(
     now: float,
     of_release: bool = False,
     gate: Gate = NO_GATE,
+    is_undo: bool = False,
 ) -> PlannedChange[Begun]:
     """Bring a unit, or the instances of a template, to a new file; by a rollout if any of them is started.
 
     ``of_release``: the machines have the image, and instances with a health check are monitored side by side.
+    ``is_undo``: it is the file that a failed release returns to.
     """
     if unit not in stored.units:
         raise Missing(f"unknown unit {unit}; submit its file first")
@@ -164,15 +166,14 @@ def begin(
     targets = stored.units.instances(unit) if is_template else [unit]
     active = stored.active(unit)
     if active is None:
-        if not gate.launches and all(stored.units[name].record.hash == digest for name in (unit, *targets)):
+        records = (stored.units[name].record for name in (unit, *targets))
+        if not gate.launches and all(one.hash == digest and one.next is None for one in records):
             return PlannedChange(Begun(unit, "none"), [], [])
     elif active.new == digest and active.phase is not RolloutPhase.ROLLING_BACK:
         return PlannedChange(Begun(unit, "under way"), [], [])
-    kept = commands.put(key_of(VERSIONS, unit), dump_list(with_version(stored, unit, digest, content, now)))
-    guards = [stored.guard(ROLLOUTS, unit), stored.guard(VERSIONS, unit)]
     is_at_rest = not stored.units.launched(targets) and not gate.launches
     if spec is None or (is_at_rest and len(targets) <= AT_ONCE_MAX):
-        return _replace_files(stored, unit, targets, content, now, guards, kept)
+        return replace_files(stored, unit, content, now)
     policy = how or spec.update
     if policy.order == "start-first" and not is_template:
         raise BadRequest(f"{unit}: order start-first is for templates; there is one copy of a unit at a time")
@@ -181,36 +182,43 @@ def begin(
     record = rollout.begin(old, digest, targets, policy, now, kind, fetch=spec.container is not None)
     record = replace(record, jobs=dict(gate.jobs), launches=gate.launches, skips_old=gate.skips_old)
     if of_release:
-        record = replace(record, fetch=False, overlaps=spec.is_checked)
+        record = replace(record, fetch=False, overlaps=spec.is_checked, is_undo=is_undo, again=is_undo)
     over = _surge_left(stored, unit, active) - set(surge_names(unit, record))
+    guards, kept = _new_version(stored, unit, content, now)
     steps = [commands.put(key_of(ROLLOUTS, unit), record.dump()), kept]
     steps += [commands.delete(key_of(UNITS, name)) for name in sorted(over)]
     return PlannedChange(Begun(unit, "rollout"), guards, steps, dict.fromkeys([unit, *targets], content))
 
 
-def _replace_files(
-    stored: StoredVersions,
-    unit: str,
-    targets: list[str],
-    content: str,
-    now: float,
-    guards: list[Compare],
-    kept: Operation,
-) -> PlannedChange[Begun]:
-    """Give units that do not run their new file at once; a rollout that is under way ends."""
-    units = sorted({unit, *targets})
+def _new_version(stored: StoredVersions, unit: str, content: str, now: float) -> tuple[list[Compare], Operation]:
+    """The conditions that nobody else gives a unit a file, and the step that keeps this one among its versions."""
+    versions = with_version(stored, unit, parser.content_hash(content), content, now)
+    guards = [stored.guard(ROLLOUTS, unit), stored.guard(VERSIONS, unit)]
+    return guards, commands.put(key_of(VERSIONS, unit), dump_list(versions))
+
+
+def replace_files(stored: StoredVersions, unit: str, content: str, now: float) -> PlannedChange[Begun]:
+    """Give a unit, or a template and its instances, a new file at once; a rollout that is under way ends."""
+    units = [unit, *(stored.units.instances(unit) if names.parse(unit).is_template else ())]
+    guards, kept = _new_version(stored, unit, content, now)
     digest = parser.content_hash(content)
     steps = [
-        commands.put(key_of(UNITS, name), replace(stored.units[name].record, content=content, hash=digest).dump())
+        commands.put(
+            key_of(UNITS, name), replace(stored.units[name].record, content=content, hash=digest, next=None).dump()
+        )
         for name in units
     ]
-    active = stored.active(unit)
-    if active is not None:
-        ended = replace(active, phase=RolloutPhase.FAILED, reason="a newer file came", ended=round(now, 3))
-        steps.append(commands.put(key_of(ROLLOUTS, unit), ended.dump()))
-        steps += [commands.delete(key_of(UNITS, name)) for name in sorted(_surge_left(stored, unit, active))]
+    steps += halt(stored, unit, now)
     guards = [*map(stored.units.guard, units), *guards]
     return PlannedChange(Begun(unit, "replaced"), guards, [*steps, kept], dict.fromkeys(units, content))
+
+
+def halt(stored: StoredVersions, unit: str, now: float) -> list[Operation]:
+    """The steps that end the rollout of a unit, if it has one, because the unit gets another file."""
+    if (active := stored.active(unit)) is None:
+        return []
+    steps = [commands.put(key_of(ROLLOUTS, unit), rollout.halt(active, "a newer file came", now).dump())]
+    return steps + [commands.delete(key_of(UNITS, name)) for name in sorted(_surge_left(stored, unit, active))]
 
 
 def _surge_left(stored: StoredVersions, unit: str, active: RolloutRecord | None) -> set[str]:

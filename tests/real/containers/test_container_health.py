@@ -147,7 +147,7 @@ def test_the_rollout_of_a_dead_version_fails(cluster: Cluster) -> None:
     cluster.ok("unit", "start", str(file_of(cluster, "shop", HEALTHY["bridge"])))
     wait_until("it is announced", lambda: is_announced(cluster, "shop"))
     done = cluster.argosy("unit", "update", str(file_of(cluster, "shop", DEAD["deaf"])))
-    assert done.returncode == 1 and "it is not well" in done.stdout, done.stdout + done.stderr
+    assert done.returncode == 1 and "it did not become healthy" in done.stdout, done.stdout + done.stderr
     wait_until("the old version is announced", lambda: is_announced(cluster, "shop"))
     assert LISTENS in cluster.ok("unit", "cat", "shop")
 

@@ -1,0 +1,85 @@
+"""The targets of a rollout, grouped as they change, so that a step need not look at all of them.  Pure.
+
+A new leader counts again.  That loses only the times since which targets are recovering, so they get longer.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from sortedcontainers import SortedDict, SortedSet
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """The present state of one target."""
+
+    version: str  # the hash of the file that it is to run
+    #: it runs that version, and is active and healthy, or has completed
+    well: bool
+    #: it failed with that version
+    failed: bool = False
+    reason: str = ""
+    #: when it became healthy, on the same clock as ``now``
+    since: float = 0.0
+    #: it has no machine, and ``reason`` says why
+    unplaced: bool = False
+    #: it is not healthy, but nothing speaks against its file: it is starting, moving, or waiting for another unit
+    is_pending: bool = False
+
+
+class Census(Mapping[str, Target]):
+    """Targets by name, in order.  One that has the version ``goal`` and is healthy is in none of the groups."""
+
+    def __init__(self, goal: str) -> None:
+        self.goal = goal
+        self._targets: dict[str, Target] = SortedDict()
+        #: those with another version, and the unhealthy ones among them; both in order
+        self.todo: set[str] = SortedSet()
+        self.down: set[str] = SortedSet()
+        #: those that have the version and may become healthy, with the time since which they are not; oldest first
+        self.recovering = OrderedDict[str, float]()
+        #: those that have failed with it, or have been unhealthy for too long
+        self.broken: set[str] = set()
+        #: those that have been pending for too long
+        self.absent: set[str] = set()
+
+    def __getitem__(self, name: str) -> Target:
+        return self._targets[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._targets)
+
+    def __len__(self) -> int:
+        return len(self._targets)
+
+    def note(self, name: str, target: Target | None, now: float) -> None:
+        """Record the state of a target, or that it is gone."""
+        if target is None:
+            self._targets.pop(name, None)
+        else:
+            self._targets[name] = target
+        is_todo = target is not None and target.version != self.goal
+        (self.todo.add if is_todo else self.todo.discard)(name)
+        (self.down.add if target is not None and is_todo and not target.well else self.down.discard)(name)
+        if target is None or is_todo or target.well:
+            self._ungroup(name)
+        elif target.failed:
+            self._ungroup(name)
+            self.broken.add(name)
+        elif name not in self.recovering and name not in (self.absent if target.is_pending else self.broken):
+            self._ungroup(name)
+            self.recovering[name] = now
+
+    def expire(self, before: float) -> None:
+        """Wait no longer for the targets that have been recovering since before a time."""
+        while self.recovering and next(iter(self.recovering.values())) < before:
+            name, _ = self.recovering.popitem(last=False)
+            (self.absent if self._targets[name].is_pending else self.broken).add(name)
+
+    def _ungroup(self, name: str) -> None:
+        self.recovering.pop(name, None)
+        self.broken.discard(name)
+        self.absent.discard(name)
