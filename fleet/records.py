@@ -266,6 +266,7 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     announce: dict[str, str] = {}  # keys of the store and their values, while the unit is up
     endpoint: EndpointRecord | None = None  # also stored under its own key; hosts before 0.3.0 write neither
     writes: tuple[str, ...] = ()  # the storage of this run, until it has ended
+    is_young: bool = False  # of an application's service: its machine has not yet seen it stay up
 
     @property
     def run_id(self) -> RunId:
