@@ -373,6 +373,8 @@ NAMES = {
     "cli.unit_commands:read_file": "cli.units.files:read_file",
     "cli.unit_commands:unit_logs": "cli.commands.logs:unit_logs",
     "cli.volume_commands:PIECE_S": "actors.blobs.kinds:VOLUME_TIMEOUT_S",
+    "fleet.apps.release:CHECKED_SETTLE_S": "fleet.deploy.health:CHECKED_SETTLE_S",
+    "fleet.apps.release:SETTLE_S": "fleet.deploy.health:SETTLE_S",
     "fleet.container.engine_keys:way_to_machine": "fleet.container.powers:way_to_machine",
     "fleet.container_values:PROPAGATION": "fleet.container.mounts:PROPAGATION",
     "fleet.container_values:bind": "fleet.container.mounts:bind",

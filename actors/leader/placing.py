@@ -9,6 +9,7 @@ from fleet.unitfile.spec import UnitSpec
 
 from . import movable
 from .decisions import Pass
+from .view import View
 
 
 def keep_data(turn: Pass) -> None:
@@ -98,6 +99,19 @@ def _why_refused(spec: UnitSpec, refusals: dict[str, str], state: Placements) ->
     machine, why = next(iter(refusals.items()))
     best = state.machines[machine]
     return (placement.lasting_refusal(spec, best, state.volumes) if best.draining else "") or why
+
+
+def is_stranded(view: View, unit: str) -> bool:
+    """Whether only a lost or drained machine could take a unit, or its volume is being moved or restored."""
+    spec, state = view.specs.get(unit), view.placements
+    if spec is None:
+        return False
+    if any(not one.phase.is_over for volume in spec.volumes for one in state.volumes.operations(volume)):
+        return True
+    return bool(view.lost or view.draining) and all(
+        machine.draining or placement.lasting_refusal(spec, machine, state.volumes)
+        for machine in state.machines.values()
+    )
 
 
 def _must_wait(turn: Pass, unit: str, spec: UnitSpec, places: list[str]) -> str:

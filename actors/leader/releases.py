@@ -26,7 +26,6 @@ from fleet.records import (
     STATES,
     UNITS,
     VERSIONS,
-    VOLUME_OPERATIONS,
     PlaceRecord,
     R,
     StateRecord,
@@ -41,16 +40,15 @@ from ..ports import Ports
 from .app_units import UnitStates, transaction
 from .fetches import Fetch, Fetches
 from .indexed import IndexedActor
-from .inventory import volume_operations
 from .leader_actor import NotWritten, Transaction
-from .scheduler import Unplaced
+from .scheduler import Stranded, Unplaced
 
 logger = logging.getLogger("argosy.releases")
 
 #: Seconds between polls while a release is deployed, and for which changes are collected before one.
 POLL_S, DEBOUNCE_S = 0.25, 0.02
 #: What is mirrored only while a release is deployed.
-_WHILE_BUSY = (RELEASES, UNITS, ROLLOUTS, VERSIONS, STATES, PLACES, DONE, ALIVE, VOLUME_OPERATIONS)
+_WHILE_BUSY = (RELEASES, UNITS, ROLLOUTS, VERSIONS, STATES, PLACES, DONE, ALIVE)
 
 _contents = lru_cache(16)(Contents.load)
 
@@ -74,6 +72,7 @@ class Releases(IndexedActor):
         self._fetches: dict[tuple[str, float], Fetches] = {}  # by application and the beginning of its release
         self._troubled: dict[str, dict[str, float]] = {}  # by application and unit: since when
         self._unplaced: dict[str, str] = {}
+        self._stranded: set[str] = set()  # those of them that may wait until their deadline
 
     def on_mirror_ready(self) -> None:
         """Find the applications that have a deployment."""
@@ -101,7 +100,10 @@ class Releases(IndexedActor):
         while self._busy:
             await self.sleep(POLL_S)
             try:
-                self._unplaced = await self.ask(self.system.find("scheduler"), Unplaced(), 1.0)
+                scheduler, prefixes = self.system.find("scheduler"), tuple(f"{name}-" for name in self._busy)
+                self._unplaced = await self.ask(scheduler, Unplaced(), 1.0)
+                own = tuple(unit for unit in self._unplaced if unit.startswith(prefixes))
+                self._stranded = await self.ask(scheduler, Stranded(own), 1.0) if own else set()
             except Exception:  # it is busy or restarting
                 self._unplaced = {}
             self._arm()
@@ -159,7 +161,7 @@ class Releases(IndexedActor):
         new, old = (_contents(item.value) if item is not None else Contents() for item in stored)
         is_stopping = self._is_stopping(name)
         seen = units.seen(name, sorted({*new.parts, *old.parts, *newest.changes}))
-        seen = self._timed(name, seen, is_stopping or self._moves_volumes(name))
+        seen = self._timed(name, seen, is_stopping)
         images = self._images(name, record, new, seen) if record.deployment.phase is Phase.FETCHING else {}
         step = release.step(record, release.Facts(new, old, seen, now, images, is_stopping))
         if step.record == record and not step.edits:
@@ -183,18 +185,13 @@ class Releases(IndexedActor):
             if unit.startswith(prefix)
         )
 
-    def _moves_volumes(self, name: str) -> bool:
-        """Whether a volume of a unit with the application's prefix is being moved or restored."""
-        running = (one for one in volume_operations(self.items) if not one.phase.is_over)
-        return any(unit.startswith(f"{name}-") for one in running for unit in one.units)
-
     def _timed(self, name: str, seen: dict[str, Seen], expects_room: bool) -> dict[str, Seen]:
         """The parts, judged by how long each unit's trouble lasts.  ``expects_room``: lacking a machine is none."""
         before, now = self._troubled.get(name, {}), self.now()
         troubled = self._troubled[name] = {}
 
         def judged(unit: str, run: Run) -> Run:
-            if not run.is_troubled or (run.state.unplaced and expects_room):
+            if not run.is_troubled or (run.state.unplaced and (expects_room or unit in self._stranded)):
                 return run
             since = troubled[f"{unit} {run.state.version}"] = before.get(f"{unit} {run.state.version}", now)
             return run.troubled_for(now - since)

@@ -51,7 +51,7 @@ from .decisions import Pass, Reason
 from .leader_actor import LeaderActor, NotWritten
 from .leaving import drain, drop_unwanted, leave_failed, rebalance
 from .losses import Losses
-from .placing import keep_data, place_globals, place_missing, update_places
+from .placing import is_stranded, keep_data, place_globals, place_missing, update_places
 from .reactions import finish_jobs, forget_destroyed, react
 from .view import View, spec_of
 
@@ -87,6 +87,13 @@ class Unplaced:
     """Ask the scheduler, on its own host: the units that have no machine, and why; only of ``units``, if given."""
 
     units: tuple[str, ...] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Stranded:
+    """Ask the scheduler, on its own host: those of these units that wait for a machine or a volume to come back."""
+
+    units: tuple[str, ...]
 
 
 class Scheduler(LeaderActor):
@@ -163,6 +170,10 @@ class Scheduler(LeaderActor):
         if message.units is None:
             return dict(self.unplaced)
         return {unit: self.unplaced[unit] for unit in message.units if unit in self.unplaced}
+
+    @handles(Stranded)
+    def _on_stranded(self, message: Stranded) -> set[str]:
+        return {unit for unit in message.units if self._view is not None and is_stranded(self._view, unit)}
 
     def on_lead(self) -> None:
         """Forget another term's losses and moves."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from fleet.deploy.health import settling_time
 from fleet.endpoints import Place, record_of
 from fleet.records import EndpointRecord, StateRecord
 from fleet.service import Service
@@ -47,6 +48,7 @@ class Reporter:
         self._sent_at = 0.0
         self._latest: StateRecord | None = None
         self._timer: Timer | None = None
+        self._settling = self._settled = 0.0  # ``since`` of the last state that was young, and that has lasted
 
     def state(
         self, service: Service | None, loaded: Placement | None, since: float, problem: str, withdrawal: int
@@ -100,8 +102,24 @@ class Reporter:
             status=service.status or None,
             announce={key: endpoint.announcement} if is_announced and endpoint is not None else {},
             endpoint=endpoint,
+            is_young=service.is_up and self._is_young(service.spec, state.since),
             writes=() if has_ended else writes.written(service.spec),
         )
+
+    def _is_young(self, spec: UnitSpec, since: float) -> bool:
+        """Whether a release must wait for another report of a unit that is up; if so, that is scheduled."""
+        if not spec.application or not spec.update.monitor or spec.type == "oneshot" or since == self._settled:
+            return False
+        if since != self._settling:
+            self._settling = since
+            self._turns.after(settling_time(spec.is_checked, spec.update.monitor), lambda: self._settle(since))
+        return True
+
+    def _settle(self, since: float) -> None:
+        if since == self._settling:
+            self._settled = since
+            if self._latest is not None and self._latest.since == since:
+                self.tell(replace(self._latest, is_young=False))
 
     def endpoint(self, spec: UnitSpec, loaded: Placement | None, withdrawal: int) -> EndpointRecord | None:
         """Where the unit can be reached while it is up; None if there is no way."""

@@ -12,7 +12,9 @@ from functools import cached_property
 
 from msgspec.structs import replace
 
-from ..deploy.health import Run
+from kernel._aliases import keep_old_names
+
+from ..deploy.health import Run, settling_time
 from ..deploy.rollout import TRIAL_S, failure_of
 from ..records import Desired, RolloutKind, RolloutPhase, RolloutPolicy
 from . import handover
@@ -34,8 +36,6 @@ from .records import (
 #: The most edits of one step, each of which is up to three operations of a transaction, and the characters of their
 #: files after which it takes no more.
 EDITS_MAX, EDIT_CHARS_MAX = 30, 256 * 1024
-#: Seconds for which a new unit must run before the release counts as live, and one whose health check passes.
-SETTLE_S, CHECKED_SETTLE_S = 2.0, 0.5
 #: Seconds after which a release fails whose images have not arrived.
 FETCH_S = 1800.0
 #: Automatic restarts after which a unit has failed: an updated one, and a new one, which may be waiting for others.
@@ -326,8 +326,8 @@ class _Turn:
             self._check(unit, run, RESTARTS_MAX if self._release.changes[name] is Change.UPDATE else FIRST_RESTARTS_MAX)
             if is_late and not run.state.well and not (part.is_job and run.is_starting):
                 raise _Failure(unit, failure_of(run.state, part.policy))
-            needs_s = min(CHECKED_SETTLE_S if run.is_checked else SETTLE_S, part.policy.monitor)
-            is_settled &= part.is_job or not needs_s or self._now - run.state.since >= needs_s
+            needs_s = 0.0 if part.is_job else settling_time(run.is_checked, part.policy.monitor)
+            is_settled &= not needs_s or (not run.state.is_young and self._now - run.state.since >= needs_s)
         if progress.stage is not Stage.DONE and is_up:
             since = self._now if progress.stage is Stage.STARTED and part.serves_early else progress.since
             self._progress[name] = Progress(Stage.DONE if is_settled else Stage.UP, since)
@@ -558,3 +558,6 @@ def _puts(name: str, part: Part, seen: Seen, skips: bool, retries: bool) -> list
             was_started = part.is_job and run is not None and run.is_launched
             edits.append(Put(unit, part, None, was_started, was_started))
     return edits
+
+
+keep_old_names(globals())

@@ -72,6 +72,8 @@ def _place(group: list[Unit], needs: Mapping[str, Needs]) -> None:
         _add_rules(unit, rules)
         if (own.volumes or own.paths) and not unit.is_job:  # no other machine could take over
             unit.text.add("volumes", "X-Argosy.OnPartition", "keep")
+        elif own.writes_remotely and (unit.replicas or 1) == 1:  # its replacement would be a second writer
+            unit.text.add("volumes", "X-Argosy.OnPartition", "stop")
         if others or paths or unit.replicas is not None:
             unit.text.add("volumes", "X-Argosy.WithVolumes", " ".join(sorted(volumes | own.external)))
         if others:

@@ -36,6 +36,8 @@ class Needs:
     #: those among them that are not the application's own
     external: set[str] = field(default_factory=set)
     paths: set[str] = field(default_factory=set)
+    #: whether it writes to a volume that every machine can mount; that ties it to none
+    writes_remotely: bool = False
 
 
 class Storage:
@@ -261,6 +263,8 @@ class Storage:
         if volume.driver in ("", "local") and volume.driver_opts.get("type") not in ("nfs", "nfs4", "cifs"):
             self.needs[unit.name].volumes.add(name)
             self.needs[unit.name].external.update([name] if model.has_own_name(key, volume) else ())
+        elif not mount.read_only:
+            self.needs[unit.name].writes_remotely = True
         _add_mount(unit, f"{name}.volume", mount, ["nocopy" * mount.volume.nocopy])
 
     def _add_unnamed(self, unit: Unit, mount: Mount) -> None:

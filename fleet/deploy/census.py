@@ -28,6 +28,8 @@ class Target:
     unplaced: bool = False
     #: it is not healthy, but nothing speaks against its file: it is starting, moving, or waiting for another unit
     is_pending: bool = False
+    #: its machine has yet to confirm that it stays up; the passing of time proves nothing if that has gone silent
+    is_young: bool = False
 
 
 class Census(Mapping[str, Target]):

@@ -18,7 +18,8 @@ from .census import Target
 
 #: Seconds for which a unit may be unhealthy, blocked or refused by all machines before its release fails.
 TROUBLE_S = 5.0
-_CHECK_FAILS = "its health check does not pass"
+#: Seconds for which a new unit must run before its release counts as live, and one with a health check.
+SETTLE_S, CHECKED_SETTLE_S = 2.0, 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +46,11 @@ class Run:
         return replace(self, state=replace(self.state, failed=True)) if seconds > TROUBLE_S else self
 
 
+def settling_time(is_checked: bool, monitor: float) -> float:
+    """Seconds for which a service of an application must stay up."""
+    return min(CHECKED_SETTLE_S if is_checked else SETTLE_S, monitor)
+
+
 def judge(
     unit: str,
     wanted: UnitRecord,
@@ -69,7 +75,10 @@ def judge(
         return Run(target, is_launched, is_placed=bool(places), is_troubled=is_refused and not places)
     runs = [_on_machine(unit, wanted.on(machine), place, states.get(machine)) for machine, place in places.items()]
     updated = [run for run in runs if run.state.version != wanted.hash]  # by the rollout of a global unit
-    return min(updated or runs, key=lambda r: (not r.state.failed, not r.is_ailing, r.state.well, -r.state.since))
+    return min(
+        updated or runs,
+        key=lambda r: (not r.state.failed, not r.is_ailing, r.state.well, not r.state.is_young, -r.state.since),
+    )
 
 
 def _on_machine(unit: str, wanted: UnitRecord, place: PlaceRecord, state: StateRecord | None) -> Run:
@@ -93,7 +102,9 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         state.health == "passing" or state.is_over or not _has_check(unit, wanted)
     )
     is_pending = not (is_healthy or has_failed or is_troubled or state.restarts)
-    target = Target(wanted.hash, is_healthy, has_failed, _reason(state), state.since, is_pending=is_pending)
+    target = Target(
+        wanted.hash, is_healthy, has_failed, _reason(state), state.since, is_pending=is_pending, is_young=state.is_young
+    )
     return Run(
         target if is_launched else Target(wanted.hash, True),
         is_launched,
@@ -110,7 +121,7 @@ def _reason(state: StateRecord) -> str:
     if state.active == "failed":
         what = RESULTS.get(state.result, state.result)
     elif state.active == "active" and state.health == "failing":
-        what = _CHECK_FAILS
+        what = "its health check does not pass"
     return ", ".join(filter(None, (what, state.problem or state.health_detail or state.last_exit)))
 
 

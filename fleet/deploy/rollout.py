@@ -206,7 +206,8 @@ class _Survey:
     def _follow(self, name: str, target: Target, at: float) -> None:
         if self._has_failed(name, target, at):
             return
-        if target.well and self._now - max(target.since, at) >= _monitor(self.record, self.census):
+        monitor = _monitor(self.record, self.census)
+        if target.well and not (monitor and (target.is_young or self._now - max(target.since, at) < monitor)):
             self.is_proven = True
         elif name not in self._healthy or name not in self.census.absent:
             self.changed[name] = at
