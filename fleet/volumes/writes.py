@@ -18,6 +18,7 @@ from .usage import STATE_ROOT
 
 #: Paths that containers mount to reach the machine, not to keep data.
 _NO_DATA = re.compile(r"/|/tmp|/(dev|proc|sys|run|var/run)(/.*)?|/etc/(localtime|timezone)|.*\.sock")
+_SHARES = ("nfs", "nfs4", "cifs")
 #: A file without any of these words names no storage, and need not be parsed.
 _MAY_WRITE = re.compile("Volume|Mount|StateDirectory|PodmanArgs")
 #: The number of files whose storage is kept: both versions of all units of the largest application.
@@ -110,15 +111,23 @@ def _within(inner: Mapping[str, Iterable[str]], outer: Mapping[str, Iterable[str
             yield from ((name, owner, storage) for path in enclosing(storage) for owner in owners.get(path, ()))
 
 
-def surge_warning(spec: UnitSpec, content: str, count: int, order: str) -> str:
-    """Why ``start-first`` endangers the data of a template with ``count`` instances; empty if it does not."""
-    if order != "start-first" or count != 1 or not spec.name.is_template:
-        return ""
-    template = spec.name.full
-    if not (own := written_by(template, content)):
-        return ""
-    if both := common(own, written_by(template.replace("@", "@surge-1"), content)):
-        risk = f"writes to {both[0]} beside the first, which corrupts the data of most databases"
-    else:
-        risk = f"serves requests without the data in {own[0]}"
-    return f"{template}: with order start-first, each update runs a second instance that {risk}; use stop-first"
+def second_writers(spec: UnitSpec, content: str, count: int, order: str) -> Iterator[str]:
+    """Warnings about a file that lets its only instance get a second one beside it; ``order``: that of ``Update=``."""
+    name = spec.name.full
+    if spec.is_global or (spec.name.is_template and count != 1) or not written(spec):
+        return
+    if order == "start-first" and spec.name.is_template and (own := written_by(name, content)):
+        if both := common(own, written_by(name.replace("@", "@surge-1"), content)):
+            risk = f"writes to {both[0]} beside the first, which corrupts the data of most databases"
+        else:
+            risk = f"serves requests without the data in {own[0]}"
+        yield f"{name}: with order start-first, each update runs a second instance that {risk}; use stop-first"
+    if spec.container is None or spec.on_partition or spec.machine_id or spec.type == "oneshot":
+        return
+    for mount in spec.container.mounts:
+        driver = mount.get("VolumeOptions", {}).get("DriverConfig")
+        if driver and not mount["ReadOnly"] and (driver["Name"] != "local" or driver["Options"].get("type") in _SHARES):
+            yield (
+                f"{name}: if its machine is cut off, a second instance starts elsewhere and also writes to "
+                f"{mount['Source']}; OnPartition=stop prevents that"
+            )

@@ -49,7 +49,7 @@ class _Reporter(StoreClient):
 
     def _on_place(self, key: bytes, item: Item | None, before: Item | None) -> None:
         (machine, unit), steps = names_in(PLACES, key), self._steps
-        if not machine.startswith("0") or (item is None) == (before is None):
+        if not machine.startswith("0"):
             return
         if not steps:
             self.after(0.005, self._write)

@@ -37,7 +37,7 @@ from fleet.unitfile import diff, names, parser
 from fleet.unitfile.dialect import unmarked
 from fleet.version import HAS_APPLICATIONS, REPAIRS_RELEASES
 from fleet.volumes.usage import Volumes
-from fleet.volumes.writes import surge_warning
+from fleet.volumes.writes import second_writers
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader.inventory import placements
@@ -243,7 +243,7 @@ async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tup
     )
     for unit, spec in files.services.items():
         part = new.parts[unit]
-        files.warnings.extend(filter(None, [surge_warning(spec, part.content, len(part.units), part.policy.order)]))
+        files.warnings.extend(second_writers(spec, part.content, len(part.units), part.policy.order))
     return files, new
 
 

@@ -24,7 +24,7 @@ from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements
 from fleet.unitfile import diff, names, parser, readings
 from fleet.unitfile.dialect import unmarked
-from fleet.volumes.writes import surge_warning
+from fleet.volumes.writes import second_writers
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
@@ -183,9 +183,7 @@ async def _make(call: Call, args: PlanArguments) -> ApplyPlan:
             row.reason = f"after {', '.join(gate.jobs)}"
     origin = replace(origin, application=verdict.application)
     for unit, spec in specs.items():
-        if spec.update.order == "start-first":
-            count = counts[unit] if unit in counts else len(units.instances(unit))
-            warnings += filter(None, [surge_warning(spec, files[unit], count, spec.update.order)])
+        warnings += second_writers(spec, files[unit], counts.get(unit, len(seen[unit].instances)), spec.update.order)
     made = ApplyPlan(rows, token, files, timed, counts, seen, origin, warnings, gates)
     return await _with_handovers(call, stored, made, verdict, _origin(args))
 

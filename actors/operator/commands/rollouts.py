@@ -13,7 +13,7 @@ from fleet.apps import handover
 from fleet.deploy import rollout
 from fleet.records import ROLLOUTS, RolloutKind, RolloutPhase, RolloutRecord, UnitVersion, key_of, name_in
 from fleet.unitfile import names
-from fleet.volumes.writes import surge_warning
+from fleet.volumes.writes import second_writers
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -84,7 +84,7 @@ async def update(call: Call, args: UpdateArguments) -> Updated:
     targets = {name: files[unit] for unit in files for name in (unit, *instances[unit])}
     await reserve(call, targets, updated=targets.keys())  # no rollout begins if a later one would be refused
     for unit, spec in checked.services.items():
-        warnings += filter(None, [surge_warning(spec, files[unit], len(instances[unit]), (how or spec.update).order)])
+        warnings += second_writers(spec, files[unit], len(instances[unit]), (how or spec.update).order)
     before = await read_stored(call)
     changing = (await handovers.StorageChange.of(call, before, files)).handovers()
     givers = {one.giver: files[one.giver] for one in changing}

@@ -123,6 +123,12 @@ def test_the_check_of_a_unit_does_not_contradict_the_plan() -> None:
     assert parser.check("web.service", text) == []
 
 
+def test_a_single_writer_of_a_share_stops_before_it_is_started_elsewhere() -> None:
+    volumes = {"nas": {"driver_opts": {"type": "nfs", "o": "addr=nas", "device": ":/export"}}}
+    assert spec(project({"web": {"volumes": [volume("nas")]}}, volumes=volumes)).on_partition == "stop"
+    assert not spec(project({"web": {"volumes": [volume("nas") | {"read_only": True}]}}, volumes=volumes)).on_partition
+
+
 def test_volumes_with_options() -> None:
     nfs = {"driver_opts": {"type": "nfs", "o": "addr=nas", "device": ":/export"}}
     local = {"driver_opts": {"type": "none", "o": "bind", "device": f"{HOME}/db"}}

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from fleet.deploy import rollout
+from fleet.deploy.census import Census
 from fleet.deploy.rollout import Phase, Policy, Target, policy
 from fleet.records import RolloutRecord
+
+from ...work import TOLERANCE, Compared, growth
 
 
 def test_a_policy_is_read() -> None:
@@ -142,6 +146,38 @@ def test_a_failed_rollback_is_reported() -> None:
     play.since["t0"] = 1e9
     assert play.until(Phase.FAILED, Phase.ROLLED_BACK) is Phase.FAILED
     assert "the version before does not work either: t0" in play.record.reason
+
+
+@pytest.mark.parametrize("parallel", [1, 3])
+def test_a_rollback_to_a_failing_version_costs_one_healthy_target(parallel: int) -> None:
+    play = Play(9, Policy(parallel, monitor=1, deadline=30))
+    play.until(Phase.DONE)
+    play.record = rollout.back(play.record, "asked")
+    play.advance()
+    play.since["t0"] = 1e9
+    assert play.until(Phase.FAILED, Phase.ROLLED_BACK) is Phase.FAILED
+    assert [*play.version.values()] == ["old"] + ["new"] * 8 and "8 of 9 are healthy" in play.record.reason
+
+
+@pytest.mark.parametrize("is_pending", [True, False])
+def test_only_a_fault_of_its_own_fails_a_target_that_was_healthy(is_pending: bool) -> None:
+    record, census = rollout.begin("old", "new", ["t"], Policy(monitor=10, deadline=30), 0), Census("new")
+    down = Target("new", False, is_pending=is_pending)
+    for now, target in ((0, Target("old", True)), (28, Target("new", True, since=28)), (31, down)):
+        census.note("t", target, now)
+        record = rollout.step(record, census, now).record
+    assert record.phase is (Phase.ROLLING if is_pending else Phase.ROLLING_BACK)
+    assert not is_pending or rollout.step(record, census, 62).record.phase is Phase.DONE
+
+
+@pytest.mark.parametrize("is_rollback", [False, True])
+def test_a_step_without_a_census_is_linear(is_rollback: bool) -> None:
+    def prepare(count: int) -> Callable[[], object]:
+        targets = {Compared(n): Target("new", n % 2 == 0) for n in range(count)}
+        record = rollout.begin("old", "new", list(targets), Policy(), 0)
+        return lambda: rollout.step(rollout.back(record, "asked") if is_rollback else record, targets, 1)
+
+    assert growth(prepare, 100) < TOLERANCE
 
 
 def test_rollout_records_are_compatible_with_the_previous_version() -> None:

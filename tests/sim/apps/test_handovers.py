@@ -9,6 +9,9 @@ from typing import Any
 
 import pytest
 
+from actors.replica.messages import Propose
+from brain import commands
+from fleet.records import MACHINES, MachineRecord, key_of
 from kernel.sim import Faults, World
 
 from ..stage import Stage
@@ -134,6 +137,28 @@ def test_a_writer_that_ran_on_without_a_lease_ends_first(site: Writers, fault: s
     shop.world.run(5)
     shop.world.heal() if fault == "partition" else machine.start()
     site.settles_on(new)
+
+
+def test_a_release_waits_for_a_writer_that_is_cut_off(site: Writers) -> None:
+    shop, keeps = site.shop, "[X-Argosy]\nOnPartition=keep\n"
+    shop.outcome(site.texts({"db": A}, keeps))
+    shop.release(site.texts({"first": Service(), "base": Service("a", after="first")}, keeps))
+    shop.world.run_until(lambda: "shop-db.service" not in shop.stored(), 5)
+    shop.world.partition({"a1"})
+    shop.world.run(10)
+    assert "shop-db.service" not in shop.stored() and "db" in shop.running()
+    shop.world.heal()
+    assert shop.ended()["state"] == "current" and set(shop.running()) == {"first", "base"}
+
+
+def test_a_cluster_with_an_older_machine_hands_over_only_what_is_stopped(site: Writers) -> None:
+    site.deploy({"db": A})
+    raft, old = site.shop.fleet.machines[0].host.raft, MachineRecord("old", "old", "", {}, "1", "old", "agent", "0.3.0")
+    raft.ask(Propose(commands.put(key_of(MACHINES, "old"), old.dump())), block=False)
+    site.shop.world.run(1)
+    assert "'argosy unit stop shop-db.service'" in site.shop.refusal("app.deploy", **arguments(site.texts({"base": A})))
+    site.shop.stage.do("unit.stop", "shop-db")
+    assert not site.deploy({"base": A})
 
 
 def test_unit_apply_refuses_a_rename_that_leaves_the_old_unit_running(site: Writers) -> None:
