@@ -65,7 +65,7 @@ def _leave_behind(turn: Pass, spec: UnitSpec, machine: str, volumes: list[str]) 
     view, known = turn.view, turn.view.placements.volumes
     if turn.losses.braking or (view.is_known(machine) and turn.losses.age(machine) < spec.lost_after):
         return False
-    if not all(_is_dispensable(view, volume, machine) for volume in volumes) or not _target(view, spec):
+    if not all(_is_dispensable(view, volume, machine) for volume in volumes) or not _target(view, spec, may_evict=True):
         return False
     guards, steps = [commands.absent(key_of(ALIVE, machine)), _unchanged(view, LAST_VOLUME_OPERATION, "")], []
     for volume in volumes:
@@ -94,7 +94,7 @@ def _is_dispensable(view: View, volume: str, machine: str) -> bool:
     return verdicts == {True} and all(one.phase.is_over for one in known.operations(volume))
 
 
-def _target(view: View, spec: UnitSpec) -> str:
+def _target(view: View, spec: UnitSpec, may_evict: bool = False) -> str:
     """The machine that a unit would get if its movable volumes were new; empty if none takes it."""
     state, unit = view.placements, spec.name.full
     places = sorted(state.where.get(unit, ()))
@@ -102,6 +102,8 @@ def _target(view: View, spec: UnitSpec) -> str:
         view.unassume(unit, machine)
     with state.volumes.without(movable.by_machine(spec, state)):
         target = placement.choose(spec, state).machine
+        if not target and may_evict:
+            target, _ = placement.preempt(spec, state)
     for machine in places:
         view.assume(unit, machine)
     return target

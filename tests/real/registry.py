@@ -27,7 +27,7 @@ class Registry(ThreadingHTTPServer):
 
     daemon_threads = True
 
-    def __init__(self) -> None:
+    def __init__(self, volumes: tuple[str, ...] = ()) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self.host = f"127.0.0.1:{self.server_port}"
         layer = io.BytesIO()
@@ -40,7 +40,7 @@ class Registry(ThreadingHTTPServer):
         about = {
             "architecture": _ARCHITECTURES[platform.machine()],
             "os": "linux",
-            "config": {"Env": ["PATH=/bin"]},
+            "config": {"Env": ["PATH=/bin"], "Volumes": {path: {} for path in volumes}},
             "rootfs": {"type": "layers", "diff_ids": [_digest(layer.getvalue())]},
         }
         config = json.dumps(about).encode()
