@@ -7,7 +7,8 @@ import re
 import shlex
 import shutil
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from tests.real.apps.project import Project
@@ -21,25 +22,37 @@ from ..waiting import until
 
 MIB = 1 << 20
 #: The MiB of the folder, and its numbers of files.
-SIZE, QUICK_SIZE = (2048, (16, 200_000)), (256, (2, 20_000))
+SIZE_MIB, FEW, MANY = 2048, 16, 200_000
+QUICK_DIVISOR = 8
 GOAL_RATIO, GOAL_MB = 2.0, 200
 #: The machine that the project names.  The client talks to another, so the data crosses the network twice.
 _TARGET = 2
 
 
-def imports(lab: Lab) -> list[Row]:
-    """``app deploy`` of a project with a large folder, until its release begins."""
+def large_files(lab: Lab) -> list[Row]:
+    """``app deploy`` of a project with a folder of a few large files, until its release begins."""
+    return [_compare(lab, FEW)]
+
+
+def many_files(lab: Lab) -> list[Row]:
+    """The same with many small files."""
+    return [_compare(lab, MANY)]
+
+
+@contextmanager
+def _site(lab: Lab) -> Iterator[tuple[Site, str]]:
     if problem := missing():
         raise MissingError(problem)
-    lab.unshare()
-    mib, counts = QUICK_SIZE if lab.effort.deployments == QUICK.deployments else SIZE
     (folder := lab.folder / "imports").mkdir()
     with running_site(folder, 3, 0) as site:
-        ssh = _start_sshd(site)
-        return [_compare(site, ssh, mib, files) for files in counts]
+        yield site, _start_sshd(site)
 
 
-def _compare(site: Site, ssh: str, mib: int, files: int) -> Row:
+def _compare(lab: Lab, files: int) -> Row:
+    site, ssh = lab.shared(_site)
+    divisor = QUICK_DIVISOR if lab.effort.deployments == QUICK.deployments else 1
+    mib, files = SIZE_MIB // divisor, files // divisor
+    lab.say(f"writing {files:,} files")
     project = Project(site, "archive", f"archive-{files}")
     data, copy = project.folder / "data", site.folder / "copy"
     for number in range(files):
@@ -50,7 +63,9 @@ def _compare(site: Site, ssh: str, mib: int, files: int) -> Row:
     begun = time.monotonic()
     site.client.ok("sh", "-ec", f"tar -C {data} -cf - . | {ssh} 'tar -C {copy} -xpf - && sync -f {copy}'", seconds=900)
     theirs = time.monotonic() - begun
+    lab.say(f"tar through ssh took {theirs:.1f} s")
     ours, mb = _deploy(site, project)
+    lab.say(f"the import took {ours:.1f} s; comparing the files")
     volume = site[_TARGET].disk / f"docker/volumes/{project.name}.data-dir/_data"
     site.client.ok("diff", "--recursive", "--brief", str(data), str(volume), seconds=900)
     for folder in (data, copy):

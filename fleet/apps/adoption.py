@@ -107,7 +107,7 @@ class Adopter:
         result, unasked = self._result, [*self._survey.silent, *self._survey.older]
         if unasked and (new := sorted({use.source for use in wanted if not self._state.volumes.copies(use.source)})):
             result.warnings.append(
-                f"{_listed(unasked)} could not be searched: data there for {_listed(new)} is not used"
+                f"{_listed(unasked)} could not be searched: data there for {_listed(new)} may be missed"
             )
         for lines in (result.adopted, result.notes, result.warnings, result.refusals):
             lines[:] = dict.fromkeys(lines)
@@ -197,7 +197,8 @@ class Adopter:
         machine = self._choose([one for one in candidates if not obstacles[one.machine]])
         if len(self._result.refusals) > refused:
             return
-        if not machine:
+        expects_data = candidates or not all(map(self._is_own, wanted))
+        if expects_data and not machine:
             machine = next((one for one in self._search.machines if not self._obstacle(group, one)), "")
         taken = {one.use.source: one for one in candidates if one.machine == machine}
         for one in candidates:
@@ -213,7 +214,6 @@ class Adopter:
         for use in wanted:
             if use.source not in taken and not volumes.copies(use.source):
                 self._miss(use, machine)
-        expects_data = candidates or not all(map(self._is_own, wanted))
         if self._survey.silent and expects_data and not is_chosen and not is_bound:
             self._result.refusals.append(
                 f"{_listed(self._survey.silent)} did not answer, and may have data for {wanted[0].unit}; try again "

@@ -1,0 +1,65 @@
+"""Decisions about existing data that depend on what only real engines report."""
+
+from __future__ import annotations
+
+import pytest
+
+from fleet.apps import adoption
+from fleet.apps.adoption import Adopter, Adoption, Survey
+from fleet.apps.data_search import Search
+from fleet.scheduling.placement import Candidate, Placements
+from fleet.unitfile import dialect, parser
+from kernel.findings import ComposeMount, Finding, Findings, User
+
+SEARCH = Search("shop", keys={"shop.rows": "old_rows"}, services={"db": "shop-db"}, required=("photos",))
+
+
+def decide(mount: str, *answers: Findings, units: tuple[str, ...] = ("db",), older: tuple[str, ...] = ()) -> Adoption:
+    tie = "WithVolumes=shop.path-srv" * mount.startswith("/")
+    text = dialect.marked(f"[Container]\nImage=app:1\nVolume={mount}\n[X-Argosy]\nApplication=shop\n{tie}\n")
+    specs = [parser.load_shared(f"shop-{unit}.service", text) for unit in units]
+    survey = Survey({f"m{number}": answer for number, answer in enumerate(answers, 1)}, older=older)
+    state = Placements({machine: Candidate(machine, machine) for machine in survey.answers})
+    return Adopter("shop", SEARCH, survey, state).decide(specs, adoption.new_uses(specs, []))
+
+
+def test_machines_that_share_an_engine_have_one_candidate() -> None:
+    found = decide("photos:/data", Findings(), *[Findings({"photos": Finding("same")})] * 2)
+    assert (found.homes, found.refusals, found.warnings) == ({"photos": "m2"}, [], [])
+
+
+def test_a_path_of_all_machines_is_ambiguous_only_if_it_is_written() -> None:
+    answers = [Findings({"/srv": Finding(identity)}) for identity in "ab"]
+    assert not decide("/srv:/data:ro", *answers).refusals
+    assert "several machines" in decide("/srv:/data", *answers).refusals[0]
+
+
+@pytest.mark.parametrize(
+    ("options", "writes", "is_refused"), [("", True, True), ("", False, False), (":ro", True, False)]
+)
+def test_a_path_gets_no_second_writer(options: str, writes: bool, is_refused: bool) -> None:
+    answer = Findings({"/srv": Finding("a", users=(User("other", writes=writes),))})
+    assert bool(decide(f"/srv:/data{options}", answer).refusals) == is_refused
+
+
+@pytest.mark.parametrize(("project", "copies"), [("shop", 1), ("shop_old", 0)])
+def test_the_label_tells_projects_with_similar_names_apart(project: str, copies: int) -> None:
+    assert len(decide("shop.rows:/data", Findings({"shop_old_rows": Finding("a", project=project)})).copies) == copies
+
+
+def test_each_replica_gets_its_own_anonymous_volume_and_the_others_are_named() -> None:
+    mounts = tuple(ComposeMount("shop", "db", "/data", f"v{replica}", replica) for replica in "123")
+    answer = Findings({mount.source: Finding(mount.source) for mount in mounts}, mounts)
+    found = decide("shop.db-%i:/data", answer, units=("db@1", "db@2"))
+    assert {copy.volume: copy.source for copy in found.copies} == {"shop.db-1": "v1", "shop.db-2": "v2"}
+    assert "it stays in the volume v3 on m1" in found.warnings[0]
+
+
+def test_a_folder_that_only_the_machine_has_is_named() -> None:
+    answer = Findings({"/opt/shop/data": Finding("a")}, (ComposeMount("shop", "db", "/data", "/opt/shop/data"),))
+    assert "without the data that Compose has in /opt/shop/data on m1" in decide("shop.dir:/data", answer).warnings[0]
+
+
+def test_an_older_machine_may_have_an_external_volume() -> None:
+    found = decide("photos:/data", Findings(), older=("m2",))
+    assert not found.refusals and "m2 could not be searched" in found.warnings[-1]
