@@ -6,6 +6,7 @@ a capture fail, but cannot spoil it unnoticed.
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import logging
 import time
@@ -43,8 +44,9 @@ def capture(
     copies, mirrors, failures = dict[str, Scratch](), dict[str, Mirror](), dict[str, NotCaptured]()
 
     def abandon(names: list[str], error: Exception) -> None:
+        cause = Unsafe.NO_ROOM if isinstance(error, OSError) and error.errno == errno.ENOSPC else Unsafe.CANNOT_COPY
         for name in names:
-            failures[name] = error if isinstance(error, NotCaptured) else NotCaptured(Unsafe.CANNOT_COPY, str(error))
+            failures[name] = error if isinstance(error, NotCaptured) else NotCaptured(cause, str(error))
             if name in copies:
                 copies.pop(name).close()
 

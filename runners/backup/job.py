@@ -80,7 +80,7 @@ class BackupRun:
             opened: dict[str, VolumeDirectory] = {}
             for volume in volumes:
                 with self._reporting(volume):
-                    opened[volume] = cleanup.enter_context(self._open(volume))
+                    opened[volume] = self._open(volume, cleanup)
             before = {volume: _fingerprint(directory) for volume, directory in opened.items()}
             copies = capture(self._base, opened, self._find_writers, self._job.max_pause, cleanup)
             for volume, why in self._save_copies(copies).items():
@@ -148,11 +148,14 @@ class BackupRun:
         host = host_name(volume, self._job.series, is_dump)
         return [f"--host={host}", *(f"--tag={tag}" for tag in (*tags, RUN_TAG + self._id, *self._job.tags))]
 
-    @contextmanager
-    def _open(self, volume: str) -> Iterator[VolumeDirectory]:
+    def _open(self, volume: str, cleanup: ExitStack) -> VolumeDirectory:
+        if not volume.startswith("/") and (path := Path(self._locator.path(volume))).is_mount():  # also by a driver
+            folder, parent = (os.open(one, os.O_DIRECTORY) for one in (path, path.parent))
+            cleanup.callback(os.close, folder)
+            cleanup.callback(os.close, parent)
+            return VolumeDirectory(folder, parent, path.name, is_new=False)
         try:
-            with self._locator.open(volume) as directory:
-                yield directory
+            return cleanup.enter_context(self._locator.open(volume))
         except NotADirectoryError:
             raise VolumeError(f"{volume} leads to {os.path.realpath(volume)}: links are not followed") from None
 

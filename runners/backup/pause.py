@@ -8,13 +8,26 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
 
 from fleet.volumes.backup_jobs import NotCaptured, Unsafe
 from kernel.atomic_file import write_atomically
 
+from ..machine.processes import has_ended, start_time
+
 _TRACER = Path(__file__).with_name("tracer.py")
-#: In the host's directory: the beginning and the end of the last pause, in seconds since 1970.
 _RECORD = "backup.pause"
+
+
+class _Record(NamedTuple):
+    """The latest pause, in the host's directory; times in seconds since 1970."""
+
+    began: float
+    ends: float
+    tracer: int
+    tracer_start: str
 
 
 class Pause:
@@ -61,21 +74,27 @@ def paused(base: Path, limit: float) -> Iterator[Pause]:
     with subprocess.Popen(command, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as tracer:
         pause = Pause(tracer, limit)
         pause.confirm()
-        began = time.time()
-        write_atomically(base / _RECORD, f"{began} {began + limit}".encode())
+        record = _Record(now := time.time(), now + limit, tracer.pid, start_time(tracer.pid))
+        write_atomically(base / _RECORD, msgspec.json.encode(record))
         try:
             yield pause
         finally:
             tracer.kill()
-            with suppress(OSError):
-                write_atomically(base / _RECORD, f"{began} {min(time.time(), began + limit)}".encode())
+            _end(base, record)
 
 
 def paused_within(base: Path, seconds: float) -> float:
     """How many of the last seconds belong to the machine's latest pause."""
     try:
-        began, ended = map(float, (base / _RECORD).read_text().split())
-    except (OSError, ValueError):
+        record = msgspec.json.decode((base / _RECORD).read_bytes(), type=_Record)
+    except (OSError, msgspec.DecodeError):
         return 0.0
     now = time.time()
-    return max(0.0, min(ended, now) - max(began, now - seconds))
+    if now < record.ends and has_ended(record.tracer, record.tracer_start):  # its backup was killed
+        _end(base, record)
+    return max(0.0, min(record.ends, now) - max(record.began, now - seconds))
+
+
+def _end(base: Path, record: _Record) -> None:
+    with suppress(OSError):
+        write_atomically(base / _RECORD, msgspec.json.encode(record._replace(ends=min(record.ends, time.time()))))

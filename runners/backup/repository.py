@@ -140,7 +140,8 @@ def _run(arguments: list[str], folder: str = "/", check: Check = lambda: None, s
 
 def _attempt(arguments: list[str], folder: str = "/", check: Check = lambda: None, source: Source = tuple) -> _Result:
     with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
-        command = ["restic", *arguments]
+        # it must not outlive this process: it would save a copy that is being deleted
+        command = ["setpriv", "--pdeathsig", "KILL", "restic", *arguments]
         with subprocess.Popen(command, 0, stdin=subprocess.PIPE, stdout=output, stderr=errors, cwd=folder) as process:
             try:
                 _serve(process, check, source)

@@ -33,6 +33,7 @@ def test_a_process_resumes_when_its_backup_is_killed(tmp_path: Path, victim: str
         before = number(tmp_path / "n")
         os.kill({"backup": backup.pid, "tracer": descendants(backup.pid)[0], "both": -backup.pid}[victim], 9)
         wait_until("more writes", lambda: number(tmp_path / "n") > before)
+        wait_until("health checks count again", lambda: not paused_within(tmp_path, 0.01))
 
 
 @pytest.mark.thorough

@@ -207,3 +207,21 @@ def test_a_series_has_empty_volumes_too_and_deletes_only_its_own_backups(machine
     (machine.lib / "a/rows").write_text("rows")
     assert machine.back_up("ab") == machine.back_up("ab", series="app", keep=1) == 0
     assert [(one.volume[-1], one.series) for one in repository.snapshots()] == [("a", ""), ("a", "app"), ("b", "app")]
+
+
+def test_a_volume_that_a_driver_has_mounted_is_backed_up(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    machine.start_writer()
+    monkeypatch.setattr(VolumeLocator, "_directory", lambda *_: (str(machine.lib), False))
+    job = BackupJob(("disk",), machine.repository.address, max_pause=600)
+    assert BackupRun(job, machine.folder, VolumeLocator(Engine("unix:///nowhere"), "/"), machine).run() == 0
+    assert sorted(os.listdir(machine.restored(*repository.snapshots()))) == ["a", "b"]
+
+
+def test_a_file_that_cannot_be_read_fails_the_backup(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    (machine.lib / "a/closed").touch(0)
+    (machine.lib / "a/rows").touch()
+    wrapper, drop = machine.folder / "restic", "--bounding-set=-dac_override,-dac_read_search"
+    wrapper.write_text(f'#!/bin/sh\nexec setpriv {drop} {shutil.which("restic")} "$@"\n')
+    wrapper.chmod(0o755)
+    monkeypatch.setenv("PATH", str(machine.folder), prepend=":")
+    assert machine.back_up() == 1 and [one.is_safe for one in repository.snapshots()] == [False]
