@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from fleet.container import arguments, assembly, variables
 from fleet.container.arguments import ContainerRun
-from fleet.container.section import ContainerSpec
+from fleet.container.section import IMAGES_OWN, ContainerSpec
 from fleet.recovery import Notes
 from fleet.scheduling.host_ports import tcp_targets
 from fleet.service import Service
@@ -169,7 +169,7 @@ class ContainerDriver(Driver):
 
     def session_command(self, name: str, argv: tuple[str, ...], context: CommandContext) -> Inside:
         if not self._container.has_own_environment:
-            return Inside(argv, context.environment)
+            return Inside(argv, {name: value for name, value in context.environment.items() if name not in IMAGES_OWN})
         terminal = {name: value for name, value in context.environment.items() if name == "TERM"}
         return Inside(argv, variables.of_argosy(context.environment, context.notes.ports) | terminal)
 
