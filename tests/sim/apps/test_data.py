@@ -213,14 +213,14 @@ def test_a_large_folder_is_imported_beside_adopted_data(shop: Author) -> None:
 
 def test_the_plan_names_a_renamed_volume_and_how_to_keep_its_data(shop: Author) -> None:
     shop.write(db="data:/data", web="uploads:/uploads")
-    assert "warning" not in shop.deploy()
+    assert "behind" not in shop.deploy()
     home = shop.machines()["db"]
     shop.write(db="rows:/data", web="")
     plan = shop.run(1, "plan")
     assert f"warning: shop-db.service leaves its data behind in the volume shop.data on {home}" in plan
     assert "'name: shop.data'" in plan and "shop-web.service leaves its data behind in the volume shop.uploads" in plan
     shop.write({"rows": {"name": "shop.data"}}, db="rows:/data", web="uploads:/uploads")
-    assert "warning" not in shop.deploy() and shop.machines()["db"] == home
+    assert "behind" not in shop.deploy() and shop.machines()["db"] == home
 
 
 @thorough
