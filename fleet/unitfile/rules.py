@@ -185,7 +185,8 @@ def _finish_volumes(spec: UnitSpec, given: Collection[str]) -> Problems:
     if set(own).difference(spec.movable_volumes) and not spec.is_global and "OnPartition" not in given:
         spec.on_partition = "stop"
     if not spec.is_global:  # a global unit has separate data on each machine
-        spec.volumes = tuple(name for name in own if name not in shared)
+        movable = set(spec.movable_volumes)  # they come last: messages name the first volume that holds a unit back
+        spec.volumes = tuple(sorted((name for name in own if name not in shared), key=movable.__contains__))
     missing = sorted(shared - set(own))[: syntax.PROBLEMS_MAX]
     problems = [("SharedVolumes", f"{name!r} is not a volume of this unit: {known}") for name in missing]
     unmounted = sorted(set(spec.movable_volumes).difference(of_images.mounts(spec).values()))[: syntax.PROBLEMS_MAX]

@@ -70,4 +70,5 @@ def name_of(service: str, replica: str, path: str) -> str:
 def mounts(spec: UnitSpec) -> dict[str, str]:
     """The movable volumes of a container, by their mount points."""
     binds = (bind.split(":") for bind in (spec.container.binds if spec.container is not None else ()))
-    return {target: source for source, target, *_ in binds if source in spec.movable_volumes}
+    movable = set(spec.movable_volumes)
+    return {target: source for source, target, *_ in binds if source in movable}

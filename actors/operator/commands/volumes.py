@@ -159,8 +159,16 @@ async def forget(call: Call, args: VolumeArguments) -> Forgotten:
     using = units_using(call.fleet, machine, copy) if call.fleet.is_alive(machine) else []
     if using:
         raise BadRequest(f"{', '.join(using)} uses it on {copy.machine}: 'argosy unit unload {using[0]}' first")
+    if not call.fleet.is_alive(machine) and _is_movable(call.fleet, args.volume, copy):  # its unit may return there
+        name, old = old_copies.of(args.volume, copy, call.wall())
+        steps.append(commands.put(key_of(VOLUMES, machine, name), old.dump()))
     await commit_change(call, args.volume, guards, [*steps, commands.delete(key_of(VOLUMES, machine, args.volume))])
     return Forgotten(args.volume, copy.machine, list(copy.units))
+
+
+def _is_movable(fleet: FleetMirror, volume: str, copy: VolumeCopy) -> bool:
+    specs = (fleet.stored_units().spec(unit) for unit in copy.units if fleet.unit(unit) is not None)
+    return any(spec is not None and volume in spec.movable_volumes for spec in specs)
 
 
 async def commit_change(call: Call, volume: str, guards: list[Compare], steps: list[Operation]) -> None:

@@ -151,7 +151,7 @@ def test_a_volume_without_a_name_keeps_its_data() -> None:
 
 def test_a_volume_without_a_name_in_a_mounted_folder_is_kept_once_all_machines_can() -> None:
     services = {"web": {"volumes": [bind("src", "/app"), volume("", "/app/uploads")]}}
-    assert spec(project(services)).volumes == ("web_1_app-uploads", "src-dir")
+    assert spec(project(services)).volumes == ("src-dir", "web_1_app-uploads")
     assert "Volume=/app/uploads" in lines(project(services, is_upgraded=False))
 
 

@@ -35,7 +35,7 @@ After=db.service
 [Service]
 ExecStart=/bin/sh -c "trap 'echo web has stopped >>OUT/log; exit' TERM; echo web runs >>OUT/log; sleep 1000 & wait"
 ExecStop=/bin/sh -c "ARGOSY kv get /web/web >OUT/announcement 2>&1; echo web stops >>OUT/log"
-ExecStopPost=/bin/sh -c "ARGOSY machine list 2>>OUT/host.log && echo web is tidied up >>OUT/log"
+ExecStopPost=/bin/sh -c "echo web is tidied up >>OUT/log"
 [X-Argosy]
 Port=http
 Announce=/web

@@ -183,6 +183,22 @@ def test_a_volume_that_was_restored_elsewhere_can_return(here: Site) -> None:
     assert here.trouble_kinds() == []
 
 
+def test_a_database_that_an_operator_starts_empty_leaves_an_old_copy_too(here: Site) -> None:
+    here.start_cache("")
+    here.machine("a1").crash(power=True)
+    here.wait(lambda: here.state("a1") == "lost")
+    here.fleet.do("volume.forget", volume="data")
+    assert here.runs_on("a2") is None
+    here.machine("a1").start()
+    here.wait(lambda: here.fleet.data["a1"] == {here.old_copies()[0]["volume"]: ROWS})
+
+
+def test_a_long_pull_is_reported_instead_of_failing_the_plan(here: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("runners.sim.processes.IMAGE_S", 60)
+    answer = here.fleet.do("image.volumes", application="shop", image="r.example/cache:1", platform="linux/arm/v7")
+    assert answer["pulled_by"] == "m1"
+
+
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(12))
 def test_drains_and_power_cuts_neither_delete_nor_revive_data(seed: int) -> None:
