@@ -20,6 +20,7 @@ from fleet.unitfile import parser, pins, secrets
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes.usage import Volumes
 from kernel.errors import Failed, Missing
+from kernel.findings import Findings, Question
 
 from ...blobs.kinds import LAYER
 from ...blobs.pieces import Piece
@@ -30,8 +31,10 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..pace import Pace
 from ..verbs import blob
+from ..verbs import volume as volume_verbs
 from ..verbs.app import AppArguments
 from ..verbs.app_backup import FileArguments, LayerArguments, StoredSecretArguments
+from .app_data import SEARCH_S
 from .app_records import catch_up, contents, find_app, unit_states
 from .app_tasks import refuse_during_restore
 from .edits import is_timer
@@ -61,6 +64,8 @@ async def live_inventory(call: Call, name: str) -> Inventory:
             raise Failed(
                 f"the volume {volumes[0]} is on {all_copies(fleet)[volumes[0], machine].machine}, which is lost"
             )
+    started = {unit for part in live.parts.values() for unit in part.units}
+    created = await _created(call, covered.volumes, storage.sources(one for one in specs if one.name.full in started))
     files, images, pace = set[str](), set[str](), Pace(call.actor)
     needed = {secret for spec in specs for secret in parser.secret_names(spec)}
     for text in live.texts():
@@ -70,17 +75,30 @@ async def live_inventory(call: Call, name: str) -> Inventory:
         images.update(images_in(text))
         await pace.spend(len(text))
     pushed = {image_names.pushed_digest(image): image for image in sorted(images) if image_names.pushed_digest(image)}
-    pulled = sorted({spec.container.image for spec in specs if spec.container is not None} - {""})
+    pulled = sorted({spec.container.image for spec in specs if spec.container is not None})
     return Inventory(
         number,
         live,
-        {fleet.machine_name(machine): volumes for machine, volumes in covered.volumes.items()},
+        created,
         await call.read(lambda store: [_image(store, digest, image) for digest, image in pushed.items()]),
         sorted(files),
         await call.read(lambda store: _secrets(store, name, needed)),
         covered.omitted,
-        list(_notes(fleet, name, live, pulled, len(covered.volumes))),
+        list(_notes(fleet, name, live, pulled, len(created))),
     )
+
+
+async def _created(call: Call, volumes: dict[str, list[str]], certain: set[str]) -> dict[str, list[str]]:
+    """The volumes by their machine's name, except for those that a timer's service has yet to create."""
+    found = {}
+    for machine, own in volumes.items():
+        if absent := set(own) - certain:
+            paths = {volume for volume in absent if volume.startswith("/")}
+            search = volume_verbs.SEARCH_HERE(Question(tuple(sorted(absent - paths)), tuple(sorted(paths)), ()))
+            absent -= msgspec.convert(await call.on(machine, search, SEARCH_S), Findings).found.keys()
+        if present := [volume for volume in own if volume not in absent]:
+            found[call.fleet.machine_name(machine)] = present
+    return found
 
 
 async def specs_of(call: Call, release: Contents) -> list[UnitSpec]:

@@ -140,11 +140,12 @@ async def check(call: Call, args: CheckArguments) -> Checked:
     specs = [] if request.data_only else await specs_of(call, saved.contents)
     async with view_of(call) as view:
         homes = storage.homes(view.state, specs, saved.volumes, request.machine)
-    kept = sorted(used - volumes - storage.path_volumes(present))
+    restored = storage.with_inner(homes, [*specs, *present])
+    kept = sorted(used - restored.keys() - storage.path_volumes(present))
     warnings = [f"the volume {volume} is not in the backup, and stays as it is" for volume in kept]
     if request.data_only:
         return Checked(homes, {}, warnings)
-    for volume, machine in (homes | _homes_of_paths(fleet, specs, request)).items():
+    for volume, machine in (restored | _homes_of_paths(fleet, specs, request)).items():
         for other in list(known.copies(volume)):
             known.set(volume, other, None)
         known.set(volume, machine, VolumeCopy(fleet.machine_name(machine), ()))

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from fleet.figures.values import SAMPLE_S
 from fleet.records import MachineRecord
 from fleet.troubles import advice
-from fleet.troubles.report import Check, Findings, Report, as_problem, some
+from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, Report, as_problem, some
 from fleet.troubles.trouble import Kind, Troubles
 from kernel.errors import ArgosyError
 
@@ -41,6 +41,8 @@ async def check(call: Call, _: Arguments) -> Report:
     network = Network(call, status)
     await network.probe()
     voters = voters_of(status, network.silent())
+    if status.leader and Kind.MACHINE_LOST not in troubles.unchecked:  # a cause, so it is listed before its effects
+        findings.add((await losses.lost_images(call))[:PROBLEMS_MAX])
     findings.add_troubles(_with_voters(troubles, voters))
     if status.leader or voters.silent or voters.unable:
         findings.made(Check.QUORUM, advice.of_quorum(voters))
@@ -105,7 +107,7 @@ async def _check_machines(
 
 async def _check_units(call: Call, findings: Findings) -> None:
     findings.made(Check.UNITS, await stopped_services(call))
-    findings.add([*await losses.lost_images(call), *await losses.void_grants(call)])
+    findings.made(Check.CERTIFICATES, await losses.void_grants(call))
     services = await precautions.survey(call)
     if services.unread_timers:
         for one in (Check.HEALTH_CHECKS, Check.BACKUPS):

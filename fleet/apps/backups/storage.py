@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -44,6 +44,17 @@ def coverage(specs: Sequence[UnitSpec], known: Volumes) -> Coverage:
             volumes.setdefault(min(machines), []).append(volume)
     outermost = {machine: [one for one in own if not _is_inside(one, own)] for machine, own in volumes.items()}
     return Coverage(outermost, sorted(omitted.values()))
+
+
+def sources(specs: Iterable[UnitSpec]) -> set[str]:
+    """The volumes and paths that these units create when they start."""
+    return {source for spec in specs for source, _ in _data_of(spec)}
+
+
+def with_inner(homes: Mapping[str, str], specs: Iterable[UnitSpec]) -> dict[str, str]:
+    """The machines of volumes, and of the state directories that come with them."""
+    directories = {volume for spec in specs for volume in spec.volumes if volume.startswith("/")}
+    return {**{one: home for outer, home in homes.items() for one in directories if contains(outer, one)}, **homes}
 
 
 def _is_inside(volume: str, others: list[str]) -> bool:

@@ -31,7 +31,10 @@ from .shop import arguments, container, service
 
 REPOSITORY = "/backups"
 NAMES = [f"d{number}" for number in range(RUNNING_MAX + 1)]
-FILES = {"db": service(more=f"Affinity=machine=a1\n[Service]\nStateDirectory={' '.join(NAMES)}\n"), "web": service()}
+FILES = {
+    "db": service(more=f"Affinity=machine=a1\n[Service]\nStateDirectory={' '.join(NAMES)} d0/inner\n"),
+    "web": service(),
+}
 
 
 class Case:
@@ -188,6 +191,17 @@ def test_foreign_and_missing_data_need_the_operators_word(case: Case) -> None:
     case.request(*options)
     case.run()
     case.await_running_with(b"saved")
+
+
+def test_a_volume_is_backed_up_once_its_timer_has_created_it(case: Case) -> None:
+    def volumes() -> list[str]:
+        return list(case.shell.ask(verbs.INVENTORY.name, {"name": "shop"})["volumes"]["a1"])
+
+    timed = {"report": service(more="[Service]\nStateDirectory=pdf\n"), "report.timer": "[Timer]\nOnCalendar=yearly\n"}
+    case.back_up({"db": FILES["db"] + "[X-Argosy]\nWithVolumes=/var/lib/pdf\n", **timed})
+    assert "/var/lib/pdf" not in volumes()
+    case.shell.fleet.data["a1"]["/var/lib/pdf"] = b"a report"
+    assert "/var/lib/pdf" in volumes()
 
 
 def test_a_backup_to_another_repository_leaves_the_schedule_alone(case: Case) -> None:
