@@ -19,7 +19,6 @@ class FetchArguments(UnitArguments, frozen=True):
 
     content: str
     has_login: bool = True  # False: the cluster has none for the image's registry
-    is_anonymous: bool = False  # without the login of its registry
 
 
 class RollbackArguments(UnitArguments, frozen=True):
