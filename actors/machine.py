@@ -28,11 +28,11 @@ from kernel.ports import DiskError
 from kernel.problems import ProblemsChanged
 from metrics.sample import Sample
 
-from .local import predecessors
 from .local.confirmations import Confirmations
 from .local.identity import Identity
 from .local.lease import LEASE_S, MachineLease
 from .local.pod_withdrawals import PodWithdrawals
+from .local.predecessors import Predecessors
 from .local.record import RecordWriter
 from .local.shutdown import Shutdown
 from .local.states import UnitStates
@@ -121,7 +121,6 @@ class Machine(StoreClient):
         self._placements: dict[str, Placement] = {}
         self._placements_known = False
         self._swept = False
-        self._swept_at: float | None = None  # since then, everything that runs here has a supervisor
         self._engine_version = ""  # empty while no engine answers
         self._store = StoreAccess(self, raft_ref)
         self._writer: RecordWriter = RecordWriter(self, self._store, self._record, lambda: self._lease.held)
@@ -136,6 +135,7 @@ class Machine(StoreClient):
             self._on_disk_error,
         )
         self._states = UnitStates(self, self._store, self._lease, identity.id, self._placements, self._units)
+        self._predecessors = Predecessors(self._units, self._placements, self._states.of)
         self._pod_withdrawals = PodWithdrawals(self)
         self._shutdown = Shutdown(self, self._placements, self._units)
         self.show(self._lease)
@@ -276,11 +276,12 @@ class Machine(StoreClient):
             return
         placed = {name_in(self._places, key) for key in places} | set(self._placements)
         containers = self._ports.containers
-        for unit in self._ports.processes.existing() + (containers.existing() if containers else []):
+        found = self._ports.processes.existing() + (containers.existing() if containers else [])
+        for unit in found:
             if unit not in placed and unit not in self._units:
                 logger.info("unit %s is not placed here: ending it", unit)
                 self._supervise(unit)
-        self._swept_at = self.now()
+        self._predecessors.on_found(found, self.now())
         self._states.delete_stale(states)
         if self._ports.files is not None:
             self._ports.files.sweep(self._units)
@@ -304,14 +305,9 @@ class Machine(StoreClient):
         placement = self._placements.get(message.unit)
         if placement is None or placement.fence != message.fence or self._shutdown.has_begun:
             return False
-        if placement.writes and self._has_predecessor(placement):
+        if self._predecessors.must_wait(placement, self.now()):
             return False
         return await self._states.claim(placement, message.token_hash, self._ports.clock.wall())
-
-    def _has_predecessor(self, placement: Placement) -> bool:
-        return self._swept_at is None or predecessors.must_wait(
-            placement, self._units, self._placements, self._states.of, self.now() - self._swept_at
-        )
 
     @handles(ReadSpecifiers)
     def _on_read_specifiers(self, message: ReadSpecifiers) -> MachineSpecifiers | None:

@@ -387,6 +387,7 @@ class UnitManager(Actor):
         """Store the notes of a new run in the shim."""
         assert self.placement is not None
         content = self.placement.content
+        needs_stop = withdrawal.may_have_traffic(service.spec) or self.placement.writes
         notes = Notes(
             hash=self.placement.hash,
             fence=self.placement.fence,
@@ -395,7 +396,7 @@ class UnitManager(Actor):
             restarts=service.restarts,
             began=round(self._ports.clock.wall(), 3),
             runs=self.workload.notes.runs,
-            content=content if withdrawal.may_have_traffic(service.spec) and len(content) <= CONTENT_CHARS_MAX else "",
+            content=content if needs_stop and len(content) <= CONTENT_CHARS_MAX else "",
         )
         self.workload.note(self._executor.hooks.allocate(service.spec, notes))
 

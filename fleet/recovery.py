@@ -58,7 +58,7 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
     #: the sub-state, and when it was entered; empty in the notes of version 0.2.0
     sub: str = ""
     since: float = 0.0
-    #: the file of a unit that may have traffic: the run can be withdrawn and stopped even if its placement is gone
+    #: the file of a unit with traffic or storage: the run can be stopped properly even if its placement is gone
     content: str = ""
 
     @property

@@ -6,35 +6,54 @@ After a partition or a restart of the host, only the machine knows what still ru
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 from fleet.records import StateRecord
 from fleet.volumes import writes
 
 from ..unit.messages import Placement
 
-#: Seconds after a host has found its units for which one whose file is unknown may be writing anywhere.  Such a unit is
-#: killed as soon as its shim or the engine answers; the limit keeps a silent engine from blocking all processes.
+#: Seconds for which a unit that a new host process has found may be writing anywhere, unless its supervisor tells more.
+#: The limit keeps a silent engine from blocking all processes.
 UNKNOWN_S = 30.0
 
 
-def must_wait(
-    placement: Placement,
-    supervised: Collection[str],
-    placements: Mapping[str, Placement],
-    state_of: Callable[[str], StateRecord | None],
-    found_for: float,
-) -> bool:
-    """Whether a unit may not start yet; ``found_for``: seconds since all units on the machine got a supervisor."""
-    for unit in supervised:
-        theirs, state = placements.get(unit), state_of(unit)
-        if unit == placement.unit:
-            continue
+class Predecessors:
+    """A part of the machine's actor; it is given the actor's own collections."""
+
+    def __init__(
+        self,
+        supervised: Collection[str],
+        placements: Mapping[str, Placement],
+        state_of: Callable[[str], StateRecord | None],
+    ) -> None:
+        self._supervised = supervised
+        self._placements = placements
+        self._state_of = state_of
+        self._found: set[str] = set()  # units that may have been running before this actor
+        self._found_at: float | None = None
+
+    def on_found(self, units: Iterable[str], now: float) -> None:
+        """Note the units that have processes or containers; each has a supervisor now."""
+        self._found, self._found_at = set(units), now
+
+    def must_wait(self, placement: Placement, now: float) -> bool:
+        """Whether a unit that asks to start may not yet."""
+        self._found.discard(placement.unit)
+        if not placement.writes:
+            return False
+        if self._found_at is None:
+            return True
+        if now - self._found_at > UNKNOWN_S:
+            self._found.clear()
+        return any(self._gives_up(unit, placement.writes) for unit in self._supervised if unit != placement.unit)
+
+    def _gives_up(self, unit: str, storage: Collection[str]) -> bool:
+        placement, state = self._placements.get(unit), self._state_of(unit)
         if state is None or not state.hash:
-            if found_for < UNKNOWN_S and (theirs is None or not theirs.launched):
-                return True
-        elif state.writes and (theirs is None or not theirs.launched or theirs.hash != state.hash):
-            given_up = writes.beyond(state.writes, theirs.writes if theirs is not None else ())
-            if writes.common(placement.writes, given_up):
-                return True
-    return False
+            return unit in self._found
+        if not state.writes or (placement is not None and placement.launched and placement.hash == state.hash):
+            return False
+        return bool(
+            writes.common(storage, writes.beyond(state.writes, placement.writes if placement is not None else ()))
+        )

@@ -423,7 +423,7 @@ class _Turn:
         kept = {first for name in stuck for first in waits.get(name, ()) if first not in self._facts.old.parts}
         left = [name for name in left if name not in stuck and name not in kept]
         awaited = {first for name in left for first in waits.get(name, ())}
-        for name in left:
+        for name in sorted(left, key=lambda name: name not in self._givers):  # or a halted giver would roll again
             seen, part = self._facts.seen[name], self._facts.new.parts.get(name)
             is_job = part is not None and part.is_job
             if is_job and not self._deployment.is_canceled and any(run.is_starting for run in seen.runs.values()):

@@ -302,12 +302,12 @@ async def _draft(
     refuse_other_names(known, files)
     changing = handover.pending(new, old, seen)
     handovers.refuse_older_machines(fleet, changing)
-    warnings = refuse_cycles(known, files) + handover.warnings(changing)
+    own = {unit for file, one in seen.items() if not one.is_foreign for unit in (file, *one.runs)}
+    warnings = refuse_cycles(known, files, own) + handover.warnings(changing)
     files.warnings.extend(warning for warning in warnings if warning not in files.warnings)
     if call.keeps_rights:
         await check_release(call, name, new, [unit for unit in changes if unit in new.parts])
     claiming = {unit: part.content for file, part in new.parts.items() for unit in (file, *part.units)}
-    own = {unit for file, one in seen.items() if not one.is_foreign for unit in (file, *one.runs)}
     reservation = await reserve(call, claiming, own) if changes else None
     waits = parts.order(new, changes, seen, record is None or not record.current, {one.giver for one in changing})
     given = [unit for unit in waits if changes[unit] in (Change.CREATE, Change.UPDATE) and not is_timer(unit)]

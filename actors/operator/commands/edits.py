@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from itertools import islice
 from typing import NamedTuple
 
@@ -212,12 +212,16 @@ def refuse_other_names(known: StoredUnits, files: CheckedFiles) -> None:
                 raise BadRequest(f"{unit}: Alias={alias} is a unit of its own")
 
 
-def refuse_cycles(known: StoredUnits, files: CheckedFiles) -> list[str]:
-    """Refuse units that would wait for each other; warn of names that no unit has yet."""
+def refuse_cycles(known: StoredUnits, files: CheckedFiles, replaced: Container[str] = ()) -> list[str]:
+    """Refuse units that would wait for each other; warn of names that no unit has yet.
+
+    ``replaced``: stored units that the same command destroys, or gives the files of their templates.
+    """
     new = {unit: known.by_own_names(spec) for unit, spec in files.services.items() if not spec.name.is_template}
     specs = known.related() | new
     refuse_many_dependencies(known, count_dependencies(specs.values()) - count_dependencies(known.related().values()))
-    _refuse_cycle(Graph(_with_named(known, specs)).cycle(new), BadRequest)
+    lasting = {unit: spec for unit, spec in specs.items() if unit in new or unit not in replaced}
+    _refuse_cycle(Graph(_with_named(known, lasting)).cycle(new), BadRequest)
     absent = (
         f"{unit}: {key}={other} is ignored until that unit exists"
         for unit, spec in new.items()

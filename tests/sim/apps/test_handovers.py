@@ -20,6 +20,8 @@ from .writers import KINDS, Service, Services, Writers
 
 #: ``HANDOVER_SEEDS=FIRST:END`` in the environment chooses other seeds.
 SEEDS = range(*map(int, os.environ.get("HANDOVER_SEEDS", "1:10").split(":")))
+#: A reversed dependency, a rollback that halted a rollout again and again, and a host that restarts during a stop.
+REGRESSIONS = (18, 21, 45)
 A, B = Service("a"), Service("b")
 EDITS: dict[str, tuple[Services, Services]] = {
     "rename": ({"db": A, "app": Service(after="db")}, {"base": A, "app": Service(after="base")}),
@@ -226,7 +228,9 @@ def edited(services: Services, draw: Random, version: str) -> dict[str, Service]
     return new | {one: new[one]._replace(version=version)}
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in SEEDS)])
+@pytest.mark.parametrize(
+    "seed", [0, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in sorted({*SEEDS, *REGRESSIONS}))]
+)
 def test_random_edits_never_add_a_writer_and_good_ones_go_live(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Releases fail, are canceled, and are repaired while they roll back; in odd seeds, hosts restart meanwhile."""
     with World(seed, Faults()) as world:
