@@ -25,7 +25,7 @@ MIB = 1 << 20
 SIZE_MIB, FEW, MANY = 2048, 16, 200_000
 QUICK_DIVISOR = 8
 GOAL_RATIO, GOAL_MB = 2.0, 200
-#: The machine that the project names.  The client talks to another, so the data crosses the network twice.
+#: The machine that the project names.  It is a voter, so the client reaches it directly, as ssh does.
 _TARGET = 2
 
 

@@ -6,14 +6,15 @@ import os
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from actors.blobs.kinds import VOLUME
 from actors.operator.arguments import UnitFile
+from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs import volume as volume_verbs
 from fleet.apps.project import Project, scoped
 from fleet.container import companions
@@ -117,7 +118,8 @@ def _fill(session: ClientSession, row: OperationRow, folder: Path, size: int) ->
         row = _wait(session, row, lambda now: now.phase != "checking")
         if row.phase != "failed":
             warn(f"importing {folder} ({format_size(size)}) into the volume {row.volume} on {row.machine}")
-            _send(session, row.id, folder)
+            with _nearest(session, row.machine) as nearest:
+                _send(nearest, row.id, folder)
     except BaseException as error:
         with suppress(RemoteError, ClientTimeout, UnreachableError):  # the leader then ends it by itself
             session.try_call(volume_verbs.CANCEL(row.volume), volume_progress.ANSWER_S)
@@ -125,6 +127,18 @@ def _fill(session: ClientSession, row: OperationRow, folder: Path, size: int) ->
                 _wait(session, row, lambda now: now.phase in ("failed", "done") and not now.cleaning)
         raise
     return row
+
+
+@contextmanager
+def _nearest(session: ClientSession, machine: str) -> Iterator[ClientSession]:
+    """A session that prefers a machine, if that is among the endpoints: then no other host has to relay the data."""
+    addresses = [row["address"] for row in session.try_call(machine_verbs.LIST()) if row["name"] == machine]
+    if set(addresses).isdisjoint(session.endpoints):
+        yield session
+        return
+    direct = ClientSession(session.context, ",".join([*addresses, *session.endpoints]), session.timeout)
+    with closing(direct.client()):
+        yield direct
 
 
 def _wait(session: ClientSession, row: OperationRow, is_reached: Callable[[OperationRow], bool]) -> OperationRow:
