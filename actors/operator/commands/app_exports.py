@@ -95,7 +95,10 @@ async def _created(call: Call, volumes: dict[str, list[str]], certain: set[str])
         if absent := set(own) - certain:
             paths = {volume for volume in absent if volume.startswith("/")}
             search = volume_verbs.SEARCH_HERE(Question(tuple(sorted(absent - paths)), tuple(sorted(paths)), ()))
-            absent -= msgspec.convert(await call.on(machine, search, SEARCH_S), Findings).found.keys()
+            try:
+                absent -= msgspec.convert(await call.on(machine, search, SEARCH_S), Findings).found.keys()
+            except UNAVAILABLE:  # as without an engine; in doubt a volume is backed up
+                absent.clear()
         if present := [volume for volume in own if volume not in absent]:
             found[call.fleet.machine_name(machine)] = present
     return found
