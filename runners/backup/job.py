@@ -157,7 +157,7 @@ class BackupRun:
         try:
             return cleanup.enter_context(self._locator.open(volume))
         except NotADirectoryError:
-            raise VolumeError(f"{volume} leads to {os.path.realpath(volume)}: links are not followed") from None
+            raise VolumeError(f"it leads to {os.path.realpath(volume)}: links are not followed") from None
 
     @contextmanager
     def _reporting(self, volume: str) -> Iterator[None]:

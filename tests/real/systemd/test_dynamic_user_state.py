@@ -46,7 +46,7 @@ def test_the_state_is_backed_up_and_restored(tmp_path: Path) -> None:
         Path(VOLUME).unlink()
         Path(VOLUME).symlink_to("/etc")
         assert cluster.argosy("unit", "restart", "backup-var-lib-shop").returncode == 1
-        assert "/var/lib/shop leads to /etc: links are not followed" in cluster.log("backup-var-lib-shop.service")
+        assert "/var/lib/shop: it leads to /etc: links are not followed" in cluster.log("backup-var-lib-shop.service")
         cluster.destroy("backup-var-lib-shop")
         cluster.ok("volume", "forget", VOLUME)
         Path(VOLUME).unlink()

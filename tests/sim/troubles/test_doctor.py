@@ -13,6 +13,8 @@ from actors.operator.command import Command
 from cli.doctor.examination import Examination
 from fleet.network.check import Finding, Result, Step
 from fleet.troubles.report import Check, Outcome, Report
+from fleet.volumes.backup_jobs import BackupJob
+from fleet.volumes.backups import Backup
 from kernel.sim import Faults, World
 
 from ..network.test_overlay import Networked
@@ -109,3 +111,10 @@ def test_the_private_network_is_unused_untested_or_broken() -> None:
         fleet["a1"].check = lambda targets, done: done([Finding(Step.HANDSHAKE, Result.FAILED, "m1", "UDP")], None)
         (problem,) = examine().problems
         assert (problem.reason, problem.fix) == ("UDP", "argosy network check a1 m1")
+
+
+def test_backups_of_an_earlier_version_are_unsafe_and_those_that_never_ran_unchecked(stage: Stage) -> None:
+    stage.put(**{"backup-new": BackupJob(("new",), "/backups").unit()})
+    assert report(stage).checks[Check.BACKUPS] is Outcome.UNCHECKED
+    stage.put(**{"backup-old": Backup("old", "/old", "/backups").unit()})
+    assert ids(report(stage)) == ["unsafe-backup/backup-old.service"]
