@@ -134,7 +134,7 @@ class Settings:
     heartbeat_ticks: int = 2
     #: ticks without a leader before an election, drawn from [1x, 2x)
     election_ticks: int = 12
-    #: ticks before an election once the link to the leader is lost, drawn from [1, this]
+    #: ticks before an election once the link to the leader is lost: 1 for the first voter, up to this
     lost_link_ticks: int = 4
     #: bytes of entries in one append message
     append_bytes_max: int = 512 * 1024

@@ -78,6 +78,7 @@ class Raft:
         self._elapsed = 0
         self._heartbeat_elapsed = 0
         self._timeout = 0
+        self._urgent_ticks = 0  # left of an election that a lost link has caused
         self._saved = hard_state
         self._messages: list[Message] = []
         self._after_sync: list[Message] = []
@@ -115,6 +116,9 @@ class Raft:
             self._tick_leader()
         elif self._elapsed >= self._timeout and self.config.may_lead(self.id):
             self._campaign(pre=True)
+        elif self._urgent_ticks and self.role is Role.PRE_CANDIDATE:  # the others may have lost their links only now
+            self._messages.extend(self._vote_requests(Kind.PRE_VOTE, self.term + 1, forced=False))
+        self._urgent_ticks = max(0, self._urgent_ticks - 1)
 
     def set_election_ticks(self, ticks: int) -> None:
         """Adapt the election timeout to the network; it is never shorter than that of the settings."""
@@ -128,11 +132,14 @@ class Raft:
     def unreachable(self, peer: str) -> None:
         """The link to ``peer`` was lost: if it leads, start an election soon, not after the whole timeout.
 
-        Peers that still hear from the leader refuse the pre-vote, so one broken link does not depose it.
+        Peers that still hear from the leader refuse the pre-vote, so one broken link does not depose it.  All
+        followers notice at the same moment, and take turns by their ids.
         """
         if self.role is Role.FOLLOWER and peer == self.leader:
+            turn = len([host for host in self.config.hosts if host <= self.id and host != peer])
             self._elapsed = max(self._elapsed, self.election_ticks)
-            self._timeout = self._elapsed + 1 + self._draw(self.settings.lost_link_ticks)
+            self._timeout = self._elapsed + min(turn, self.settings.lost_link_ticks)
+            self._urgent_ticks = self.election_ticks
 
     def heard_from(self, peer: str, term: int) -> None:
         """A heartbeat or its reply has arrived, and waits to be handled: the peer counts as reachable."""
@@ -429,11 +436,7 @@ class Raft:
             self.elections += 1
         kind = Kind.PRE_VOTE if pre else Kind.VOTE
         own = Message(kind + 1, self.id, self.id, term)
-        last, last_term = self.log.last_index, self.log.last_term
-        requests = [
-            Message(kind, self.id, peer, term, last, last_term, context=int(forced))
-            for peer in sorted(self._voting() - {self.id})
-        ]
+        requests = self._vote_requests(kind, term, forced)
         if pre:
             self._messages.extend(requests)
             self._on_vote_reply(own)
@@ -441,11 +444,23 @@ class Raft:
             self._after_sync.append(own)
             self._after_sync.extend(requests)
 
+    def _vote_requests(self, kind: int, term: int, forced: bool) -> list[Message]:
+        """Requests to the voters that have not answered."""
+        last, last_term = self.log.last_index, self.log.last_term
+        return [Message(kind, self.id, peer, term, last, last_term, context=int(forced)) for peer in self._unheard()]
+
+    def _unheard(self) -> list[str]:
+        """The other voters that have not answered in this election."""
+        return sorted(peer for peer in self._voting() if peer != self.id and peer not in self._votes)
+
     def _become_leader(self) -> None:
+        unheard = self._unheard()
         self._reset(self.term)
         self.role = Role.LEADER
         self.leader = self.id
         self.progress = {peer: Progress(self.log.last_index + 1) for peer in sorted(self.config.everyone - {self.id})}
+        for peer in unheard:  # such as the leader that has just died
+            self.progress[peer].active = False
         self._config_index = self.log.last_index  # until then, assume one may be pending
         self._append([(self.term, EntryKind.EMPTY, b"")], bounded=False)  # commits what earlier terms left (5.4.2)
 
@@ -465,6 +480,8 @@ class Raft:
             self._messages.append(Message(Kind.PRE_VOTE_REPLY, self.id, m.frm, reply_term, reject=not granted))
             if granted and self.role is Role.PRE_CANDIDATE and m.frm < self.id:
                 self.role = Role.FOLLOWER  # two candidates would split the vote; this one's timer keeps running
+            if granted and self._urgent_ticks:  # leave it the time to store its own vote
+                self._timeout = max(self._timeout, self._elapsed + self.settings.lost_link_ticks)
             return
         if granted:
             self.vote = m.frm

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from brain.raft import Kind, Message, Role
 
 from .cores import ELECTION, SETTINGS, Network, drive, follower, raft, ticks
@@ -38,3 +40,50 @@ def test_pre_votes_that_cross_do_not_split_the_vote() -> None:
     net = Network(raft("1"), raft("2"))
     net.tick(ELECTION)
     assert net.leaders == ["1"]
+
+
+def _without_leader(size: int, behind: str = "") -> Network:
+    """Leader 1 has just died; its last entry has not reached the peers in ``behind``."""
+    net = Network.of(size)
+    leader = net.elect("1")
+    net.isolate(*behind)
+    leader.propose([b"last"])
+    net.settle()
+    net.heal()
+    del net.cores["1"]
+    return net
+
+
+@pytest.mark.parametrize(("size", "behind", "count"), [(3, "", 1), (3, "2", 2), (3, "3", 1), (5, "", 1), (5, "23", 3)])
+def test_followers_take_turns_a_tick_apart(size: int, behind: str, count: int) -> None:
+    net = _without_leader(size, behind)
+    for core in net.cores.values():
+        core.unreachable("1")
+    net.tick(count)
+    assert [net.cores[name].term for name in net.leaders] == [2]
+
+
+def test_a_pre_vote_that_came_too_early_is_repeated() -> None:
+    """3 ignores it, because it has not noticed the loss yet; and 3 cannot win, because its log is shorter."""
+    net = _without_leader(3, behind="3")
+    net.cores["2"].unreachable("1")
+    net.tick(SETTINGS.lost_link_ticks)
+    assert not net.leaders
+    net.cores["3"].unreachable("1")
+    net.tick()
+    assert net.leaders == ["2"]
+
+
+def test_a_follower_does_not_compete_with_the_candidate_that_it_supports() -> None:
+    core = follower(term=2)
+    core.unreachable("2")
+    core.step(Message(Kind.PRE_VOTE, "3", "1", 3, index=9, log_term=9))
+    ticks(core, SETTINGS.lost_link_ticks - 1)
+    assert core.role is Role.FOLLOWER
+    ticks(core, 1)
+    assert core.role is Role.PRE_CANDIDATE
+
+
+def test_a_new_leader_does_not_count_its_dead_predecessor_as_active() -> None:
+    leader = _without_leader(5).elect("2")
+    assert [peer for peer, progress in leader.progress.items() if progress.active] == ["3", "4", "5"]
