@@ -253,3 +253,20 @@ def test_five_thousand_machines_are_shown_a_page_at_a_time(browser: Browser, url
         expect(page.get_by_role("link", name="node-4999")).to_be_visible()
         expect(page.locator("tbody tr")).to_have_count(50)
         page.unroute_all(behavior="ignoreErrors")
+
+
+def test_backups_are_unsafe_unless_the_host_says_otherwise(browser: Browser, url: str) -> None:
+    kinds = [{}, {"unsafe": "no room"}, {"unsafe": "", "dump": "db.service"}]
+
+    def answer(route: Route) -> None:
+        if route.request.post_data_json["verb"] == "volume.backups":
+            route.fulfill(json=[{"id": str(at) * 8, "time": at, **kind} for at, kind in enumerate(kinds, 1)])
+        else:
+            route.continue_()
+
+    with open_tab(browser, url) as tab:
+        tab.page.route("**/ui/v1/call", answer)
+        tab.page.goto(f"{url}#/volumes/db")
+        expect(tab.page.get_by_text("Unsafe: ")).to_contain_text(["no room", "an earlier version"])
+        expect(tab.page.get_by_role("row").filter(has_text="dump of db.service")).not_to_contain_text("Unsafe")
+        tab.page.unroute_all(behavior="ignoreErrors")
