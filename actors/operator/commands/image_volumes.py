@@ -36,9 +36,8 @@ async def declared(call: Call, args: VolumesArguments) -> Declared:
     voters = [machine for machine in engines if call.fleet.machines()[machine].role != "agent"]
     if paths is None and args.may_pull and engines:
         machine = (voters or engines)[0]  # an agent gets only the logins that its units need
-        answer = (
-            await call.on_all([(machine, deploy_verbs.FETCH_HERE(unit="image.service", content=_unit(args)))], PULL_S)
-        )[0]
+        fetch = deploy_verbs.FETCH_HERE(unit="image.service", content=_unit(args), has_login=bool(voters))
+        [answer] = await call.on_all([(machine, fetch)], PULL_S)
         if isinstance(answer, AskTimeout):
             return Declared(pulled_by=call.fleet.machine_name(machine))
         paths, reason = await _ask(call, [machine], args.image), str(answer) or reason

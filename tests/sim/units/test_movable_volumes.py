@@ -14,6 +14,7 @@ from kernel.sim import Faults, World
 
 from ..fleet import Fleet
 from ..notify.test_notifier import Scene
+from ..stage import Stage
 from .test_volume_operations import fail_in
 
 ROWS, NEWER = b"the rows of today", b"newer rows"
@@ -197,6 +198,16 @@ def test_a_long_pull_is_reported_instead_of_failing_the_plan(here: Site, monkeyp
     monkeypatch.setattr("runners.sim.processes.IMAGE_S", 60)
     answer = here.fleet.do("image.volumes", application="shop", image="r.example/cache:1", platform="linux/arm/v7")
     assert answer["pulled_by"] == "m1"
+
+
+def test_without_an_engine_on_a_voter_an_agent_pulls_the_image() -> None:
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1, size=1, agents=1)
+        stage.fleet.has_engines = True
+        stage.machine("a1").crash(power=True)
+        stage.machine("a1").start()
+        asked = {"application": "shop", "image": "r.example/cache:missing"}
+        stage.wait(lambda: "manifest unknown" in stage.fleet.do("image.volumes", **asked)["reason"])
 
 
 @pytest.mark.thorough
