@@ -59,6 +59,8 @@ class RouteKeeper(LeaderActor):
         self._created: dict[str, int] = {}  # the revision that created each unit with a claim
         self._idle: dict[str, str] = {}  # those of them that are not started, each with its application
         self._deploying: set[str] = set()  # applications
+        #: by each of them: routes without a unit, which stay because the release or its rollback may create one
+        self._unclaimed: dict[str, set[str]] = {}
         self._unread: Iterator[tuple[bytes, Item]] | None = None  # units that were not searched for claims yet
         self._units: set[str] = set()  # that have changed
         self._routes: set[str] = set()  # whose records may be wrong
@@ -75,6 +77,7 @@ class RouteKeeper(LeaderActor):
             self.on_mirror_ready()
         elif key.startswith(APPS) and _is_deploying(item) != ((app := name_in(APPS, key)) in self._deploying):
             self._deploying ^= {app}
+            self._routes |= self._unclaimed.pop(app, set())
             idle = (unit for unit, owner in self._idle.items() if owner == app)
             self._routes.update(claim.route for unit in idle for claim in self._by_unit[unit])
             self._wake()
@@ -143,9 +146,12 @@ class RouteKeeper(LeaderActor):
     def _step(self, route: str) -> Operation | None:
         key = key_of(ROUTES, route)
         item = self.items(ROUTES).get(key)
-        if route not in self._by_route:
-            return commands.delete(key) if item is not None else None
         current = RouteRecord.load(item.value) if item is not None else None
+        if route not in self._by_route:
+            if current is not None and (app := current.service.partition(".")[2]) in self._deploying:
+                self._unclaimed.setdefault(app, set()).add(route)
+                return None
+            return commands.delete(key) if item is not None else None
         claims = self._by_route[route]
         is_stopped = all(claim.unit in self._idle and self._idle[claim.unit] not in self._deploying for claim in claims)
         record = replace(record_of(claims, current, self._created), is_stopped=is_stopped)

@@ -82,6 +82,8 @@ class Sources:
         self._outdate()
 
     def _on_route(self, key: bytes, item: Item | None, _: Item | None) -> None:
+        if name_in(ROUTES, key) in self.table.routes:
+            self._handovers.note_route(name_in(ROUTES, key), self._owner.now())
         self.table.set_route(name_in(ROUTES, key), RouteRecord.load(item.value) if item is not None else None)
         self._outdate()
 

@@ -24,6 +24,10 @@ class Handovers:
         elif before is not None and before.withdrawal:
             self._stopping[instance_id(key)] = now
 
+    def note_route(self, route: str, now: float) -> None:
+        """The record of a route has changed: it may have passed to a service that does not run yet."""
+        self._routes[route] = now
+
     def held(self, now: float) -> frozenset[str]:
         """The routes that expect an instance, so that requests wait for one."""
         self._routes, records = _recent(self._routes, now), self._table.routes

@@ -1,0 +1,89 @@
+"""When the ingress tells its proxy to hold a route's requests, and to close an instance's streams."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from actors.ingress.ingress import IDLE_S
+from fleet.ingress.proxy import HOLD_S, Done, Wanted
+from kernel.sim import Faults, World
+
+from .edge import Edge, SimProxy, file
+
+ROUTE = "shop.test"
+KEYS = f"Application=shop\nRoute={ROUTE}\nWithdrawDelay=3s\n[Service]\nStateDirectory=shop"
+
+
+@pytest.fixture
+def edge(monkeypatch: pytest.MonkeyPatch) -> Iterator[Edge]:
+    """One instance, which has run for a while."""
+    with World(1, Faults()) as world:
+        made = Edge(world, monkeypatch)
+        made.ask("ingress.enable")
+        made.ask("app.deploy", name="shop", files=[file("shop-web", KEYS)])
+        world.run(HOLD_S + 5 * IDLE_S)
+        yield made
+
+
+@pytest.fixture
+def told(edge: Edge, monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """What the proxy does with a request, at each change."""
+    states, apply = ["serves"], SimProxy.apply
+    assert not wanted(edge).held
+
+    def noted(proxy: SimProxy, new: Wanted, done: Done) -> None:
+        state = "serves" if new.servers.get(ROUTE) else "holds" if ROUTE in new.held else "fails"
+        states.extend([state] * (state != states[-1]))
+        apply(proxy, new, done)
+
+    monkeypatch.setattr(SimProxy, "apply", noted)
+    return states
+
+
+def wanted(edge: Edge) -> Wanted:
+    found = edge.proxies["m1"].wanted
+    assert found is not None
+    return found
+
+
+def test_a_restart_holds_requests(edge: Edge, told: list[str]) -> None:
+    edge.do("unit.restart", "shop-web")
+    edge.wait(lambda: told == ["serves", "holds", "serves"])
+    assert not wanted(edge).stopping
+
+
+@pytest.mark.parametrize("successor", ["shop-web", "shop-renamed"])
+def test_no_request_fails_during_a_release(edge: Edge, told: list[str], successor: str) -> None:
+    edge.ask("app.deploy", name="shop", files=[file(successor, KEYS, 2)], is_named=True)
+    edge.wait(lambda: edge.ask("app.releases", name="shop")[-1]["ended"])
+    assert told == ["serves", "holds", "serves"]
+
+
+def test_nor_when_a_rename_is_rolled_back(edge: Edge, told: list[str]) -> None:
+    edge.ask("app.deploy", name="shop", files=[file("shop-renamed", KEYS, 2)], is_named=True)
+    edge.wait(lambda: edge.where("shop-renamed"))
+    edge.end("shop-renamed")
+    edge.wait(lambda: edge.where("shop-web") and told[-1] == "serves")
+    assert "fails" not in told
+
+
+def test_a_route_that_a_release_drops_is_removed(edge: Edge) -> None:
+    edge.ask("app.deploy", name="shop", files=[file("shop-web", "Application=shop")])
+    edge.wait(lambda: not edge.routes())
+
+
+def test_a_stop_holds_nothing_and_closes_streams_after_the_delay(edge: Edge, told: list[str]) -> None:
+    instances = edge.proxies["m1"].instances(ROUTE)
+    edge.do("unit.stop", "shop-web", no_block=True)
+    edge.world.run(2)
+    assert told[-1] == "fails" and not wanted(edge).stopping
+    edge.wait(lambda: wanted(edge).stopping == instances, 2)
+
+
+def test_an_instance_that_does_not_return_is_awaited_for_a_limited_time(edge: Edge, told: list[str]) -> None:
+    edge.end("shop-web")
+    edge.world.run(HOLD_S - 1)
+    assert told == ["serves", "holds"] and not wanted(edge).stopping
+    edge.wait(lambda: told[-1] == "fails", 2 * IDLE_S)
