@@ -241,6 +241,11 @@ class _Survey:
         """The targets that have failed so far, and were healthy before their change."""
         return sorted(self.failed - self._ailing)
 
+    def is_version_broken(self) -> bool:
+        """Whether a target has failed for another reason than that it has no machine."""
+        found = (self.census.get(name) or self._beside.get(name) for name in self.at_fault)
+        return any(target is not None and not target.unplaced for target in found)
+
     def surge_delay(self) -> str:
         """Why no healthy target may be changed yet (start-first); empty if they may."""
         if not self.record.surge or not self.census.todo or self.record.phase is Phase.ROLLING_BACK:
@@ -332,7 +337,7 @@ def _return(survey: _Survey, now: float) -> Step:
     """Roll targets back: unhealthy ones at once, because they serve nobody, and others while the version works."""
     record, census, waiting = survey.record, survey.census, survey.waiting
     chosen = list(islice(census.down, max(0, PARALLEL_MAX - len(waiting))))
-    is_broken = any(name not in census or not census[name].unplaced for name in survey.at_fault)
+    is_broken = survey.is_version_broken()
     delay = "" if is_broken else survey.surge_delay()
     if not is_broken and not delay and len(chosen) == len(census.down):
         room = record.policy.parallel - len(waiting) if survey.is_proven else 1 - len(waiting) - len(chosen)
