@@ -9,7 +9,7 @@ from brain.leases import LeaseKeeper
 from fleet.apps import release
 from fleet.apps.records import Phase
 from fleet.deploy import health
-from fleet.unitfile import parser
+from fleet.scheduling import placement
 
 from .. import progress
 from ..fleet import FleetFailure
@@ -51,8 +51,7 @@ def long_turns_extend_leases(patch):
 
 
 def lost_units_are_not_moved(patch):
-    load = parser.load_shared
-    patch.setattr(parser, "load_shared", lambda unit, text: load(unit, "[X-Argosy]\nLostAfter=1h\n" + text))
+    patch.setattr(placement, "brake", lambda lost, _: lost > 0)
 
 
 @pytest.mark.thorough
