@@ -14,12 +14,13 @@ from typing import Any, NoReturn
 from actors.operator.command import Command
 from kernel._aliases import keep_old_names
 from kernel.errors import Exit, outcome_of
-from transport.client import Client, ClientTimeout, Credentials, UnreachableError
+from transport.client import Client, ClientTimeout, Credentials, UnansweredError, UnreachableError
 from transport.context import Context, ContextError
 from transport.errors import RemoteError
 from transport.local import MACHINE_SOCKET, LocalClient
 from transport.tls import Identity
 
+from .failover import can_serve, only_reads
 from .output.terminal import terminal_of
 
 FAILED, USAGE, UNREACHABLE, TIMED_OUT = Exit
@@ -69,7 +70,7 @@ class ClientSession:
                 self._client = LocalClient(Path(path))
             else:
                 identity = context.identity if context is not None else None
-                self._client = Client(self.endpoints, identity or Credentials())
+                self._client = Client(self.endpoints, identity or Credentials(), is_ready=can_serve)
                 self._stale = context if identity is not None else None
         return self._client
 
@@ -126,6 +127,8 @@ class ClientSession:
                 )
             die(str(error), TIMED_OUT)
         except UnreachableError as error:
+            if isinstance(error, UnansweredError) and not only_reads(Command(verb, args)):
+                die(f"{verb} was sent, but {error}; check its effect before you repeat it", UNREACHABLE)
             die(f"the cluster is not reachable: {error}", UNREACHABLE)
         self._refresh()
         return answer
@@ -153,11 +156,25 @@ class ClientSession:
         deadline = time.monotonic() + min(wait, 10.0)
         while True:
             try:
-                return self.client().ask(Command(verb, args), wait)
+                return self._ask_any(Command(verb, args), wait)
             except RemoteError as error:
                 if error.code not in ("not_found",) or time.monotonic() > deadline:
                     raise
                 time.sleep(0.1)  # the control actor is being restarted
+
+    def _ask_any(self, command: Command, seconds: float) -> Any:
+        """Leave an endpoint that fails; a command that only reads is sent once more."""
+        client, deadline = self.client(), time.monotonic() + seconds
+        try:
+            return client.ask(command, seconds)
+        except RemoteError as error:
+            if error.code == "no_leader" and len(self.endpoints) > 1:
+                client.close()
+            raise
+        except UnansweredError:
+            if len(self.endpoints) < 2 or not only_reads(command):
+                raise
+        return client.ask(command, max(STATUS_S, deadline - time.monotonic()))
 
 
 def print_json(value: Any) -> None:

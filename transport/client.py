@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import errno
 import itertools
+import selectors
 import socket
 import ssl
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,15 +20,25 @@ from .codec import FrameError, decode, encode, pack, unpack
 from .errors import RemoteError
 from .frames import FrameReader, frame
 from .handshake import CLIENT, GUEST, MACHINE, Handshake, Hello
+from .race import Reached, race
+from .silence import limit_unacknowledged, probe_when_idle
 from .subjects import subject_of
 from .tls import Identity, identity_of, use
 
-#: Longest time that one endpoint has to answer before the next is tried, in seconds.
+#: Longest time that one endpoint has to answer, in seconds.
 CONNECT_S_MAX = 5.0
+#: Seconds for which the machine of one of several endpoints may be silent before its link counts as lost.
+SILENT_S = 5
+#: Bytes of a request that a machine acknowledges even while its host is too busy to read.
+_BUFFERED_BYTES = 32 * 1024
 
 
 class UnreachableError(Exception):
     """None of the endpoints answered; the text names each with its reason."""
+
+
+class UnansweredError(UnreachableError):
+    """The link was lost after a request was sent: it may have been executed."""
 
 
 class ClientTimeout(Exception):
@@ -49,10 +63,13 @@ class Client:
         credentials: Credentials | Identity | ssl.SSLContext,
         guest: bool = False,
         machine: tuple[str, str] | None = None,
+        is_ready: Callable[[Client, float], bool] | None = None,
     ) -> None:
         """``guest``: a host that wants to join has no certificate yet.  Without an authority
         either, it can only ask for that (and must compare it with its token's pin).
-        ``machine``: (cluster, id) of a host that speaks for itself while it does not run."""
+        ``machine``: (cluster, id) of a host that speaks for itself while it does not run.
+        ``is_ready(client, seconds)`` asks one of several endpoints whether it can serve; such a one is preferred."""
+        self._is_ready = is_ready
         self._endpoints = endpoints
         self._credentials = credentials
         role = GUEST if guest else CLIENT
@@ -71,12 +88,16 @@ class Client:
         Raises ``RemoteError``, ``ClientTimeout`` or ``UnreachableError``.
         """
         deadline = time.monotonic() + timeout
-        if self._socket is None:
+        if self._socket is None or (len(self._endpoints) > 1 and _has_ended(self._socket)):
+            self.close()
             self._connect(deadline)
         assert self._socket is not None
         number = next(self._numbers)
         request = encode([1, path, pack(message), number, int(timeout * 1000)])
         try:
+            if len(self._endpoints) > 1:
+                limit_unacknowledged(self._socket, SILENT_S if len(request) <= _BUFFERED_BYTES else 0)
+            self._socket.settimeout(max(0.05, deadline - time.monotonic()))
             self._socket.sendall(frame(request))
             while True:
                 reply = decode(self._next_frame(deadline))
@@ -84,9 +105,9 @@ class Client:
                     break
         except (OSError, FrameError) as error:
             self.close()
-            if isinstance(error, TimeoutError):
+            if isinstance(error, TimeoutError) and error.errno != errno.ETIMEDOUT:
                 raise ClientTimeout(f"no answer within {timeout:g} s") from None
-            raise UnreachableError(f"the link was lost: {error}") from None
+            raise UnansweredError(f"the link was lost: {error}") from None
         value = unpack(reply[3])
         if reply[2]:
             return value
@@ -98,16 +119,40 @@ class Client:
         raise RemoteError(str(value[0]), str(value[1]))
 
     def _connect(self, deadline: float) -> None:
-        reasons = []
-        for left, endpoint in zip(range(len(self._endpoints), 0, -1), self._endpoints, strict=True):
-            share = (deadline - time.monotonic()) / left  # one that is silent leaves time for the others
-            try:
-                self._open(endpoint, max(0.05, min(CONNECT_S_MAX, share)))
-                return
-            except (OSError, FrameError, ValueError) as error:
-                self.close()
-                reasons.append(f"{endpoint}: {_reason(error)}")
-        raise UnreachableError("; ".join(reasons) or "no endpoint is configured")
+        if not self._endpoints:
+            raise UnreachableError("no endpoint is configured")
+        if len(self._endpoints) > 1:
+            self._choose(deadline)
+            return
+        try:
+            self._open(self._endpoints[0], _connect_s(deadline))
+        except (OSError, FrameError, ValueError) as error:
+            self.close()
+            raise UnreachableError(f"{self._endpoints[0]}: {_reason(error)}") from None
+
+    def _choose(self, deadline: float) -> None:
+        """Take over the link to the best endpoint."""
+        attempts = [partial(self._reach, endpoint, deadline) for endpoint in self._endpoints]
+        try:
+            chosen = race(attempts, Client.close, deadline - time.monotonic())
+        except ExceptionGroup as failures:
+            raise UnreachableError("; ".join(map(str, failures.exceptions))) from None
+        assert chosen._socket is not None
+        self._socket, self._reader, self.server = chosen._socket, chosen._reader, chosen.server
+        probe_when_idle(self._socket, 1, 1, SILENT_S - 1)
+
+    def _reach(self, endpoint: str, deadline: float) -> Reached[Client]:
+        """Connect a client of its own to one endpoint; this runs on another thread."""
+        client = Client([endpoint], self._credentials, self._guest)
+        client._hello, client._sent_on = self._hello, True
+        client._connect(deadline)
+        try:
+            return Reached(client, self._is_ready is None or self._is_ready(client, _connect_s(deadline)))
+        except ClientTimeout:  # it is busy, and may be the only one
+            client._connect(deadline)
+            return Reached(client, False)
+        except UnreachableError as error:
+            raise UnreachableError(f"{endpoint}: {error}") from None
 
     def _open(self, endpoint: str, wait: float) -> None:
         deadline = time.monotonic() + wait
@@ -172,6 +217,17 @@ class Client:
             self._socket.close()
             self._socket = None
         self._frames = []
+
+
+def _connect_s(deadline: float) -> float:
+    return max(0.05, min(CONNECT_S_MAX, deadline - time.monotonic()))
+
+
+def _has_ended(idle: socket.socket) -> bool:
+    """Hosts send nothing unasked, so an idle link is readable only at its end."""
+    with selectors.DefaultSelector() as selector:
+        selector.register(idle, selectors.EVENT_READ)
+        return bool(selector.select(0))
 
 
 def _reason(error: Exception) -> str:

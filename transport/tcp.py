@@ -29,6 +29,7 @@ from .frames import FrameReader, frame
 from .handshake import AGENT, CLIENT, GUEST, HANDSHAKE_S_MAX, HELLO_BYTES_MAX, MACHINE, Handshake, HandshakeError, Hello
 from .peer_tls import PeerTls
 from .router import ClientIdentity, agent_sender
+from .silence import limit_unacknowledged, probe_when_idle
 from .stream import Stream, accept, connect
 from .subjects import Subject, subject_of
 from .tls import identity_of
@@ -58,6 +59,11 @@ BACKLOG_MAX, ACCEPT_AGAIN_S = 128, 0.1
 REASON_CHARS_MAX = 300
 #: Seconds between attempts to open a link: doubling from the first to the last, with jitter.
 RECONNECT_S_FIRST, RECONNECT_S_LAST = 0.05, 1.0
+#: Seconds without an acknowledgement after which a link between machines is given up: for control, and for bulk data,
+#: which may also wait for a busy host.  A new link works as soon as the network does; TCP's pauses would keep growing.
+SILENT_S, BULK_SILENT_S = 5, 20
+#: Seconds after which an idle link between machines is probed.
+IDLE_S = 30
 
 #: The smoothed and the shortest recent round trip (microseconds) in ``struct tcp_info``.
 _TCP_ROUND_TRIPS = struct.Struct("@68xI76xI")
@@ -319,9 +325,15 @@ class _Peer:
         except TimeoutError:
             pass
 
-    def seen(self) -> None:
-        """The machine has opened a link of its own to this host: it can be reached again."""
+    def seen(self, incarnation: str = "") -> None:
+        """The machine has opened a link of its own to this host: it can be reached again.
+
+        A link to another ``incarnation`` of its host leads nowhere: a power cut does not reset connections.
+        """
         self._seen.set()
+        link = self.link
+        if incarnation and link is not None and link.peer is not None and link.peer.incarnation != incarnation:
+            link.close()
 
     def _pause(self) -> float:
         delay: float = min(RECONNECT_S_FIRST * 2 ** min(self.failures, 10), RECONNECT_S_LAST)
@@ -402,7 +414,7 @@ class TcpNet:
         """
         peer = self._peers.get((machine, lane))
         link = peer.link if peer is not None else None
-        if link is None:
+        if link is None or link.peer is None:
             link = self._callers.get((machine, lane)) or self._clients.get(machine)
         if link is None and lane == BULK and self.role == AGENT and self._send_early(machine, payload):
             return True
@@ -542,10 +554,8 @@ class TcpNet:
         """A handshake is complete."""
         self.counters.connects += 1
         assert link.peer is not None
-        if link.peer.role in (MACHINE, AGENT) and (link.lane if link.outgoing_to else link.peer.lane) == CONTROL:
-            link.sender = _sender_of(link)
-            assert link.stream is not None
-            self._attendant.add(link.stream, link.peer.role == AGENT)
+        if link.peer.role in (MACHINE, AGENT):
+            self._watch(link, link.peer)
         if link.outgoing_to is not None:
             peer = self._peers.get((link.outgoing_to, link.lane))
             if peer is not None:
@@ -572,11 +582,21 @@ class TcpNet:
             for lane in LANES:
                 peer = self._peers.get((link.name, lane))
                 if peer is not None:
-                    peer.seen()
+                    peer.seen(link.peer.incarnation)
         else:
             self._next_client += 1
             link.name = f"{link.peer.role}-{self._next_client}"
             self._clients[link.name] = link
+
+    def _watch(self, link: _Link, peer: Hello) -> None:
+        """Let the kernel watch a link between machines for silence, and the attendant serve a control link."""
+        assert link.stream is not None
+        is_control = (link.lane if link.outgoing_to else peer.lane) == CONTROL
+        limit_unacknowledged(link.stream.socket, SILENT_S if is_control else BULK_SILENT_S)
+        probe_when_idle(link.stream.socket, IDLE_S, SILENT_S, 1)
+        if is_control:
+            link.sender = _sender_of(link)
+            self._attendant.add(link.stream, peer.role == AGENT)
 
     def _receive_guest(self, link: _Link) -> None:
         link.reader.limit(GUEST_FRAME_BYTES_MAX)
@@ -610,6 +630,9 @@ class TcpNet:
         self._guests.pop(link, None)
         if self._callers.get((link.name, link.lane)) is link:
             del self._callers[link.name, link.lane]
+            own = self._peers.get((link.name, CONTROL))
+            if link.lane == CONTROL and own is not None and (own.link is None or own.link.peer is None):
+                self._on_link(link.name, False)  # again: the last frames of a dead host may have followed the report
         if link.name in self._clients:
             del self._clients[link.name]
             self._on_link(link.name, False)

@@ -22,8 +22,11 @@ class FakeClient:
     answers: dict[str, Any] = {}
     asked: list[tuple[str, dict[str, Any]]] = []
 
-    def __init__(self, endpoints: list[str], credentials: Any) -> None:
+    def __init__(self, endpoints: list[str], credentials: Any, is_ready: Any) -> None:
         self.endpoints = endpoints
+
+    def close(self) -> None:
+        """It has no link."""
 
     def ask(self, command: Any, timeout: float) -> Any:
         FakeClient.asked.append((command.verb, command.args))

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from cli.demo.lab import network as lab
-from cli.demo.lab.network import HUB, missing
+from cli.demo.lab.network import HUB, in_network, missing
+from cli.session import ClientSession
 from kernel.host_port import join_host_port
 
 from .hosts import Hosts
 
-__all__ = ["HUB", "Apart", "Network", "missing"]
+__all__ = ["HUB", "Apart", "Network", "missing", "voters_apart"]
 
 
 class Network(lab.Network):
@@ -51,6 +54,39 @@ class Apart(Hosts):
     def on_machine(self, number: int, *words: str) -> list[str]:
         return self.network.command(f"h{number}", *words)
 
+    def cut_power(self, number: int) -> None:
+        """The machine falls silent: no connection is reset, and its next kernel knows none of them."""
+        self.network.unplug(f"h{number}")
+        self.kill(number)
+        self.network.remove(f"h{number}")
+
+    def power_on(self, number: int, *more: str) -> None:
+        """Start a machine again, and its host with these options."""
+        self.network.add(f"h{number}")
+        self.start(number, *more)
+
+    def session(self) -> ClientSession:
+        """A connection to any of the first three hosts, for a thread on the operator's machine."""
+        return ClientSession(*self._where())
+
     def pid(self, number: int) -> int:
         """The host process (``ip netns exec`` becomes what it runs)."""
         return self.running[number].pid
+
+
+@contextmanager
+def voters_apart(folder: Path) -> Iterator[Apart]:
+    """Three voters; meanwhile this thread, and those that it starts, are on the operator's machine."""
+    network = Network(["h1", "h2", "h3", "op"])
+    hosts = Apart(folder, network)
+    try:
+        network.open()
+        (folder / "ns").mkdir()
+        (folder / "ns" / "net").symlink_to(f"/run/netns/{network.space('op')}")
+        with in_network(folder):
+            hosts.found(voters=3)
+            hosts.operator = ()
+            yield hosts
+    finally:
+        hosts.stop()
+        network.close()

@@ -139,6 +139,41 @@ async def test_a_machine_that_calls_is_called_back_at_once(loopback: Loopback, m
 
 
 @scenario
+async def test_links_to_the_previous_host_of_a_machine_are_replaced(loopback: Loopback) -> None:
+    """They stay open, as after a power cut, while the next host already listens at the address."""
+    one, two = await loopback.pair()
+    for listener, accepting in two.net._listeners.items():
+        accepting.cancel()
+        await asyncio.wait([accepting])
+        listener.close()
+    again = loopback.net("m2")
+    again.net.incarnation = "i2"
+    await again.serve(two.port)
+    again.net.set_peers({"m1": f"{LOOPBACK}:{one.port}"})
+    await until(lambda: len(again.inbound()) == 2, "new links")
+    for lane in tcp.LANES:
+        assert one.net.send("m2", lane, b"welcome back")
+    await until(lambda: len(again.frames) == 2, "the frames")
+    assert ("m2", False) in one.links
+
+
+@scenario
+async def test_the_loss_of_a_host_is_reported_after_its_last_frame(loopback: Loopback) -> None:
+    """Its connections end one by one, and a heartbeat that follows the report would make it look alive."""
+    one, two = await loopback.pair()
+    for accepting in two.net._listeners.values():
+        accepting.cancel()
+    for link in list(two.inbound()):
+        link.close()
+    await until(lambda: ("m2", False) in one.links, "the first report")
+    two.net.send("m1", tcp.CONTROL, b"last")
+    await until(lambda: one.frames, "the last frame")
+    one.links.clear()
+    await two.close()
+    await until(lambda: one.links == [("m2", False)], "the second report")
+
+
+@scenario
 async def test_a_machine_whose_address_is_unknown_is_answered_on_its_own_link(loopback: Loopback) -> None:
     """It became a member while this host was off: its messages come, and so must the replies."""
     one, two = loopback.net("m1"), loopback.net("m2")

@@ -77,7 +77,9 @@ async def show_status(call: Call, _: Arguments) -> ClusterStatus:
 async def show_raft(call: Call, _: Arguments) -> ReplicaStatus:
     """The cluster as this host's Raft peer sees it, and the problems of this machine."""
     status, problems = await call.status(), call.actor.system.problems
-    return replace(status, problems=list(problems.texts), cannot_write=problems.cannot_write)
+    return replace(
+        status, problems=list(problems.texts), cannot_write=problems.cannot_write, is_indexed=call.fleet.is_indexed
+    )
 
 
 def _status(call: Call, status: ReplicaStatus, found: dict[str, MachineCondition]) -> ClusterStatus:
