@@ -28,6 +28,7 @@ from bench import (
     facts,
     failover,
     figures,
+    fleet_update,
     grpc_puts,
     hollow,
     hollow_rows,
@@ -38,6 +39,7 @@ from bench import (
     locks,
     losses,
     placing,
+    returns,
     shims,
     stores,
     table,
@@ -103,9 +105,11 @@ WORKS: dict[str, Work] = {
     "image": updates.images,
     "idle": idle.idle,
     "failover": failover.failover,
+    "return": returns.returning,
     "lost": losses.lost,
     "crowd": crowd.crowd,
     "churn": churn.churn,
+    "fleet-update": fleet_update.updating,
     "hollow": hollow_rows.fleets,
 }
 #: The headline figures of docs/performance.md.

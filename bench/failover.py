@@ -15,7 +15,10 @@ from .waiting import OverdueError
 
 #: Seconds between attempts, each on a connection of its own, and the most to wait.
 _ATTEMPT_S, _PATIENCE_S = 0.01, 30.0
-_GOAL = 0.5
+#: Writes before each kill, so that entries are under way.
+_BEFORE = 20
+#: The longest pause, as a share of etcd's median.
+_GOAL = 0.2
 
 
 async def _put(url: str, number: int) -> bool:
@@ -25,8 +28,9 @@ async def _put(url: str, number: int) -> bool:
     try:
         body = f"value={number}".encode()
         writer.write(
-            b"PUT /v2/keys/failover HTTP/1.1\r\nHost: bench\r\nConnection: close\r\n"
-            b"Content-Type: application/x-www-form-urlencoded\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body)
+            b"PUT /v2/keys/failover HTTP/1.1\r\nHost: %b\r\nConnection: close\r\n"
+            b"Content-Type: application/x-www-form-urlencoded\r\nContent-Length: %d\r\n\r\n%b"
+            % (where.netloc.encode(), len(body), body)
         )
         status = (await reader.readline()).split(b" ", 2)
         return len(status) > 1 and status[1] in (b"200", b"201")
@@ -35,7 +39,7 @@ async def _put(url: str, number: int) -> bool:
 
 
 async def _first_write(url: str, kill: Callable[[], None]) -> float:
-    """Kill, then try again and again without waiting for earlier tries; seconds to the first yes."""
+    """Write steadily without waiting for answers; seconds from the kill until a later write is acknowledged."""
     done: asyncio.Future[float] = asyncio.get_running_loop().create_future()
     tasks: set[asyncio.Task[None]] = set()
 
@@ -44,15 +48,17 @@ async def _first_write(url: str, kill: Callable[[], None]) -> float:
             acknowledged = await _put(url, number)
         except OSError:
             return
-        if acknowledged and not done.done():
+        if acknowledged and number > _BEFORE and not done.done():
             done.set_result(time.perf_counter())
 
-    await asyncio.to_thread(kill)
     begun = time.perf_counter()
     number = 0
     while not done.done():
         if time.perf_counter() - begun > _PATIENCE_S:
             raise OverdueError(f"a write after the leader's death: not within {_PATIENCE_S:g} s")
+        if number == _BEFORE:
+            await asyncio.to_thread(kill)
+            begun = time.perf_counter()
         number += 1
         task = asyncio.create_task(attempt(number))
         tasks.add(task)
@@ -79,15 +85,15 @@ def failover(lab: Lab) -> list[Row]:
     lab.need("etcd")
     ours: list[float] = []
     theirs: list[float] = []
-    for _ in range(lab.effort.kills):
+    for _ in range(lab.effort.leader_kills):
         ours.append(_once(lab.argosy))
         theirs.append(_once(lab.etcd))
-    ratio = median(ours) / median(theirs)
+    ratio = max(ours) / median(theirs)
     return [
         Row(
-            "leader SIGKILL -> first acknowledged write at a follower",
-            f"{median(ours):.2f} s (max {max(ours):.2f})",
-            f"etcd {median(theirs):.2f} s (max {max(theirs):.2f})",
+            f"{len(ours)} kills of the leader: the longest pause of writes at a follower",
+            f"{max(ours):.2f} s (median {median(ours):.2f})",
+            f"etcd: median {median(theirs):.2f} s (max {max(theirs):.2f})",
             f"{ratio:.2f}x",
             f"<= {_GOAL:g}x",
             ratio <= _GOAL,

@@ -12,7 +12,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
@@ -109,13 +109,16 @@ class Journals:
                 else:
                     self.expired[machine] = min(float(at), self.expired.get(machine, math.inf))
 
+    def events(self) -> Iterable[list[str]]:
+        """The words of the lines of all journals, in the order of their times."""
+        journals = [map(str.split, _whole_lines(path)) for path in self._offsets]
+        return heapq.merge(*journals, key=lambda event: float(event[0]))
+
     def doubled(self) -> int:
         """How often a unit was started while it ran on another machine."""
-        journals = [map(str.split, _whole_lines(path)) for path in self._offsets]
-        events = heapq.merge(*journals, key=lambda event: float(event[0]))
         running: dict[str, set[str]] = {}
         count = 0
-        for _, sign, unit, machine in events:
+        for _, sign, unit, machine in self.events():
             where = running.setdefault(unit, set())
             if sign == "+":
                 count += bool(where - {machine})

@@ -76,13 +76,14 @@ class ArgosyCluster:
         self.ask(f"unit.{verb}", None, seconds + 10, units=list(units), within=seconds)
 
     def await_whole(self) -> None:
-        """Wait until every machine is ready and the leader hears every member."""
+        """Wait until every machine is ready and has caught up, and the leader hears every member."""
 
         def whole() -> bool:
             status = self.ask("cluster.status")
             ready = [m for m in self.ask("machine.list") if m["state"] == "ready"]
             active = all(member["state"] == "active" for member in status["members"])
-            return bool(status["leader"]) and active and len(ready) == self.machines
+            current = all(self.ask("raft.status", machine)["is_current"] for machine in range(self.machines))
+            return bool(status["leader"]) and active and current and len(ready) == self.machines
 
         until("the cluster", whole)
 

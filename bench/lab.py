@@ -65,6 +65,9 @@ class Effort:
     churn: int  # units that are started and destroyed
     replacements: int = 50  # deployments of a single instance
     backups: int = 20  # of each database
+    leader_kills: int = 50  # under plain writes
+    absences_s: tuple[float, ...] = (60.0, 60.0)  # of one voter: as the leader, and then as a follower
+    updated_fleet: tuple[int, int] = (1_000, 100_000)  # machines and units
 
 
 _TRAFFIC, _LITTLE_TRAFFIC = Traffic(100, 10, 2_000, 20, 5_000), Traffic(3, 2, 100, 5, 50)
@@ -76,6 +79,7 @@ FULL = Effort(
 QUICK = Effort(
     5, 2.0, 5, 2, 40, 6.0, 50_000, 5_000, 500, 5, 8, 3, 2.0, 1.0, 100_000, 2, 60, 3, _FLEET, _LITTLE_TRAFFIC, 1,
     churn=8_000, replacements=5, backups=3,
+    leader_kills=5, absences_s=(15.0,), updated_fleet=(100, 10_000),
 )  # fmt: skip
 
 

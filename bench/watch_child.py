@@ -86,7 +86,7 @@ class Writer(_Talk):
         self._number = number
         body = f"value={number:016d}"
         self.transport.write(
-            f"PUT {path} HTTP/1.1\r\nHost: bench\r\nContent-Type: application/x-www-form-urlencoded\r\n"
+            f"PUT {path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/x-www-form-urlencoded\r\n"
             f"Content-Length: {len(body)}\r\n\r\n{body}".encode()
         )
 
@@ -145,7 +145,7 @@ async def measure(url: str, watchers: int, rate: float, seconds: float, shared: 
     for number in range(watchers):
         _, watcher = await loop.create_connection(lambda: Watcher(receipts), host, port)
         path = f"/v2/keys{directories[number % len(directories)]}?wait=true&stream=true&recursive=true"
-        watcher.transport.write(f"GET {path} HTTP/1.1\r\nHost: bench\r\n\r\n".encode())
+        watcher.transport.write(f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
         streams.append(watcher)
     codes = await asyncio.wait_for(asyncio.gather(*(w.begun for w in streams)), _PATIENCE_S)
     assert set(codes) == {200}, codes
