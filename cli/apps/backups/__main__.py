@@ -10,7 +10,6 @@ import sys
 from fleet.apps.backups.tasks import PROGRAM, BackupTask
 from fleet.volumes.backups import without_password
 from kernel.errors import ArgosyError
-from kernel.ports import VolumeError
 from transport.local import SOCKET_NAME
 
 from ...session import FAILED
@@ -35,7 +34,7 @@ def main() -> int:
             task = BackupTask(args.application, address, args.keep, args.max_pause)
             return back_up(session, task, os.environ["ARGOSY_UNIT"])
         restore(session, args.application, address)
-    except (ArgosyError, VolumeError, ValueError, KeyboardInterrupt) as error:
+    except (ArgosyError, ValueError, KeyboardInterrupt) as error:
         print(f"error: {without_password(str(error)) or 'interrupted'}", file=sys.stderr)
         return FAILED
     return 0

@@ -22,8 +22,7 @@ from fleet.files.records import GRACE_S, owner_of
 from fleet.records import VolumePhase
 from fleet.unitfile import secrets
 from fleet.volumes.operations import STOP_WAIT_S
-from kernel.errors import Failed
-from kernel.ports import VolumeError
+from kernel.errors import ArgosyError, Failed
 from runners.backup import repository
 
 from ...files.shipping import send_archive
@@ -95,14 +94,14 @@ class _Restore:
             session.call(verbs.CHECK(name, self._saved))  # the cluster may have changed meanwhile
             logger.info("stopping %s, and putting its data in place", name)
             wait(lambda: _listed("these units have not stopped", session.call(verbs.STOP(name))), STOP_WAIT_S)
-        except (Failed, VolumeError) as error:
+        except ArgosyError as error:
             raise Failed(f"{error}; no data was replaced") from None
         session.call(verbs.SWITCH(name, staged))
         try:
             for operation in staged:
                 self._await_volume(operation)
             return self._release()
-        except (Failed, VolumeError) as error:
+        except ArgosyError as error:
             raise Failed(f"{error}; {name} stays stopped, with data of the backup: repeat the restore") from None
 
     def _check(self) -> Checked:

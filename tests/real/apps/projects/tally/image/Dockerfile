@@ -1,0 +1,2 @@
+FROM localhost/redis:7
+COPY Dockerfile /built
