@@ -79,7 +79,7 @@ class Executor:
 
     def report(self) -> None:
         """Send the unit's state to the machine, if it has changed."""
-        self.status.report(self.service, self.hooks.is_blocked)
+        self.status.report(self.service, self.hooks.is_blocked, self.was_fenced)
 
     def reset(self, service: Service) -> None:
         """Replace an idle service by one that has not been started; the count of restarts is kept."""

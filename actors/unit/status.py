@@ -70,10 +70,15 @@ class Status:
         """Whether the store may have an endpoint record of the unit, which is up."""
         return (self._health.status != "failing" or self._health.unchecked) and self.endpoint(spec) is not None
 
-    def report(self, service: Service | None, is_blocked: bool) -> None:
-        """Send the state to the machine if it has changed; ``is_blocked``: a hook holds up the start."""
+    def report(self, service: Service | None, is_blocked: bool, was_fenced: bool = False) -> None:
+        """Send the state to the machine if it has changed; ``is_blocked``: a hook holds up the start.
+
+        ``was_fenced``: the fence has ended it, which is neither a failure nor a completion; it starts again.
+        """
         expects_main = service is not None and service.main_running and service.main_known
         if expects_main and not self._workload.main_pid and not is_blocked:
             return  # the main process is being started: report when the shim answers
         if not self.is_muted and (self.withdrawal or not self._health.unchecked):
-            self._reporter.tell(self.state(service))
+            state = self.state(service)
+            is_hidden = was_fenced and service is not None and service.is_idle
+            self._reporter.tell(replace(state, active="deactivating", sub="stop") if is_hidden else state)
