@@ -27,6 +27,8 @@ def signature(thing):
     """Without annotations, and with ``...`` for each default; empty for what is no function or class of Python."""
     if not (inspect.isroutine(thing) or inspect.isclass(thing)) or isinstance(thing, type(Enum)):
         return ""
+    if inspect.isclass(thing) and getattr(thing.__init__, "__module__", "") == "typing":
+        return "()"  # a protocol's placeholder, which the first instance replaces
     try:
         parameters = inspect.signature(thing).parameters.values()
     except (TypeError, ValueError):
