@@ -181,7 +181,12 @@ class Machine(StoreClient):
 
     @handles(ShutDown)
     async def _on_shut_down(self, message: ShutDown) -> list[str]:
-        return await self._shutdown.run(message.seconds)
+        self._shutdown.has_begun = True
+        self._writer.changed()
+        left = await self._shutdown.run(message.seconds)
+        if self._lease.held:  # the host ends next
+            await self._writer.write_once()
+        return left
 
     # -- the public record --------------------------------------------------------------------
 
@@ -189,7 +194,13 @@ class Machine(StoreClient):
         containers, problems = self._ports.containers, self.system.problems
         record = self._identity.record(self._engine_version, containers is not None and bool(containers.existing()))
         network = readiness(self._ports.network.state if self._ports.network else None, self._identity.host)
-        return replace(record, problems=problems.texts, cannot_write=problems.cannot_write, network=network)
+        return replace(
+            record,
+            problems=problems.texts,
+            cannot_write=problems.cannot_write,
+            network=network,
+            shuts_down=self._shutdown.has_begun,
+        )
 
     @handles(RecordChanged, ProblemsChanged, NetworkState)
     def _on_record_changed(self, _: RecordChanged | ProblemsChanged | NetworkState) -> None:

@@ -172,7 +172,7 @@ class UnitManager(Actor):
 
     @handles(Assign)
     def _on_assign(self, message: Assign) -> None:
-        if self._is_halted:
+        if self._is_halted and message.placement is not None:
             return
         old, new = self.placement, message.placement
         self.placement = new

@@ -267,6 +267,7 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     endpoint: EndpointRecord | None = None  # also stored under its own key; hosts before 0.3.0 write neither
     writes: tuple[str, ...] = ()  # the storage of this run, until it has ended
     is_young: bool = False  # of an application's service: its machine has not yet seen it stay up
+    is_halted: bool = False  # it has ended because its machine shuts down
 
     @property
     def run_id(self) -> RunId:
@@ -478,6 +479,7 @@ class MachineRecord(Record, frozen=True):
     cannot_write: bool = False  # its disk is full or fails: it gets no new units, and as a voter stores no entries
     manages_network: bool = False  # its host may change its network, and so take part in the private one
     reads_compact: bool = False  # its version reads the compact format of snapshots
+    shuts_down: bool = False  # from the beginning of an orderly shutdown until its host is back
 
 
 class AliveRecord(Record, frozen=True):

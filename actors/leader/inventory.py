@@ -127,6 +127,7 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         order.drain.deadline if order.drain is not None else 0.0,
         about.network,
         has_store=about.role != "agent",
+        shuts_down=about.shuts_down,
     )
 
 

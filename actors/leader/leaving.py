@@ -37,6 +37,18 @@ def drop_unwanted(turn: Pass) -> None:
                 turn.leave(unit, machine, why, "constraint")
 
 
+def leave_halted(turn: Pass) -> None:
+    """A service that has ended on a machine that shuts down does not wait for the slower ones there."""
+    view = turn.view
+    for machine, unit, _ in view.places_of(turn.units) if view.shutting_down else ():
+        spec, state = view.specs.get(unit), view.states(unit).get(machine)
+        if machine not in view.shutting_down or spec is None or state is None or not state.is_halted:
+            continue
+        stays = spec.is_global or spec.lost_after or spec.volumes or spec.type == "oneshot"
+        if not stays and not must_stay(view, unit, machine):
+            turn.leave(unit, machine, "its machine is shutting down", "drain")
+
+
 def drain(turn: Pass) -> None:
     """Units leave drained machines: as many at once as their templates allow, global units last.
 

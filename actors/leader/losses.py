@@ -6,6 +6,7 @@ import logging
 import math
 from collections.abc import Set as AbstractSet
 
+from fleet.records import MACHINES, MachineRecord
 from fleet.scheduling import placement
 
 from ..machine import LEASE_S
@@ -25,12 +26,14 @@ class Losses:
         self._since: dict[str, float] = {}  # by machine, monotonic; -inf: before this host led
         self._has_polled = False
         self._together: set[str] = set()  # the losses that engaged the brake
+        self._of_outages: set[str] = set()  # those of them that are still lost, also after its release
         self._now = 0.0
 
     def note(self, view: View, now: float) -> None:
         """Note which of the known machines are lost."""
         self._now = now
         lost = view.lost
+        self._of_outages &= lost
         self._since = {machine: since for machine, since in self._since.items() if machine in lost}
         for machine in lost - self._since.keys():
             is_old = not self._has_polled and not view.has_place(machine)  # another leader moved its units
@@ -55,6 +58,16 @@ class Losses:
             logger.error("%d of %d machines are lost at once: nothing is moved until enough are back", count, known)
         self.braking = braking
         self._together = recent if braking else set()
+        self._of_outages |= self._together
+
+    def is_expected(self, view: View, machine: str) -> bool:
+        """Whether a lost machine is probably booting: it has shut down, or went down with most others."""
+        item = view.kept(MACHINES, machine)
+        if item is None:
+            return False
+        if machine in self._of_outages or MachineRecord.load(item.value).shuts_down:
+            return True
+        return view.have_all_returned(item.mod, self.age(machine) + BRAKE_WINDOW_S)  # no leader saw that outage
 
     def are_pending(self, view: View) -> bool:
         """Whether units wait for lost machines to return, or to be given up."""

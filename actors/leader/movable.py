@@ -63,7 +63,8 @@ def move_along(turn: Pass, spec: UnitSpec, source: str) -> bool:
 def _leave_behind(turn: Pass, spec: UnitSpec, machine: str, volumes: list[str]) -> bool:
     """Turn the volumes on a lost machine into old copies, if the unit can then start on another."""
     view, known = turn.view, turn.view.placements.volumes
-    if turn.losses.braking or (view.is_known(machine) and turn.losses.age(machine) < spec.lost_after):
+    patience = movable.patience(spec, turn.losses.is_expected(view, machine))
+    if turn.losses.braking or (view.is_known(machine) and turn.losses.age(machine) < patience):
         return False
     if not all(_is_dispensable(view, volume, machine) for volume in volumes) or not _target(view, spec, may_evict=True):
         return False

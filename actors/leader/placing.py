@@ -108,8 +108,8 @@ def is_stranded(view: View, unit: str) -> bool:
         return False
     if any(not one.phase.is_over for volume in spec.volumes for one in state.volumes.operations(volume)):
         return True
-    return bool(view.lost or view.draining) and all(
-        machine.draining or placement.lasting_refusal(spec, machine, state.volumes)
+    return bool(view.lost or view.draining or view.shutting_down) and all(
+        machine.draining or machine.shuts_down or placement.lasting_refusal(spec, machine, state.volumes)
         for machine in state.machines.values()
     )
 

@@ -49,7 +49,7 @@ from ..ports import Ports
 from ..replica.messages import Silent
 from .decisions import Pass, Reason
 from .leader_actor import LeaderActor, NotWritten
-from .leaving import drain, drop_unwanted, leave_failed, rebalance
+from .leaving import drain, drop_unwanted, leave_failed, leave_halted, rebalance
 from .losses import Losses
 from .placing import is_stranded, keep_data, place_globals, place_missing, update_places
 from .reactions import finish_jobs, forget_destroyed, react
@@ -134,7 +134,7 @@ class Scheduler(LeaderActor):
         self._machines_changed = False  # global units may belong elsewhere
         self._room_changed = False  # units that found no machine may find one
         self._first_retried = 0
-        self._is_draining = False  # a machine is drained: any state may matter
+        self._is_draining = False  # a machine is drained or shuts down: any state may matter
         self._involved: set[str] = set()  # units whose states matter to the next decision, beside the view's watched
         self._upheld: dict[str, float] = {}  # when a unit was last started because another upholds it
         self._recovering: dict[str, float] = {}  # by unit of a lost machine: when that was lost
@@ -312,6 +312,7 @@ class Scheduler(LeaderActor):
         keep_data(turn)
         drop_unwanted(turn)
         drain(turn)
+        leave_halted(turn)
         rebalance(turn, self.items(REBALANCE).get(REBALANCE))
         leave_failed(turn)
         update_places(turn)
@@ -380,7 +381,7 @@ class Scheduler(LeaderActor):
         if turn.view.is_checking:
             self._room_changed = True
             self._arm()
-        self._is_draining = bool(turn.view.draining)
+        self._is_draining = bool(turn.view.draining or turn.view.shutting_down)
         self._involved = turn.view.involved
         self.placements += turn.placed
         if len(turn.units) >= PASS_MACHINES:

@@ -161,6 +161,10 @@ class View:
         #: machines of the cluster that have no lease, and live ones that are drained
         self.lost = {name_in(MACHINES, key) for key in items(MACHINES)} - self.alive.keys()
         self.draining = {m for m, known in self.placements.machines.items() if known.draining}
+        self.shutting_down = {m for m, known in self.placements.machines.items() if known.shuts_down}
+        #: by live machine, when this view learned of its lease; and the machines that the next pass adds
+        self._seen_since: dict[str, float] = {}
+        self._arrived = set(self.alive)
         #: by template (empty: none), units that are wanted and on no live machine
         self.missing: Members = {}
         self._setbacks = Setbacks(items(MOVES))
@@ -227,6 +231,8 @@ class View:
     def begin(self, now: float) -> None:
         """Start another pass: drop what was assumed in the last one and is not stored."""
         self.now = self.placements.now = now
+        while self._arrived:
+            self._seen_since[self._arrived.pop()] = now
         self._settle_stale()
         assumed_data, self._assumed_data = self._assumed_data, {}
         for machine, volume in assumed_data:
@@ -378,15 +384,22 @@ class View:
         was_alive = machine in self.alive
         self.lost.discard(machine)
         self.draining.discard(machine)
+        self.shutting_down.discard(machine)
         if item is not None and key_of(MACHINES, machine) in self._items(MACHINES):
+            if not was_alive or self.alive[machine].lease != item.lease:
+                self._arrived.add(machine)
             self.alive[machine] = item
             self.placements.set_machine(candidate(self._items, machine, machine in self._flapping))
             if self.placements.machines[machine].draining:
                 self.draining.add(machine)
+            if self.placements.machines[machine].shuts_down:
+                self.shutting_down.add(machine)
             if not was_alive:
                 self.placements.prepare([machine])
         else:
             self.alive.pop(machine, None)
+            self._seen_since.pop(machine, None)
+            self._arrived.discard(machine)
             self.placements.drop_machine(machine)
             if self.is_known(machine):
                 self.lost.add(machine)
@@ -497,6 +510,13 @@ class View:
     def is_known(self, machine: str) -> bool:
         """Whether a machine belongs to the cluster, alive or not."""
         return key_of(MACHINES, machine) in self._items(MACHINES)
+
+    def have_all_returned(self, revision: int, seconds: float) -> bool:
+        """Whether each live machine has taken its lease after a revision, and within the last seconds."""
+        return all(
+            item.mod > revision and self.now - self._seen_since.get(machine, self.now) < seconds
+            for machine, item in self.alive.items()
+        )
 
     def version(self, machine: str) -> str:
         """The version of Argosy on a machine."""

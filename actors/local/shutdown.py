@@ -1,7 +1,7 @@
 """Stops the units of a machine that shuts down, in the reverse order of their starts.
 
-The machine renews its lease meanwhile, so no fence cuts a stop short.  The placements stay: for the cluster the units
-are stopping until the lease ends, and then the machine is lost.
+The machine renews its lease meanwhile, so no fence cuts a stop short.  For the cluster the units are stopping until
+the scheduler moves them, or the lease ends.
 """
 
 from __future__ import annotations
@@ -59,4 +59,4 @@ class Shutdown:
     def shown(self, state: StateRecord) -> StateRecord:
         """A state for the store, where this end must neither complete a job nor trigger ``OnFailure=``."""
         is_hidden = state.unit in self._halted and not state.is_busy
-        return replace(state, active="deactivating", sub="stop") if is_hidden else state
+        return replace(state, active="deactivating", sub="stop", is_halted=True) if is_hidden else state

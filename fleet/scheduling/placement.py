@@ -93,6 +93,8 @@ class Candidate:
     network: str = attachments.READY
     #: whether it has a copy of the store: it is no agent
     has_store: bool = False
+    #: whether it is stopping its units for a reboot or a power-off
+    shuts_down: bool = False
 
     @property
     def facts(self) -> dict[str, str]:
@@ -311,6 +313,8 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
             return "it is being drained"
     if machine.cannot_write and not is_here and not state.volumes.is_home(spec, machine.id):
         return CANNOT_WRITE
+    if machine.shuts_down and not is_here and not state.volumes.is_home(spec, machine.id):
+        return "it is shutting down"
     if spec.container is not None and machine.has_engine and machine.engine_version == "" and not is_here:
         return "its engine for containers does not answer"
     why = _rules_refusal(spec, machine, state)
@@ -619,7 +623,7 @@ def preempt(spec: UnitSpec, state: Placements) -> Eviction:
     for machine, candidate in state.machines.items():
         if candidate.draining or _rules_refusal(spec, candidate, state) or not room_refusal(spec, candidate, state):
             continue
-        if candidate.cannot_write and not state.volumes.is_home(spec, machine):
+        if (candidate.cannot_write or candidate.shuts_down) and not state.volumes.is_home(spec, machine):
             continue
         if not room_refusal(spec, candidate, state, state.leaving.get(machine, ())):
             return Eviction(machine, [])  # an eviction is in progress

@@ -13,9 +13,16 @@ from .operations import RUNNING_MAX
 
 #: Seconds after which a move that has failed is tried again; each attempt may stop the unit.
 AGAIN_S = 120.0
+#: Seconds for which data is not given up: on a machine that may only be cut off, and on one that is probably booting.
+LOSS_S, BOOT_S = 30.0, 600.0
 #: Seconds for which a drained machine that still has volumes must stay empty: the move for a unit that has followed
 #: another begins only after its stop, and a unit returns after a move that has failed.
 SETTLE_S = 2.0
+
+
+def patience(spec: UnitSpec, is_booting: bool) -> float:
+    """Seconds for which a unit waits for its lost machine before it starts empty."""
+    return max(spec.lost_after, BOOT_S) if is_booting else spec.lost_after or LOSS_S
 
 
 def by_machine(spec: UnitSpec, state: Placements) -> dict[str, list[str]]:
@@ -42,7 +49,7 @@ def failure(volume: str, state: Placements) -> str:
 def may_begin(spec: UnitSpec, volumes: list[str], source: str, state: Placements) -> bool:
     """Whether the volumes of a unit can move now; those of a template move one instance at a time."""
     running = [one for one in state.volumes.all_operations() if not one.phase.is_over]
-    if len(running) >= RUNNING_MAX or state.machines[source].engine_version == "":
+    if len(running) >= RUNNING_MAX or state.machines[source].engine_version == "" or state.machines[source].shuts_down:
         return False
     if spec.name.template and any(names.parse(u).template == spec.name.template for one in running for u in one.units):
         return False

@@ -13,6 +13,7 @@ from fleet.scheduling.placement import Placements
 from fleet.unitfile import names, parser, timer
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import operations
+from fleet.volumes.movable import patience
 
 from ..call import Call
 from ..fleet_mirror import FleetMirror
@@ -201,8 +202,14 @@ def _lost_volume(spec: UnitSpec, snapshot: Placements) -> str:
         home = snapshot.volumes.home(volume, spec.name.full)
         if home and home not in snapshot.machines:
             name = snapshot.volumes.copies(volume)[home].machine
+            otherwise = ""
+            if spec.on_volume_loss == "start-empty" and set(spec.volumes) <= set(spec.movable_volumes):
+                otherwise = (
+                    f", or empty on another machine {patience(spec, False):.0f} s after the loss "
+                    f"({patience(spec, True):.0f} s after a shutdown or an outage of most machines)"
+                )
             return (
-                f"its volume {volume} is on {name}, which is lost: it starts when {name} is back; "
+                f"its volume {volume} is on {name}, which is lost: it starts when {name} is back{otherwise}; "
                 f"to start it elsewhere from a backup: argosy volume restore {volume} --machine MACHINE; "
                 f"or with an empty volume: argosy volume forget {volume} {name}"
             )

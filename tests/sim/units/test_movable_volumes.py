@@ -15,6 +15,7 @@ from kernel.sim import Faults, World
 from ..fleet import Fleet
 from ..notify.test_notifier import Scene
 from ..stage import Stage
+from .test_shutdown import shut_down
 from .test_volume_operations import fail_in
 
 ROWS, NEWER = b"the rows of today", b"newer rows"
@@ -146,10 +147,69 @@ def test_after_a_loss_the_unit_starts_empty_and_never_finds_the_old_copy(here: S
     here.wait(lambda: not here.trouble_kinds())
 
 
+def test_a_unit_waits_for_a_reboot_but_not_for_the_next_loss(here: Site) -> None:
+    here.start_cache()
+    shut_down(here)
+    here.machine("a1").crash(power=True)
+    here.world.run(10)
+    here.leader().crash(power=True)
+    here.world.run(60)
+    assert "600 s after a shutdown" in here.why("cache")
+    here.machine("a1").start()
+    assert here.runs_on("a1") == ROWS
+    here.machine("a1").crash(power=True)
+    assert here.runs_on("a2") is None
+
+
+@pytest.mark.thorough
+def test_the_wait_for_a_machine_that_was_switched_off_ends(here: Site) -> None:
+    here.start_cache()
+    shut_down(here)
+    here.machine("a1").crash(power=True)
+    assert here.runs_on("a2", 620) is None
+
+
+def test_a_brief_partition_changes_nothing(here: Site) -> None:
+    here.start_cache()
+    here.world.partition({"a1"})
+    here.world.run(20)
+    here.world.heal()
+    here.world.run(20)
+    assert here.runs_on("a1") == ROWS and here.log() == ["+cache"]
+
+
+@pytest.mark.parametrize("others", ["m1 m2 m3 a2", "m3 a2"])
+def test_after_a_power_cut_a_unit_waits_for_the_machine_that_boots_last(here: Site, others: str) -> None:
+    here.start_cache()
+    for name in ("a1", *others.split()):
+        here.machine(name).crash(power=True)
+    for name in others.split():
+        here.world.run(40 if name == "m2" else 8)
+        here.machine(name).start()
+    here.world.run(60)
+    here.machine("a1").start()
+    assert here.runs_on("a1") == ROWS
+
+
+def test_the_only_machine_keeps_its_data_through_a_reboot() -> None:
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1, 1, lambda fleet: setattr(fleet, "has_engines", True))
+        text = FORM.format(volume="data").replace("MachineMetadata=pool=yes", "") + EMPTY
+        stage.fleet.do("unit.submit", files=[{"name": "cache.container", "content": text}])
+        stage.do("unit.start", "cache")
+        stage.fleet.data["m1"]["data"] = ROWS
+        shut_down(stage, "m1")
+        stage.machine("m1").crash(power=True)
+        world.run(1000)
+        stage.machine("m1").start()
+        stage.until("cache")
+        assert stage.fleet.data["m1"] == {"data": ROWS}
+
+
 def test_nothing_is_left_behind_while_no_other_machine_takes_the_unit(here: Site) -> None:
     here.start_cache(EMPTY + "[X-Fleet]\nMachineID=a1\n")
     here.machine("a1").crash(power=True)
-    here.world.run(30)
+    here.world.run(45)
     here.machine("a1").start()
     assert here.runs_on("a1") == ROWS
 
@@ -158,7 +218,7 @@ def test_nothing_is_left_behind_while_no_other_machine_takes_the_unit(here: Site
 def test_a_unit_waits_for_its_lost_machine(here: Site, more: str) -> None:
     here.start_cache(more)
     here.machine("a1").crash(power=True)
-    here.world.run(30)
+    here.world.run(45)
     assert not here.where("cache")
     here.machine("a1").start()
     assert here.runs_on("a1") == ROWS
@@ -237,7 +297,7 @@ def test_drains_and_power_cuts_neither_delete_nor_revive_data(seed: int) -> None
             victim = rng.choice([here.machine("a1"), here.machine("a2"), here.leader()])
             victim.crash(power=True)
             here.fleet.do("machine.undrain", machine=home)
-            world.run(rng.choice([1, 10, 30]))
+            world.run(rng.choice([1, 10, 45]))
             victim.start()
             world.run(15)
             here.wait(lambda: here.where("cache"), 200)

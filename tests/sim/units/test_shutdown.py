@@ -10,8 +10,8 @@ from ..stage import Stage
 ON_AGENT = "[X-Fleet]\nMachineID=a1\n"
 
 
-def shut_down(stage: Stage) -> None:
-    answer = stage.machine("a1").host.machine.ask(ShutDown(20), block=False)
+def shut_down(stage: Stage, machine: str = "a1") -> None:
+    answer = stage.machine(machine).host.machine.ask(ShutDown(20), block=False)
     stage.wait(lambda: answer.done)
     assert answer.value == []
 
@@ -35,6 +35,24 @@ def test_units_stop_in_reverse_order_trigger_nothing_and_start_after_the_boot() 
         stage.machine("a1").crash(power=True)
         stage.machine("a1").start()
         stage.until("db", "web", "late")
+
+
+def test_a_unit_starts_elsewhere_while_a_slower_one_is_still_stopping() -> None:
+    with World(1, Faults()) as world:
+        stage, prefers = Stage(world, 1, size=1, agents=1), "[X-Argosy]\nAffinity=first=yes\n"
+        stage.fleet.do("machine.metadata", machine="a1", metadata={"first": "yes"})
+        stage.put(
+            slow=ON_AGENT + "[X-Argosy]\nPort=http\nAnnounce=/slow\nWithdrawDelay=1min\n",
+            web=prefers,
+            patient=prefers + "LostAfter=5min\n",
+            late=prefers,
+        )
+        stage.do("unit.start", "slow", "web", "patient")
+        assert stage.where("web") == "a1"
+        stage.machine("a1").host.machine.ask(ShutDown(100), block=False)
+        stage.wait(lambda: stage.where("web") == "m1", 4)
+        stage.do("unit.start", "late")
+        assert [stage.where(unit) or "" for unit in ("slow", "late", "patient")] == ["a1", "m1", ""]
 
 
 def test_without_a_quorum_no_unit_waits_for_its_withdrawal() -> None:
