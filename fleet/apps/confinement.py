@@ -18,6 +18,7 @@ from ..unitfile import instances, names, parser, syntax
 from ..unitfile.dialect import Dialect, unmarked
 from ..unitfile.spec import UnitSpec
 from ..unitfile.syntax import Setting
+from ..volumes.writers import dumped_volume
 from .project import scoped
 
 _LIMITS = "StartLimitIntervalSec StartLimitInterval StartLimitBurst"
@@ -56,7 +57,7 @@ _KEPT = {
 _NAMING = (
     *RELATIONS,
     *SERVICE_RELATIONS,
-    *"Unit MachineOf Secret Network VolumeName NetworkName ContainerName WithVolumes".split(),
+    *"Unit MachineOf Secret Network VolumeName NetworkName ContainerName WithVolumes MovableVolumes".split(),
 )
 #: What an operator's own lines must not have.  The name of an instance may contain a colon, which would turn
 #: ``Volume=/etc%i/a`` into a path of the machine, and ``Port=a%i`` into a fixed port.
@@ -183,6 +184,11 @@ def _named(spec: UnitSpec, inner: ContainerSpec) -> Iterator[tuple[str, str]]:
         if is_written:
             yield "the volume {}, which it would change,", source
     yield from (("the volume {} in WithVolumes=", name) for name in spec.with_volumes)
+    yield from (("the volume {} in MovableVolumes=", name) for name in spec.movable_volumes)
+    if spec.on_volume_loss == "start-empty":
+        yield from (("the volume {}, which OnVolumeLoss= would give up,", name) for name in spec.movable_volumes)
+    if spec.dump_command and (dumped := dumped_volume(spec)):
+        yield "the volume {}, whose backups DumpCommand= would replace,", dumped
     yield from (("the secret {}", secret.name) for secret in inner.secrets)
     for network in inner.private_networks:
         yield "the network {}", network.name

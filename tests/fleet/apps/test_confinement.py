@@ -78,6 +78,13 @@ def test_the_default_network_of_the_engine_is_the_clusters(network: str) -> None
     [
         ("Volume=blog.data:/data:ro", "Volume=blog.data:/data", "which it would change"),
         ("Volume=blog.data:/data:ro", "Volume=blog.data:/data:ro,U", "which it would change"),
+        ("Volume=blog.data:/d:ro", "Volume=blog.data:/d:ro\n[X-Argosy]\nMovableVolumes=blog.data", "MovableVolumes="),
+        (
+            "Volume=blog.data:/d\n[X-Argosy]\nMovableVolumes=blog.data",
+            "Volume=blog.data:/d\n[X-Argosy]\nMovableVolumes=blog.data\nOnVolumeLoss=start-empty",
+            "OnVolumeLoss=",
+        ),
+        ("Volume=blog.data:/d", "Volume=blog.data:/d\n[X-Argosy]\nDumpCommand=echo nothing", "DumpCommand="),
         ("[X-Argosy]\nWithVolumes=blog.data", "Volume=blog.data:/data:ro", "volume blog.data"),
         ("[Unit]\nAfter=blog-db.service", "[Unit]\nConflicts=blog-db.service", "Conflicts="),
         ("PublishPort=127.0.0.1:53:53", "PublishPort=53:53", "all addresses"),
