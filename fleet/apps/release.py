@@ -445,7 +445,7 @@ class _Turn:
         last, part = seen.rollout, old.get(name)
         if part is None or last is None or last.phase is not RolloutPhase.FAILED or last.goal != part.hash:
             return False
-        has_newer = any(map(seen.is_up, _stale(part, seen)))
+        has_newer = any(seen.is_up(unit) or seen.runs[unit].state.is_pending for unit in _stale(part, seen))
         if not (has_newer or (last.kind is RolloutKind.GLOBAL and seen.differs(part))):
             return False
         others = (

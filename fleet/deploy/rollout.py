@@ -174,7 +174,8 @@ def _start_again(record: RolloutRecord, census: Census, beside: Mapping[str, Tar
     failed = sorted(name for name in census.broken if census[name].failed)[:PARALLEL_MAX]
     changed = record.changed | dict.fromkeys(failed, round(now, 3))
     failed += [name for name, one in beside.items() if one.failed and one.version == record.goal]
-    return Step(replace(record, again=False, changed=changed), restart=tuple(failed))
+    others = tuple(sorted(set(record.failed).difference(failed)))
+    return Step(replace(record, again=False, changed=changed, failed=others), restart=tuple(failed))
 
 
 class _Survey:
@@ -191,15 +192,16 @@ class _Survey:
         self.changed: dict[str, float] = {}
         self._healthy, self._ailing = set(record.healthy), set(record.ailing)
         self._lost: dict[str, str] = {}  # those that fail in this step, with the reasons
+        self.failed = set(record.failed)
         for name, at in record.changed.items():
-            if (target := census.get(name)) is not None and target.version == census.goal:
+            if name not in self.failed and (target := census.get(name)) is not None and target.version == census.goal:
                 self._follow(name, target, at)
         for name, target in beside.items():
             if target.version == census.goal:
                 self._has_failed(name, target, record.fetched if record.fetched is not None else record.began)
         #: unhealthy targets that are not being changed; each counts against ``parallel``
         self.recovering = self._survey_others() if record.phase is not Phase.ROLLING_BACK else []
-        self.failed = {*record.failed, *self._lost}
+        self.failed.update(self._lost)
         #: the new failures, except of targets that were unhealthy before their change
         self.failures = {name: why for name, why in self._lost.items() if name not in self._ailing}
 
@@ -261,10 +263,13 @@ class _Survey:
 
     def step(self, chosen: list[str], reason: str = "") -> Step:
         """Change these targets."""
-        changed = self.changed | dict.fromkeys(chosen, round(self._now, 3))
+        self.failed.difference_update(chosen)
+        # a leader of version 0.3.0 would wait forever for a failed target without a time
+        failed = {name: self.record.changed.get(name, self.record.began) for name in sorted(self.failed)}
+        changed = failed | self.changed | dict.fromkeys(chosen, round(self._now, 3))
         ailing = self._ailing
         if not _is_return(self.record):
-            ailing = (ailing & {*changed, *self.failed}) | {name for name in chosen if not self.census[name].well}
+            ailing = (ailing & changed.keys()) | {name for name in chosen if not self.census[name].well}
         record = replace(
             self.record,
             changed=changed,
@@ -338,6 +343,8 @@ def _return(survey: _Survey, now: float) -> Step:
     record, census, waiting = survey.record, survey.census, survey.waiting
     chosen = list(islice(census.down, max(0, PARALLEL_MAX - len(waiting))))
     is_broken = survey.is_version_broken()
+    if is_broken or (waiting and not survey.is_proven):  # one that only moves keeps the version that works
+        chosen = [name for name in chosen if not census[name].is_pending]
     delay = "" if is_broken else survey.surge_delay()
     if not is_broken and not delay and len(chosen) == len(census.down):
         room = record.policy.parallel - len(waiting) if survey.is_proven else 1 - len(waiting) - len(chosen)

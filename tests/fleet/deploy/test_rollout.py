@@ -208,3 +208,15 @@ def test_rollout_records_are_compatible_with_the_previous_version() -> None:
     record = RolloutRecord.load(json.dumps(stored).encode())
     assert (record.phase, record.changed) == (Phase.ROLLING, {"t0": 1001.5})
     assert json.loads(record.dump()) == stored
+
+
+@pytest.mark.parametrize("works", [False, True])
+def test_an_instance_that_moves_during_a_rollback_gets_no_untried_version(works: bool) -> None:
+    targets = {name: Target("new", True) for name in "abc"}
+    step = rollout.step(rollout.back(rollout.begin("old", "new", list(targets), Policy(), 0), "why"), targets, 1)
+    assert step.change == ("a",)
+    targets |= {"a": Target("old", False), "c": Target("new", False, is_pending=True)}
+    step = rollout.step(step.record, targets, 2)
+    assert not step.change
+    step = rollout.step(step.record, targets | {"a": Target("old", works, not works)}, 10)
+    assert ("c" in step.change, step.record.phase) == (works, Phase.ROLLING_BACK if works else Phase.FAILED)

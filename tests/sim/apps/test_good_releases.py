@@ -156,6 +156,17 @@ def test_a_repair_replaces_a_rollback(shop: Shop, failing: set[str], web: str, v
     assert ("shop-cache.service" in shop.stored()) == (version == "2")
 
 
+def test_drains_during_a_failing_rollback_cost_no_working_instance(shop: Shop, failing: set[str]) -> None:
+    fail_after_migration(shop, failing)
+    for machine in shop.fleet.machines:
+        shop.fleet.do("machine.drain", machine=machine.name, deadline_s=0.1, no_block=True)
+    shop.world.run(10)
+    for machine in shop.fleet.machines:
+        shop.fleet.do("machine.undrain", machine=machine.name)
+    assert "was stopped" in shop.ended()["reason"]
+    shop.stage.wait(lambda: web_versions(shop) == "122")
+
+
 def test_a_repair_that_fails_finishes_the_rollback(shop: Shop, failing: set[str]) -> None:
     fail_after_migration(shop, failing)
     shop.release(release_of("3", "3") | {"migrate": MIGRATE.format("bad")}, 3)
