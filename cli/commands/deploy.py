@@ -12,7 +12,7 @@ from actors.operator.verbs import unit as unit_verbs
 
 from ..output import show
 from ..output.show import Answer, Table
-from ..session import FAILED, TIMED_OUT, ClientSession, die
+from ..session import FAILED, TIMED_OUT, ClientSession, die, warn
 from ..units.arguments import as_name
 from . import complete
 from .options import answers, as_json_option, lists, no_block_option, pass_session
@@ -63,11 +63,15 @@ def unit_update(session: ClientSession, files: tuple[str, ...], policy: str, no_
 
     found = with_builds(session, ship_files(session, read_files(files)))
     answer = session.call(deploy_verbs.UPDATE(files=found, policy=policy))
+    for warning in answer["warnings"]:
+        warn(warning)
+    if answer.get("restarted") and not no_block:
+        session.call(unit_verbs.START(units=answer["restarted"], within=session.timeout), session.timeout + 5)
     rows = [
         watch_rollout(session, row["unit"], no_block, as_json) if row["change"] in ("rollout", "under way") else row
         for row in answer["units"]
     ]
-    _outcome(rows, warnings=answer["warnings"]).print(as_json)
+    _outcome(rows).print(as_json)
 
 
 @click.command("rollback")
@@ -144,10 +148,8 @@ def watch_rollout(session: ClientSession, name: str, no_block: bool, is_quiet: b
             time.sleep(POLL_S)
 
 
-def _outcome(
-    rows: list[dict[str, Any]], good: tuple[str, ...] = ("done", "waiting"), warnings: tuple[str, ...] = ()
-) -> Answer:
+def _outcome(rows: list[dict[str, Any]], good: tuple[str, ...] = ("done", "waiting")) -> Answer:
     """How updates ended; a failure if one settled in another phase than the ``good`` ones."""
     phases = {row["phase"] for row in rows if "phase" in row}
     has_failed = any(phase in _SETTLED and phase not in good for phase in phases)
-    return Answer(rows, Table(rows, show.ROLLOUT_COLUMNS), warnings=warnings, status=FAILED if has_failed else 0)
+    return Answer(rows, Table(rows, show.ROLLOUT_COLUMNS), status=FAILED if has_failed else 0)

@@ -151,6 +151,7 @@ def unit_apply(
     for warning in () if asks else answer["warnings"]:
         warn(warning)
     new = [row["unit"] for row in answer["rows"] if row["change"] in ("create", "start") and row["machine"]]
+    new += [unit for unit in answer.get("restarted", ()) if unit not in new]
     if new and not no_block:
         session.call(unit_verbs.START(units=new, within=session.timeout), session.timeout + 5)
     rollouts = [watch_rollout(session, name, no_block, as_json) for name in answer["rollouts"]]

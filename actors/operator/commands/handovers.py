@@ -96,6 +96,22 @@ def check_at_once(known: StoredUnits, givers: Collection[str], created: int = 0)
     return [f"{name} gives up storage, so it gets its new file at once, and keeps it if it fails" for name in givers]
 
 
+def way_back(handovers: Iterable[Handover], command: str) -> list[str]:
+    """The warning that the old writers stay away; ``command`` brings them back."""
+    if not (givers := sorted({one.giver for one in handovers})):
+        return []
+    return [
+        f"the storage does not return to {', '.join(givers[:5])} if its new writer fails, as it would with "
+        f"'argosy app deploy'. Keep the earlier files: the way back is 'argosy unit {command}' with all of them"
+    ]
+
+
+def restarted(known: StoredUnits, givers: Iterable[str]) -> list[str]:
+    """The services that :func:`replace_at_once` restarts.  No rollout watches them, so the client does."""
+    units = known.launched([unit for name in givers for unit in _some_units(known, name)])
+    return [unit for unit in units if (spec := known.spec(unit)) is not None and spec.type != "oneshot"]
+
+
 async def replace_at_once(call: Call, files: Mapping[str, str]) -> None:
     """Give units and templates their new files in one transaction."""
 

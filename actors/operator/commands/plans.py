@@ -90,6 +90,7 @@ class Applied(Struct, frozen=True):
     token: str
     warnings: list[str]
     rollouts: list[str]
+    restarted: list[str] = []  # with new files, but without a rollout
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,6 +217,7 @@ async def _with_handovers(
             raise Failed(f"{name} gives up storage, and so cannot wait for {min(jobs)}; apply that job first")
     at_once = handovers.check_at_once(known, givers, sum(starting[name] for name in givers))
     notes = [*made.warnings, *warnings.values(), *handover.warnings(changing), *at_once]
+    notes += handovers.way_back(changing, "apply --prune")
     return dataclasses.replace(made, warnings=notes, givers=tuple(givers))
 
 
@@ -432,7 +434,8 @@ async def apply(call: Call, args: ApplyArguments) -> Applied:
     rollouts = [one.unit for one in begun if one.change == "rollout"]
     held = _held(made)  # clients start the units that have a machine
     rows = [replace(row, machine="") if row.unit in held else row for row in made.rows]
-    return Applied(rows, made.token, made.warnings, rollouts)
+    restarted = handovers.restarted(call.fleet.stored_units(), set(made.givers) - made.timed)
+    return Applied(rows, made.token, made.warnings, rollouts, sorted(restarted))
 
 
 def _held(made: ApplyPlan) -> set[str]:

@@ -34,6 +34,7 @@ class Updated(Struct, frozen=True):
 
     units: list[Begun]
     warnings: list[str]
+    restarted: list[str] = []  # with new files, but without a rollout
 
 
 class RolloutRow(Struct, frozen=True):
@@ -90,6 +91,7 @@ async def update(call: Call, args: UpdateArguments) -> Updated:
     givers = {one.giver: files[one.giver] for one in changing}
     handovers.refuse_older_machines(call.fleet, changing)
     warnings += handover.warnings(changing) + handovers.check_at_once(known, givers)
+    warnings += handovers.way_back(changing, "update")
     for unit in files if givers else ():
         change(before, unit)  # raises what would prevent a part of the handover
     await handovers.replace_at_once(call, givers)
@@ -97,7 +99,7 @@ async def update(call: Call, args: UpdateArguments) -> Updated:
         Begun(unit, "replaced") if unit in givers else await transact(call, partial(change, unit=unit))
         for unit in sorted(files)
     ]
-    return Updated(begun, warnings)
+    return Updated(begun, warnings, handovers.restarted(known, givers))
 
 
 def _give_up(stored: StoredVersions, planned: PlannedChange[Begun]) -> PlannedChange[Begun]:

@@ -85,6 +85,20 @@ def test_unit_apply_hands_storage_over_and_back(site: Writers, edit: str) -> Non
         apply(site, services)
 
 
+@pytest.mark.parametrize("edit", EDITS)
+def test_the_plan_of_unit_apply_names_the_way_back_from_a_failed_successor(site: Writers, edit: str) -> None:
+    old, new = EDITS[edit]
+    apply(site, old)
+    files = unit_files(site, {name: one._replace(version="bad") for name, one in new.items()})
+    warnings = site.shop.fleet.do("unit.plan", files=files, set="shop", prune=True)["warnings"]
+    assert any("does not return" in one and "'argosy unit apply --prune'" in one for one in warnings)
+    answer = site.shop.fleet.do("unit.apply", files=files, set="shop", prune=True)
+    restarted = {"swap": ["shop-db.service", "shop-log.service"], "split": ["shop-web.service"]}
+    assert answer["restarted"] == restarted.get(edit, [])
+    site.shop.world.run(15)
+    apply(site, old)
+
+
 def test_the_plan_and_the_status_name_the_handover(site: Writers) -> None:
     site.deploy({"db": A})
     plan = site.shop.release(site.texts({"base": A}))
@@ -180,7 +194,9 @@ def test_new_instances_do_not_start_on_the_storage_of_the_old_file(site: Writers
 def test_unit_update_swaps_storage_and_half_a_rollback_is_refused(site: Writers) -> None:
     old, new = EDITS["swap"]
     apply(site, old)
-    site.shop.fleet.do("unit.update", files=unit_files(site, new))
+    restarted = site.shop.fleet.do("unit.update", files=unit_files(site, new))["restarted"]
+    site.shop.fleet.do("unit.start", units=restarted)  # as the client does
+    assert site.shop.running() == {name: one.tag for name, one in new.items()}
     site.settles_on(new)
     assert "shop-log.service writes to /var/lib/a" in site.shop.refusal("unit.rollback", unit="shop-db")
     site.shop.stage.do("unit.stop", "shop-log", no_block=True)
