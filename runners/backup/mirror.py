@@ -10,8 +10,8 @@ import errno
 import os
 import stat
 import time
-from collections.abc import Callable, Set
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator, Set
+from contextlib import ExitStack, contextmanager, suppress
 from typing import NamedTuple
 
 from ..volumes.paths import path_of, remove_entry
@@ -110,7 +110,7 @@ class Mirror:
             return False
         is_settled = not is_mapped and abs(time.time() - info.st_ctime) > how.recent_s
         path = f"{path_of(entry.parent)}/{entry.name}"
-        link = os.readlink(path) if stat.S_ISLNK(info.st_mode) else ""
+        link = _link(entry) if stat.S_ISLNK(info.st_mode) else ""
         owner = info.st_uid, info.st_gid
         node = _Node(version, is_settled, info.st_mode, owner, info.st_mtime_ns, info.st_rdev, link, _attributes(path))
         differs = stat.S_ISREG(info.st_mode) and self._copy(entry, key, how)
@@ -120,10 +120,9 @@ class Mirror:
     def _copy(self, entry: Entry, key: str, how: Pass) -> bool:
         """Write the blocks of a file that differ, which keeps its holes; returns whether there were any."""
         with ExitStack() as files:
-            source = os.open(entry.name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=entry.parent)
+            with _pinned(entry) as inode:
+                source = os.open(path_of(inode), os.O_RDONLY | os.O_NONBLOCK)
             files.callback(os.close, source)
-            if not os.path.samestat(opened := os.fstat(source), entry.info) or not stat.S_ISREG(opened.st_mode):
-                raise OSError(errno.ENOENT, "it was replaced")
             self._check_room()
             target = os.open(key, os.O_RDWR | os.O_CREAT, 0o600, dir_fd=self._target)
             files.callback(os.close, target)
@@ -142,6 +141,24 @@ class Mirror:
                     differs = True
                 offset += len(new)
             return differs
+
+
+@contextmanager
+def _pinned(entry: Entry) -> Iterator[int]:
+    """A reference to an entry's inode.  It opens nothing: a container may have put a device in its place."""
+    inode = os.open(entry.name, os.O_PATH | os.O_NOFOLLOW, dir_fd=entry.parent)
+    try:
+        info = os.fstat(inode)
+        if not os.path.samestat(info, entry.info) or stat.S_IFMT(info.st_mode) != stat.S_IFMT(entry.info.st_mode):
+            raise OSError(errno.ENOENT, "it was replaced")
+        yield inode
+    finally:
+        os.close(inode)
+
+
+def _link(entry: Entry) -> str:
+    with _pinned(entry) as inode:
+        return os.readlink("", dir_fd=inode)
 
 
 def _next_data(file: int, offset: int, size: int) -> int:

@@ -20,6 +20,8 @@ from ..units.labels import folder_name
 
 #: The inode and the path of a shared mapping in /proc/PID/maps.  mprotect(2) can make one writable for a moment.
 _SHARED = re.compile(rb"^\S+ ...s \S+ \S+ (\d+) +(.*)$", re.MULTILINE)
+#: How the paths of shared memory begin.  Any other file that is shown as deleted may have a second name.
+_MEMORY = (b"/dev/zero ", b"/dev/shm/", b"/SYSV", b"/memfd:", b"/anon_hugepage ", b"/[aio] ")
 
 
 def all_processes() -> set[int]:
@@ -61,5 +63,5 @@ def mapped_inodes(pids: Iterable[int]) -> set[int]:
     for pid in pids:
         with suppress(OSError):
             mappings = _SHARED.findall(Path(f"/proc/{pid}/maps").read_bytes())
-            found.update(int(inode) for inode, path in mappings if not path.endswith(b" (deleted)"))
+            found.update(int(inode) for inode, path in mappings if not path.startswith(_MEMORY))
     return found

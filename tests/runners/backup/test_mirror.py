@@ -16,6 +16,7 @@ import pytest
 
 from runners.backup.mirror import BLOCK_BYTES, TREE, Mirror, Pass
 from runners.backup.processes import mapped_inodes
+from runners.backup.tree import Entry, walk
 
 RECENT = Pass(3600)
 
@@ -124,3 +125,45 @@ def test_holes_stay_and_links_and_sockets_are_not_opened(
     copy = source.parent / TREE
     assert sorted(os.listdir(copy)) == ["link", "sparse"] and (copy / "link").is_symlink()
     assert (copy / "sparse").stat().st_size == 2**40 and (copy / "sparse").stat().st_blocks * 512 <= BLOCK_BYTES
+
+
+def test_a_mapped_file_that_has_lost_its_first_name_is_read_again(source: Path, mirror: Mirror) -> None:
+    (source / "new").write_bytes(b"000")
+    with (source / "new").open("r+b") as file, mmap.mmap(file.fileno(), 3) as memory:
+        os.link(source / "new", source / "db")
+        (source / "new").unlink()
+        for content in (b"old", b"new"):
+            memory[:] = content
+            mirror.update(Pass(0, mapped_inodes([os.getpid()])))
+    mirror.finish()
+    assert (source.parent / TREE / "db").read_bytes() == b"new"
+
+
+@pytest.mark.parametrize("is_link", [False, True])
+def test_what_replaces_an_entry_during_a_pass_is_not_opened(
+    source: Path, mirror: Mirror, monkeypatch: pytest.MonkeyPatch, is_link: bool
+) -> None:
+    """The pipe stands for a device, which a container may create but not open."""
+    path = source / "entry"
+    path.symlink_to("nowhere") if is_link else path.touch()
+    os.mkfifo(pipe := source.parent / "pipe")
+
+    def replacing(folder: int) -> Iterator[Entry]:
+        for entry in walk(folder):
+            if entry.name == path.name:
+                pipe.rename(path)
+            yield entry
+
+    def close_unread(file: int, close=os.close) -> None:
+        if path.is_fifo():
+            with pytest.raises(OSError, match="No such device"):  # it has no reader
+                os.open(path, os.O_WRONLY | os.O_NONBLOCK)
+        close(file)
+
+    with monkeypatch.context() as patch:
+        patch.setattr("runners.backup.mirror.walk", replacing)
+        patch.setattr(os, "close", close_unread)
+        assert mirror.update(RECENT) == "./entry"
+    mirror.update(RECENT)
+    mirror.finish()
+    assert described(source.parent / TREE) == described(source)
