@@ -5,8 +5,10 @@ from __future__ import annotations
 import logging
 import os
 import sys
+import threading
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
@@ -14,8 +16,8 @@ import click
 import msgspec
 
 from actors.operator.command import Command
-from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs import backup as backup_verbs
+from actors.operator.verbs import unit as unit_verbs
 from fleet.volumes.backup_jobs import PAUSE_S, PROGRAM, BackupJob
 from fleet.volumes.backups import KEEP, without_password
 from fleet.volumes.usage import STATE_ROOT
@@ -64,6 +66,20 @@ class LocalHost:
         """The output of a unit's dump command; its errors go to the backup's log."""
         session = self._ask(unit_verbs.ENTER_HERE(writer.unit, list(writer.dump)), str)
         self._ask(unit_verbs.EXCHANGE_HERE(writer.unit, session, is_over=True), bool)
+        done = threading.Event()
+        threading.Thread(target=self._keep_open, args=(writer, session, done), daemon=True).start()
+        try:
+            yield from self._output(writer, session)
+        finally:
+            done.set()
+
+    def _keep_open(self, writer: Writer, session: str, done: threading.Event) -> None:
+        """The host ends a session without requests, and restic reads nothing while it waits for its repository."""
+        while not done.wait(_WAIT_S):
+            with suppress(VolumeError):
+                self._ask(unit_verbs.EXCHANGE_HERE(writer.unit, session), bool)
+
+    def _output(self, writer: Writer, session: str) -> Iterator[bytes]:
         size, heard, answer = 0, time.monotonic(), _Exchanged([], None, "")
         while answer.code is None:
             if time.monotonic() - heard > SILENT_S:
@@ -96,7 +112,14 @@ class LocalHost:
 @click.option("--with-files", is_flag=True)
 @click.argument("volumes", nargs=-1)
 def main(
-    base: Path, engine: str, keep: int, max_pause: float, series: str, tags: tuple[str, ...], with_files: bool, volumes: tuple[str, ...]
+    base: Path,
+    engine: str,
+    keep: int,
+    max_pause: float,
+    series: str,
+    tags: tuple[str, ...],
+    with_files: bool,
+    volumes: tuple[str, ...],
 ) -> None:
     """Delete the copies that killed backups have left, and back VOLUMES up to $RESTIC_REPOSITORY."""
     logging.basicConfig(format="%(message)s", level=logging.INFO)

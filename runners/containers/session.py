@@ -17,6 +17,7 @@ from .engine import Engine
 _RETRY_S = 0.05
 #: Seconds that the engine has to report the exit status of a command.
 _STATUS_S_MAX = 5.0
+_CUT_OFF = "the engine has cut off the command's output"
 
 
 class ContainerSession(UnitSession):
@@ -97,6 +98,8 @@ class ContainerSession(UnitSession):
                 kind, size = (STDERR if header[0] == 2 else STDOUT), int.from_bytes(header[4:])
             while size:
                 data = stream.recv(min(size, READ_BYTES))
+                if not data and self._size is None:
+                    raise OSError(_CUT_OFF)
                 if not data:
                     return
                 size = size - len(data) if self._size is None else 0
@@ -178,6 +181,8 @@ def _read_exactly(stream: socket.socket, size: int) -> bytes | None:
     data = b""
     while len(data) < size:
         more = stream.recv(size - len(data))
+        if data and not more:
+            raise OSError(_CUT_OFF)
         if not more:
             return None
         data += more

@@ -7,6 +7,8 @@ import socket
 import threading
 from typing import Any
 
+import pytest
+
 from runners.containers.session import ContainerSession
 
 from ...waiting import PATIENCE_S, wait_until
@@ -87,3 +89,24 @@ def test_a_session_that_is_closed_before_the_engine_answers_is_ended() -> None:
 
     asyncio.run(play())
     assert expelled == ["id"]
+
+
+@pytest.mark.parametrize(("sent", "runs", "code"), [(12, False, 0), (12, True, 126), (10, False, 126), (3, False, 126)])
+def test_output_that_is_cut_off_is_no_success(
+    monkeypatch: pytest.MonkeyPatch, sent: int, runs: bool, code: int
+) -> None:
+    """The stream ends while the command runs, or within a frame."""
+    engine = Engine()
+    monkeypatch.setattr("runners.containers.session._STATUS_S_MAX", 0)
+    monkeypatch.setattr(engine, "entered", lambda _: (runs, 1, 0))
+    engine.may_answer.set()
+    with engine.theirs:
+        engine.theirs.sendall(b"\1\0\0\0\0\0\0\4rows"[:sent])
+
+    async def play() -> ContainerSession:
+        session = ContainerSession(asyncio.get_running_loop(), engine, "c", ["dump"], {}, None, lambda: None, print)
+        await asyncio.to_thread(wait_until, "its end", lambda: session.code is not None)
+        return session
+
+    session = asyncio.run(play())
+    assert (session.code, "output" in session.error) == (code, bool(code))
