@@ -10,17 +10,16 @@ from ..records import StateRecord
 from ..volumes import backups
 from ..volumes.backup_jobs import PROGRAM, Unsafe
 from .report import Check, Problem
-from .trouble import argosy
+from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
+from .units import Copy
 
 
 def judge(unit: str, content: str, states: Iterable[StateRecord]) -> Problem | None:
     """The problem of a backup's service that reads live files, or whose last run had to."""
     if task := BackupTask.of_unit(content):
         return _of_last_run(unit, f"the application {task.application}", states)
-    found = re.search(r"^WithVolumes=(.+)", content, re.MULTILINE)
-    if found is None or not (repository := backups.repository_in(content)):
+    if not (volumes := _volumes(content)) or not (repository := backups.repository_in(content)):
         return None
-    volumes = found[1].split()
     if not is_current(content):
         if unit != f"{backups.unit_stem(volumes[0])}.service":
             return None  # an operator's own
@@ -38,12 +37,40 @@ def judge(unit: str, content: str, states: Iterable[StateRecord]) -> Problem | N
     return _of_last_run(unit, which, states)
 
 
+def trouble(copy: Copy, content: str, state: StateRecord) -> Trouble | None:
+    """The trouble of a backup's service whose last run was unsafe, unless the operator has chosen that."""
+    if Unsafe.of_exit(last_exit([state])) in (None, Unsafe.NO_PAUSE) or not is_current(content):
+        return None
+    if (problem := judge(copy.unit, content, [state])) is None:
+        return None
+    task = BackupTask.of_unit(content)
+    return Trouble(
+        id=problem.id,
+        kind=Kind.BACKUP_FAILED,
+        severity=Severity.WARNING,
+        subject=Subject.APP if task else Subject.VOLUME,
+        name=task.application if task else _volumes(content)[0],
+        app=task.application if task else copy.app,
+        unit=copy.unit,
+        machine=copy.machine,
+        summary=problem.summary,
+        reason=problem.reason,
+        since=state.runs[-1].ended,
+        remedy=problem.remedy,
+        fix=problem.fix,
+    )
+
+
+def _volumes(content: str) -> list[str]:
+    return found[1].split() if (found := re.search(r"^WithVolumes=(.+)", content, re.MULTILINE)) else []
+
+
 def _of_last_run(unit: str, which: str, states: Iterable[StateRecord]) -> Problem | None:
     if (cause := Unsafe.of_exit(last_exit(states))) is None:
         return None
     return Problem(
         check=Check.BACKUPS,
-        id=f"unsafe-backup/{unit}",
+        id=id_of(Kind.BACKUP_FAILED, unit, "unsafe"),
         summary=f"the last backup of {which} is unsafe",
         reason=f"its files were read while they changed, because {cause.reason}",
         remedy=cause.remedy,

@@ -46,7 +46,7 @@ class Unsafe(Enum):
 
     NO_ROOM = 10, "the disk has no room for a copy", "Free as much space as the volume takes"
     TOO_SLOW = 11, "the pause reached its limit", "Raise --max-pause"
-    NO_PAUSE = 12, "pauses are turned off", "Raise --max-pause"
+    NO_PAUSE = 12, backups.PAUSES_OFF, "Raise --max-pause"
     CANNOT_PAUSE = 13, "its units could not be paused", "Remove the cause, which the backup's log shows"
     OTHER_WRITER = 14, "another process kept writing during the pause", "Run that as a unit with WithVolumes="
     CANNOT_COPY = 15, "it could not be copied", "Remove the cause, which the backup's log shows"

@@ -23,6 +23,8 @@ KEEP = 30
 ROOT_TAG = "argosy-root="
 #: The tag of a backup that lacks files which could not be read.
 INCOMPLETE_TAG = "argosy-incomplete"
+#: The one reason for an unsafe backup that the operator has chosen.
+PAUSES_OFF = "pauses are turned off"
 #: The prefix of the name of a staging directory.
 STAGING_PREFIX = ".argosy-staging-"
 #: The directory that receives a restored volume until it is complete.
@@ -129,7 +131,7 @@ def choose_files(snapshots: Sequence[Snapshot], volume: str, wanted: str) -> Sna
             f"'argosy volume dump {volume} --snapshot {found.id[:8]}' prints it"
         )
     safe = [one for one in own if one.is_safe and not one.dump]
-    if wanted == "latest" and found.unsafe and safe:
+    if wanted == "latest" and found.unsafe not in ("", PAUSES_OFF) and safe:
         raise ValueError(
             f"the latest backup of {volume} is unsafe ({found.unsafe}): --snapshot {safe[-1].id[:8]} restores "
             f"the last safe one, and --snapshot {found.id[:8]} the latest"

@@ -27,7 +27,7 @@ from fleet.records import (
     names_in,
 )
 from fleet.scheduling.members import Members, keep
-from fleet.troubles import app_backups, machines, releases, units
+from fleet.troubles import app_backups, machines, releases, units, unsafe_backups
 from fleet.troubles.old_copies import left_behind
 from fleet.troubles.trouble import Trouble
 from fleet.troubles.units import Copy
@@ -100,9 +100,10 @@ class Examiner:
             return _FINE
         copy = self.copy(unit, machine)
         if unit.startswith("backup-") and backups.repository_in(record.content):
-            found = units.of_backup(copy, record.content, state)
+            found = units.of_backup(copy, record.content, state) or unsafe_backups.trouble(copy, record.content, state)
         elif tasks.is_task(record.content):
             found = app_backups.of_task(copy, record.content, state, now)
+            found = found or unsafe_backups.trouble(copy, record.content, state)
         elif state.run_id != record.run_id:
             found = None
         elif state.is_over and state.active != "failed":

@@ -9,7 +9,7 @@ from fleet.unitfile import parser
 from fleet.unitfile.dialect import marked
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import backups, writers
-from fleet.volumes.backup_jobs import BackupJob
+from fleet.volumes.backup_jobs import BackupJob, Unsafe
 from kernel.backups import Snapshot
 
 from ..compose.projects import project, refusal, spec, volume
@@ -82,3 +82,9 @@ def test_the_doctor_replaces_the_backups_of_an_earlier_version_with_their_settin
     assert fix("/backups") == "argosy volume backup db /backups --keep 90"
     assert "hunter2" not in fix("rest:https://me:hunter2@a.test/")
     assert unsafe_backups.judge("backup-db.service", BackupJob(("db",), "/backups").unit(), []) is None
+
+
+@pytest.mark.parametrize("reasons", [("old", "old"), ("old", "no room"), ("no room", ""), ("", Unsafe.NO_PAUSE.reason)])
+def test_a_restore_takes_the_latest_backup_if_there_is_nothing_to_decide(reasons: tuple[str, str]) -> None:
+    made = [Snapshot(str(at), "db", at, unsafe=reason) for at, reason in enumerate(reasons)]
+    assert backups.choose_files(made, "db", "latest") is made[-1]
