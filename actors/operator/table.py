@@ -165,7 +165,7 @@ _ROWS = (
     _define(app_backup_verbs.INVENTORY, ADMINISTER, app_exports.show_inventory, is_logged=False),
     _define(app_backup_verbs.READ_FILE, ADMINISTER, app_exports.read_file, is_logged=False),
     _define(app_backup_verbs.READ_LAYER, ADMINISTER, app_exports.read_layer, is_logged=False),
-    _define(app_backup_verbs.READ_SECRET, ADMINISTER, app_exports.read_secret, is_logged=False),
+    _define(app_backup_verbs.READ_SECRET, ADMINISTER, app_exports.read_secret),
     _define(app_backup_verbs.RENEW, ADMINISTER, app_restores.renew, is_logged=False),
     _define(app_backup_verbs.PUT_SECRET, ADMINISTER, app_restores.put_secret),
     _define(app_backup_verbs.IMAGE_TAG, ADMINISTER, app_restores.image_tag, is_logged=False),

@@ -36,8 +36,8 @@ _COLUMNS: show.Columns = [
     ("TIME", lambda row: show.stamp(row["time"])),
     ("RELEASE", "release"),
     ("VOLUMES", lambda row: len(row["volumes"])),
-    ("STATE", lambda row: f"unsafe: {row['unsafe']}" if row["unsafe"] else "safe"),
-    ("DETAIL", lambda row: "without the data that is in no volume" if row["partial"] else ""),
+    ("STATE", lambda row: f"unsafe: {row['unsafe']}" if row["unsafe"] else "partial" if row["partial"] else "safe"),
+    ("DETAIL", lambda row: "data is left out, such as paths of a machine" if row["partial"] else ""),
 ]
 _app_argument = click.argument("name", metavar="APP", shell_complete=complete.applications)
 _repository_argument = click.argument("repository", default="", required=False)
@@ -110,6 +110,9 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
 @click.option("--overwrite", is_flag=True, help="Also replace data that is not known to be the application's.")
 @click.option("--partial", is_flag=True, help="Start it although some of its data is not in the backup.")
 @click.option("--data-only", is_flag=True, help="Leave it stopped, for a deployment of other files.")
+@click.option(
+    "--trust", is_flag=True, help="Also restore what reaches beyond the application, such as paths of machines."
+)
 @click.option("--yes", "-y", is_flag=True, help="In a terminal, do not ask before data is replaced.")
 @no_block_option
 @answers
@@ -127,9 +130,13 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
     warn(f"backup {backup.id[:8]} has release {backup.release} of {args.name}, as of {show.stamp(backup.time)}")
     if backup.unsafe:
         warn(f"it is unsafe ({backup.unsafe}): a database in it may start with wrong data, so check it")
-    if plan.replaces:
-        volumes = ", ".join(f"{volume} on {machine}" for volume, machine in plan.replaces.items())
-        warn(f"this deletes all that was written since then to {volumes}")
+    if backup.omits_data:
+        warn("it is partial: the data that it leaves out, such as paths of a machine, does not return to that time")
+    for warning in plan.warnings:
+        warn(warning)
+    if replaces := (dict.fromkeys(backup.volumes, "its new machine") if args.overwrite else {}) | plan.replaces:
+        volumes = ", ".join(f"{volume} on {machine}" for volume, machine in replaces.items())
+        warn(f"this deletes all that was written since then to {volumes}; no copy is kept")
         if not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
             die("nothing was restored", FAILED)
     task = answer(session, verbs.RESTORE.of(replace(args, snapshot=backup.id)), Task, REPOSITORY_S)

@@ -53,6 +53,8 @@ _KEPT = {
     "X-Fleet": frozenset(("MachineID", "MachineMetadata", "Conflicts", "Global")),
     "X-Argosy": frozenset(("Route", "HealthCheck", "Announce", "Keys", "Priority", "Affinity", "External")),
 }
+#: Those of them that reach keys in the store.
+_OF_STORE = ("Announce", "Keys")
 #: Keys with names that are checked; only the instance may vary in them, so they mean the same on every machine.
 _NAMING = (
     *RELATIONS,
@@ -73,10 +75,13 @@ _NEEDED_EARLY = frozenset(("Volume", "PublishPort"))
 _SAMPLES = ("0any0", "1any1")
 
 
-def problem(application: str, unit: str, text: str, stored: str, units: Collection[str]) -> str:
+def problem(
+    application: str, unit: str, text: str, stored: str, units: Collection[str], is_restored: bool = False
+) -> str:
     """Why only an administrator may write a valid file; empty if it is confined.
 
     ``stored``: the unit's file so far, whose names and ports it may keep.  ``units``: those of the application.
+    ``is_restored``: it is from a backup, which also brings back ports, routes and placement.
     """
     if _keys_in(text, Dialect.LEGACY) != _keys_in(text, Dialect.CURRENT):  # one of them would not be checked
         return "its lines can be read in two ways; end them with a line feed, and continue them with one backslash"
@@ -86,7 +91,9 @@ def problem(application: str, unit: str, text: str, stored: str, units: Collecti
     own = {name for name in units if not any(sample in name for sample in _SAMPLES)}
     try:
         for name in _variants(unit, text):
-            if found := _of_lines(name, text, stored) or _of_unit(application, name, text, stored, own):
+            if found := _of_lines(name, text, stored, is_restored):
+                return found
+            if found := _of_unit(application, name, text, stored, own, is_restored):
                 return found
     except ValueError as error:
         return str(error)
@@ -120,11 +127,13 @@ def _settings(unit: str, text: str) -> list[Setting]:
     return [setting for setting in syntax.read("", text).settings if instances.line_of(setting) is None]
 
 
-def _of_lines(unit: str, text: str, stored: str) -> str:
+def _of_lines(unit: str, text: str, stored: str, is_restored: bool) -> str:
     approved, settings = {(s.section, s.key, s.value) for s in _settings(unit, stored)}, _settings(unit, text)
     if not unit.endswith(".timer") and not any(setting.section == "Container" for setting in settings):
         return "it runs on the machine itself, not in a container: an administrator deploys it"
     for setting in settings:
+        if is_restored and setting.key in _KEPT.get(setting.section, ()) and setting.key not in _OF_STORE:
+            continue
         if not _is_allowed(setting, (setting.section, setting.key, setting.value) in approved):
             return f"only administrators write {setting.key}={setting.value[:80]} in [{setting.section}]"
     return ""
@@ -140,7 +149,7 @@ def _is_allowed(setting: Setting, is_approved: bool) -> bool:
     return key in _OPEN.get(section, ()) and (is_approved or is_fixed)
 
 
-def _of_unit(application: str, unit: str, text: str, stored: str, units: Collection[str]) -> str:
+def _of_unit(application: str, unit: str, text: str, stored: str, units: Collection[str], is_restored: bool) -> str:
     if unit.endswith(".timer"):
         started = parser.load_timer(unit, text).unit
         found = [f"the unit {started}"] if started not in units else []
@@ -151,6 +160,7 @@ def _of_unit(application: str, unit: str, text: str, stored: str, units: Collect
         if power := _power(spec.container or ContainerSpec()):
             return f"only administrators give a container {power} of its machine"
         kept = set(_foreign(application, parser.load_shared(unit, stored), ())) if stored else set()
+        kept.update(_ports(spec) if is_restored else ())
         found = [one for one in _foreign(application, spec, units) if one not in kept]
     return f"{found[0]} does not belong to {application}: an administrator deploys it" if found else ""
 
@@ -160,14 +170,18 @@ def _foreign(application: str, spec: UnitSpec, units: Collection[str]) -> Iterat
     inner, prefix = spec.container or ContainerSpec(), scoped(application, "")
     for key, others in (*spec.related.items(), ("MachineOf", spec.machine_of)):
         yield from (f"the unit {other} in {key}=" for other in others if other not in units)
-    yield from (f"the port {number}" for _, number in spec.ports if number)
-    for port in (port for port in inner.publish if port.host.isdigit()):
-        yield f"the port {port.host}/{port.protocol} on {port.address or 'all addresses'}"
+    yield from _ports(spec)
     yield from (kind.format(name) for kind, name in _named(spec, inner) if not name.startswith(prefix))
     if may_be_id(inner.image):
         yield f"an image whose id begins with {inner.image} (a name needs its tag, as in web:latest)"
     if spec.container is not None and ("bridge" in inner.networks or not (inner.networks or inner.private_networks)):
         yield "the engine's default network"
+
+
+def _ports(spec: UnitSpec) -> Iterator[str]:
+    yield from (f"the port {number}" for _, number in spec.ports if number)
+    for port in (port for port in (spec.container or ContainerSpec()).publish if port.host.isdigit()):
+        yield f"the port {port.host}/{port.protocol} on {port.address or 'all addresses'}"
 
 
 def _mounts(inner: ContainerSpec) -> list[tuple[str, bool]]:

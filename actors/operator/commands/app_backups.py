@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
@@ -12,6 +12,7 @@ from fleet.apps.backups.catalog import AppBackup
 from fleet.apps.backups.tasks import RESTORES, BackupTask, RestoreRecord
 from fleet.apps.records import APPS, AppRecord
 from fleet.records import key_of
+from fleet.troubles.trouble import argosy
 from fleet.version import GUARDS_DATA
 from fleet.volumes import backups
 from kernel.errors import BadRequest, Failed, Missing
@@ -23,6 +24,7 @@ from . import app_tasks
 from .app_exports import live_inventory
 from .app_records import catch_up
 from .volume_backups import read_snapshots
+from .volume_operations import cut_off_warnings
 from .volumes import all_copies
 
 #: The most machines on which a command tries a repository.
@@ -71,7 +73,21 @@ async def plan_restore(call: Call, args: RestoreArguments) -> RestorePlan:
         raise Failed(str(error)) from None
     copies = all_copies(call.fleet).items()
     present = {volume: copy.machine for (volume, machine), copy in copies if call.fleet.is_alive(machine)}
-    return RestorePlan(backup, {volume: present[volume] for volume in backup.volumes if volume in present})
+    replaces = {volume: present[volume] for volume in backup.volumes if volume in present}
+    return RestorePlan(backup, replaces, list(_warnings(call.fleet, args.name, backup, address)))
+
+
+def _warnings(fleet: FleetMirror, name: str, backup: AppBackup, address: str) -> Iterator[str]:
+    volumes, lost = backup.volumes, dict[tuple[str, str], set[str]]()
+    for (volume, machine), copy in all_copies(fleet).items():
+        if volume in volumes and not fleet.is_alive(machine):
+            lost.setdefault((machine, copy.machine), set()).update(copy.units)
+    for (machine, machine_name), units in sorted(lost.items()):
+        yield from cut_off_warnings(fleet, machine, machine_name, sorted(units))
+    if fleet.unit(tasks.backup_timer(name)) is None:
+        shown = address if backups.without_password(address) == address else "REPOSITORY"
+        command = argosy("app", "backup", name, shown, "--every", "daily")
+        yield f"no backups of {name} are scheduled here, and schedules are not restored: run '{command}' afterwards"
 
 
 async def restore(call: Call, args: RestoreArguments) -> Task:
@@ -90,7 +106,7 @@ async def restore(call: Call, args: RestoreArguments) -> Task:
     if app is not None and app.deployment is not None:
         raise Failed(f"{name} is being changed; wait for that, or end it with 'argosy app rollback {name}'")
     newest = app.releases[-1].number if app is not None else 0
-    options = machine, args.overwrite, args.partial, args.data_only
+    options = machine, args.overwrite, args.partial, args.data_only, args.trust
     request = RestoreRecord(backup.id, call.caller, newest, round(call.wall(), 3), *options)
     return await app_tasks.launch(call, texts, commands.put(key, request.dump()))
 
@@ -119,9 +135,22 @@ async def _check_others(call: Call, address: str, machines: Iterable[str]) -> No
     """Open a repository on these machines, and on those that may run the service; this one has opened it."""
     fleet = call.fleet
     voters = [machine for machine, one in fleet.machines().items() if one.role != "agent" and fleet.is_alive(machine)]
-    for machine in [one for one in dict.fromkeys([*machines, *voters]) if one != call.host.machine][:CHECKED_MAX]:
+    share = ", so a directory must be a share that they all mount" * address.startswith("/")
+    rule, here = f"the voters and the volumes' machines must open the same repository{share}", call.host.machine
+
+    async def ids_on(machine: str) -> set[str]:
         try:
-            await read_snapshots(call, machine, address, False)
+            return {one.id for one in await read_snapshots(call, machine, address, False)}
         except Failed as error:
-            share = ", so a directory must be a share that they all mount" * address.startswith("/")
-            raise Failed(f"{error}; the voters and the volumes' machines must open the repository{share}") from None
+            raise Failed(f"{error}; {rule}") from None
+
+    def differ(ours: set[str], theirs: set[str]) -> bool:
+        return ours != theirs and ours.isdisjoint(theirs)
+
+    ours = set[str]()
+    for machine in [one for one in dict.fromkeys([*machines, *voters]) if one != here][:CHECKED_MAX]:
+        ours = ours or await ids_on(here)
+        theirs = await ids_on(machine)
+        if differ(ours, theirs) and differ(await ids_on(here), theirs):  # a first backup may have ended meanwhile
+            both = f"{fleet.machine_name(here)} and {fleet.machine_name(machine)}"
+            raise Failed(f"{both} see different repositories at {backups.without_password(address)}; {rule}")

@@ -153,6 +153,15 @@ async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
     return await _begin(call, name, await _files_of(call, old), old, restores=number)
 
 
+async def read_restored(call: Call, name: str, saved: Contents) -> Contents:
+    """A backup's release, made from its files and numbers of instances alone, as that of a deployment is."""
+    _refuse_many_files(len(saved.parts), sum(map(len, saved.texts())) // 2)  # a deployment has added lines to them
+    files = await _files_of(call, saved)
+    _refuse_foreign_units(name, files)
+    replicas = {unit: part.replicas for unit, part in saved.parts.items() if part.replicas is not None}
+    return _contents_of(call, files, replicas)
+
+
 async def check_restored(call: Call, name: str, saved: Contents, volumes: Volumes) -> tuple[dict[str, str], list[str]]:
     """Raise whatever would prevent a backup's release, once the volumes are where ``volumes`` has them.
 
@@ -206,16 +215,10 @@ async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tup
     name = args.name
     await catch_up(call, name)
     refuse_during_restore(call.fleet, name)  # before the client sets secrets or imports data
-    if not 0 < len(args.files) <= PARTS_MAX:
-        raise BadRequest(f"app_files_max: an application has 1 to {PARTS_MAX} unit files, not {len(args.files)}")
-    if args.size > RELEASE_BYTES_MAX:
-        raise BadRequest(f"release_bytes_max: the unit files of an application have at most {RELEASE_BYTES_MAX} bytes")
+    _refuse_many_files(len(args.files), args.size)
     _refuse_older_machines(call)
     files = await check_files(call, args, is_plan)
-    for unit in files.texts:
-        spec = files.services.get(unit)
-        if not unit.startswith(f"{name}-") or (spec is not None and spec.application != name):
-            raise BadRequest(f"{unit}: the units of {name} are called {name}-NAME, and have Application={name}")
+    _refuse_foreign_units(name, files)
     record = call.fleet.find(AppRecord, APPS, name)
     live = contents(call.fleet, name, record.current).parts if record is not None else {}
     if not args.is_named and 2 * len(gone := sorted(live.keys() - files.texts.keys())) > len(live):
@@ -231,11 +234,7 @@ async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tup
         if spec.update.on_failure != "rollback"
     )
     files.texts.update(stamped(files.texts, files.services))
-    _refuse_large(call.fleet.stored_units(), files, args.replicas)
-    try:
-        new = parts.contents_of(files.texts, files.services, files.timers, args.replicas)
-    except ProjectError as error:
-        raise BadRequest(str(error)) from None
+    new = _contents_of(call, files, args.replicas)
     files.warnings.extend(
         f"{unit}: no instance is started; set Replicas= in [X-Argosy]"
         for unit, part in new.parts.items()
@@ -245,6 +244,28 @@ async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tup
         part = new.parts[unit]
         files.warnings.extend(second_writers(spec, part.content, len(part.units), part.policy.order))
     return files, new
+
+
+def _refuse_many_files(count: int, size: int) -> None:
+    if not 0 < count <= PARTS_MAX:
+        raise BadRequest(f"app_files_max: an application has 1 to {PARTS_MAX} unit files, not {count}")
+    if size > RELEASE_BYTES_MAX:
+        raise BadRequest(f"release_bytes_max: the unit files of an application have at most {RELEASE_BYTES_MAX} bytes")
+
+
+def _refuse_foreign_units(name: str, files: CheckedFiles) -> None:
+    for unit in files.texts:
+        spec = files.services.get(unit)
+        if not unit.startswith(f"{name}-") or (spec is not None and spec.application != name):
+            raise BadRequest(f"{unit}: the units of {name} are called {name}-NAME, and have Application={name}")
+
+
+def _contents_of(call: Call, files: CheckedFiles, replicas: Mapping[str, int]) -> Contents:
+    _refuse_large(call.fleet.stored_units(), files, replicas)
+    try:
+        return parts.contents_of(files.texts, files.services, files.timers, replicas)
+    except ProjectError as error:
+        raise BadRequest(str(error)) from None
 
 
 def _refuse_other_project(

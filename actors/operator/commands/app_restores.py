@@ -10,7 +10,7 @@ from brain import commands
 from fleet.apps.backups import storage
 from fleet.apps.backups.tasks import RESTORES, RESUME_S, RestoreRecord
 from fleet.apps.project import scoped
-from fleet.apps.records import APPS, AppRecord
+from fleet.apps.records import APPS, AppRecord, Contents
 from fleet.files.records import SECRET_VERSIONS, Offer
 from fleet.images import names as image_names
 from fleet.records import SECRETS, UNITS, VOLUME_OPERATIONS, VOLUMES, Desired, VolumeCopy, VolumeOperation, key_of
@@ -39,7 +39,7 @@ from ..verbs.app_backup import (
     SwitchArguments,
 )
 from ..verbs.volume import VolumeArguments
-from . import app_releases, volume_operations
+from . import app_releases, app_trust, volume_operations
 from .app_exports import known_volumes, read_secret, specs_of, stored_specs, stored_units
 from .app_records import catch_up, unit_states
 from .edits import change_units, want
@@ -125,6 +125,15 @@ async def check(call: Call, args: CheckArguments) -> Checked:
     request, _ = await _request(call, name)
     volumes = {volume for group in saved.volumes.values() for volume in group}
     present = await stored_specs(call, name) if key_of(APPS, name) in fleet.items(APPS) else []
+    new = Contents() if request.data_only else await app_releases.read_restored(call, name, saved.contents)
+    specs = await specs_of(call, new)
+    if not request.trust:
+        beyond = await app_trust.unconfined_units(call, name, new)
+        if beyond := beyond + await app_trust.foreign_names(call, name, saved, [*specs, *present]):
+            raise Failed(
+                f"the backup reaches beyond its application ({'; '.join(beyond)}). Whoever has the repository's "
+                "password may have changed it: if you deployed it that way, add --trust"
+            )
     used, known = {volume for spec in present for volume in spec.volumes}, known_volumes(fleet)
     for volume in sorted(volumes):
         units = [unit for copy in known.copies(volume).values() for unit in copy.units]
@@ -137,7 +146,6 @@ async def check(call: Call, args: CheckArguments) -> Checked:
         raise Failed(f"the backup lacks {'; '.join(saved.omitted[:5])}. Put that data in place, then add --partial")
     if request.machine and not fleet.is_alive(request.machine):
         raise Failed(f"{fleet.machine_name(request.machine)} is lost")
-    specs = [] if request.data_only else await specs_of(call, saved.contents)
     async with view_of(call) as view:
         homes = storage.homes(view.state, specs, saved.volumes, request.machine)
     restored = storage.with_inner(homes, [*specs, *present])
@@ -149,7 +157,7 @@ async def check(call: Call, args: CheckArguments) -> Checked:
         for other in list(known.copies(volume)):
             known.set(volume, other, None)
         known.set(volume, machine, VolumeCopy(fleet.machine_name(machine), ()))
-    machines, notes = await app_releases.check_restored(call, name, saved.contents, known)
+    machines, notes = await app_releases.check_restored(call, name, new, known)
     return Checked(homes, machines, warnings + notes)
 
 
@@ -223,12 +231,13 @@ async def release(call: Call, args: ReleaseArguments) -> int:
     request, _ = await _request(call, args.name)
     if number := _own_release(call.fleet, args.name, request):
         return number
+    new = await app_releases.read_restored(call, args.name, args.contents)
     fleet, known = call.fleet, known_volumes(call.fleet)
-    for volume, machine in _homes_of_paths(fleet, await specs_of(call, args.contents), request).items():
+    for volume, machine in _homes_of_paths(fleet, await specs_of(call, new), request).items():
         steps = [commands.delete(key_of(VOLUMES, lost, volume)) for lost in known.copies(volume) if lost != machine]
         steps.append(commands.put(key_of(VOLUMES, machine, volume), VolumeCopy(fleet.machine_name(machine), ()).dump()))
         await fleet.catch_up(VOLUMES, await call.transaction([], steps))
-    return (await app_releases.begin_restored(call, args.name, args.contents, request)).release
+    return (await app_releases.begin_restored(call, args.name, new, request)).release
 
 
 async def end(call: Call, args: EndArguments) -> list[str]:

@@ -297,11 +297,15 @@ def _second_copies(fleet: FleetMirror, operation: VolumeOperation) -> tuple[str,
     """A warning if units may still be running on the lost machine whose data a restore replaces."""
     if operation.kind != "restore" or is_in_place(operation) or fleet.is_alive(operation.source):
         return ()
-    places = {unit: fleet.find(PlaceRecord, PLACES, f"{operation.source}/{unit}") for unit in operation.units}
+    return cut_off_warnings(fleet, operation.source, operation.source_name, operation.units)
+
+
+def cut_off_warnings(fleet: FleetMirror, lost: str, machine: str, units: Collection[str]) -> tuple[str, ...]:
+    """A warning if some of these units keep running on the machine with the id ``lost`` and the name ``machine``."""
+    places = {unit: fleet.find(PlaceRecord, PLACES, f"{lost}/{unit}") for unit in units}
     kept = [unit for unit, place in places.items() if place is not None and place.on_partition == "keep"]
     if not kept:
         return ()
-    machine = operation.source_name
     return (
         f"if {machine} is only cut off, {', '.join(kept[:_EXPLAINED_MAX])} still runs there, and what it writes will "
         f"not be in the restored volume; switch {machine} off if you can. When it returns, that copy is stopped, and "

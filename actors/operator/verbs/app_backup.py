@@ -38,6 +38,7 @@ class RestoreArguments(RepositoryArguments, frozen=True):
     overwrite: bool = False
     partial: bool = False
     data_only: bool = False
+    trust: bool = False
 
 
 class RestorePlan(Struct, frozen=True):
@@ -45,6 +46,7 @@ class RestorePlan(Struct, frozen=True):
 
     backup: AppBackup
     replaces: dict[str, str]
+    warnings: list[str] = []
 
 
 class Task(Struct, frozen=True):

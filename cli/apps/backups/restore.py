@@ -80,6 +80,18 @@ class _Restore:
             self._manifest = Manifest.load(read(-1))
         self._saved = self._manifest.inventory
         self._supplied_at = -GRACE_S - 1
+        if not self._is_consistent():
+            raise Failed(f"backup {self._backup.id[:8]} does not match its manifest; choose another with --snapshot")
+
+    def _is_consistent(self) -> bool:
+        """Whether the inventory, which the cluster checks, names what was shown and what will be stored."""
+        saved, tags = self._saved, {tag for one in self._backup.parts for tag in one.tags}
+        return (
+            {volume for group in saved.volumes.values() for volume in group} == self._backup.volumes.keys()
+            and set(saved.secrets) == self._manifest.secrets.keys()
+            and set(saved.files) == self._manifest.files.keys()
+            and all(image.blobs and catalog.image_tag(image.digest) in tags for image in saved.images)
+        )
 
     def carry_out(self) -> int:
         """Returns the number of the release that has begun; 0 if only data was asked for."""

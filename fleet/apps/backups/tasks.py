@@ -47,6 +47,7 @@ class RestoreRecord(Record, frozen=True, omit_defaults=True):
     overwrite: bool = False
     partial: bool = False
     data_only: bool = False
+    trust: bool = False
     stopped: tuple[str, ...] = ()  # the units to start again if it ends before any data is replaced
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from fleet.scheduling.placement import STORE_FACT
+from fleet.volumes import backups
 
 from ... import conda
 from ...waiting import wait_until
@@ -189,6 +190,32 @@ def test_a_restore_from_s3_outlives_the_machine_that_runs_it(pack: Path, tmp_pat
         assert client.returncode == 0, output
         assert (values(tally), new.units()[RESTORE]["machine"]) == ({"saved"}, "h1")
         tally.run(0, "backup", f"s3:http://{address}/bucket")
+
+
+def test_a_directory_that_the_machines_do_not_share_is_refused(site: Site, tally: Project, tmp_path: Path) -> None:
+    site[2].ok("mount", "-t", "tmpfs", "tmpfs", str(tmp_path))
+    repository = str(tmp_path / "repository")
+    assert "must be a share that they all mount" in tally.run(1, "backup", repository)
+    site.ok("--timeout", "120", "volume", "backup", "tally.rows", repository)
+    assert "h1 and h2 see different repositories" in tally.run(1, "backup", repository)
+    site.ok("unit", "destroy", backups.unit_stem("tally.rows"))
+
+
+def test_a_dump_is_saved_beside_the_files(site: Site, tally: Project, tmp_path: Path) -> None:
+    file, repository = tally.folder / "compose.yaml", str(tmp_path / "dumps")
+    text = file.read_text()
+    file.write_text(text.replace("  store:\n", "  store:\n    x-argosy: {dump: redis-cli get value | grep dumped}\n"))
+    tally.deploy()
+    file.write_text(text)
+    write(tally, "dumped")
+    tally.run(0, "backup", repository)
+    assert site.ok("volume", "dump", "tally.rows", repository).strip() == "dumped"
+    write(tally, "later")
+    assert "dump" in tally.run(1, "backup").partition("no backup was made")[2]
+    assert "prints a dump" in tally.run(0, "restore")
+    assert values(tally) == {"dumped"}
+    tally.deploy()
+    tally.run(0, "backup")
 
 
 def test_a_timer_follows_releases_and_the_doctor_follows_the_timer(

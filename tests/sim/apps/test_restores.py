@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from actors.operator.call import Right
 from actors.operator.table import COMMANDS
@@ -17,8 +18,9 @@ from actors.operator.verbs import app_backup as verbs
 from cli.apps.backups.restore import restore
 from cli.apps.backups.session import PatientSession
 from fleet.apps.backups import catalog
-from fleet.apps.backups.manifest import FORMAT, Inventory, Manifest
+from fleet.apps.backups.manifest import FORMAT, Image, Inventory, Manifest
 from fleet.apps.backups.tasks import RESUME_S
+from fleet.apps.records import Contents, Part
 from fleet.volumes.operations import RUNNING_MAX
 from kernel.backups import Snapshot
 from kernel.errors import ArgosyError, Failed
@@ -53,16 +55,23 @@ class Case:
         volumes = inventory.volumes["a1"]
         shell.fleet.data["a1"].update(dict.fromkeys(volumes, b"present"))
         parts = [Snapshot(f"aaa{n}", one, 1.0, unsafe="", series="app-shop") for n, one in enumerate(volumes)]
-        tags = tuple(catalog.manifest_tags(1, parts, False))
+        tags = tuple(catalog.manifest_tags(1, parts, bool(inventory.omitted)))
         snapshots = [*parts, Snapshot("bbbb", catalog.MANIFEST, 1.0, series="app-shop", tags=tags)]
         shell.fleet.repositories[REPOSITORY] = [(one, b"saved") for one in snapshots]
-        manifest = Manifest(FORMAT, "", inventory, {}, {}).dump()
         self._patch.setattr("runners.backup.repository.snapshots", lambda: snapshots)
+        self.inventory = inventory
+        self.rewrite()
+
+    def rewrite(self, values: dict[str, bytes] | None = None, **changes: Any) -> None:
+        """Replace the manifest, as anyone with the repository's password can."""
+        manifest = Manifest(FORMAT, "", replace(self.inventory, **changes), {}, values or {}).dump()
         self._patch.setattr("runners.backup.repository.opened_dump", lambda _: nullcontext(io.BytesIO(manifest).read))
 
-    def request(self, *options: str) -> None:
+    def request(self, *options: str) -> str:
         self.shell.run("unit", "stop", "restore.shop")
-        self.shell.ok("app", "restore", "shop", REPOSITORY, "--no-block", *options)
+        result = self.shell.run("app", "restore", "shop", REPOSITORY, "--no-block", *options)
+        assert result.exit_code == 0, result.output
+        return result.output
 
     def run(self) -> None:
         restore(PatientSession(), "shop", REPOSITORY)
@@ -183,7 +192,7 @@ def test_foreign_and_missing_data_need_the_operators_word(case: Case) -> None:
     shell.ok("app", "remove", "shop")
     shell.ok("volume", "forget", "shop.path-srv")
     options: list[str] = []
-    for option in ("--overwrite", "--partial", "--machine=a1"):
+    for option in ("--trust", "--overwrite", "--partial", "--machine=a1"):
         case.request(*options)
         with pytest.raises(Failed, match=f"{option.partition('=')[0]}.*no data was replaced"):
             case.run()
@@ -224,3 +233,83 @@ def test_only_administrators_back_up_and_none_reads_a_secret_from_afar(case: Cas
     for secret_verb in (verbs.READ_SECRET, verbs.PUT_SECRET):
         with pytest.raises(ArgosyError, match="cannot be read back"):
             case.shell.relay(secret_verb.name, {"name": "restic-password", "value": b"x"})
+
+
+def test_each_read_of_a_secret_is_audited(case: Case) -> None:
+    shell = case.shell
+    assert shell.ask(verbs.READ_SECRET.name, {"name": "restic-password"}) == b"x"
+    last = shell.ask("access.log", {})["rows"][-1]
+    assert (last["verb"], last["about"]) == (verbs.READ_SECRET.name, "name restic-password")
+
+
+def test_the_command_says_what_a_restore_loses(case: Case) -> None:
+    case.back_up({"db": FILES["db"] + "[X-Argosy]\nOnPartition=keep\n"})
+    output = case.request()
+    assert "/var/lib/d0 on a1" in output
+    assert "no copy is kept" in output
+    assert "argosy app backup shop /backups --every daily" in output
+    assert "cut off" not in output
+    case.shell.ok("unit", "stop", "restore.shop")
+    case.shell.ok("app", "backup", "shop", REPOSITORY, "--every=daily", "--no-block")
+    case.shell.fleet.machines[1].crash(power=True)
+    case.shell.world.run(20)
+    output = case.request()
+    assert output.count("if a1 is only cut off, shop-db.service still runs there") == 1
+    assert "--every" not in output
+
+
+def test_a_backup_that_leaves_data_out_does_not_look_complete(case: Case) -> None:
+    shell = case.shell
+    give_engine(shell, shell.fleet.machines[1])
+    case.back_up({"db": container("1", "[Container]\nVolume=shop.rows:/a\nVolume=/srv:/b\n")})
+    shell.ok("app", "backup", "shop", REPOSITORY, "--every=daily", "--no-block")
+    assert {"partial", "safe"} & {*shell.ok("app", "backups", "shop").split()} == {"partial"}
+    assert "'app backup' leaves out /srv" in shell.run("doctor").output
+    assert "it is partial" in case.request()
+
+
+def test_machines_with_a_repository_each_at_one_path_are_refused(case: Case, monkeypatch: pytest.MonkeyPatch) -> None:
+    case.back_up(FILES)
+    monkeypatch.setattr(SimVolumes, "snapshots", lambda self, *_, **__: [Snapshot(f"{id(self):x}", "rows", 1.0)])
+    output = case.shell.run("app", "backup", "shop", REPOSITORY, "--no-block").output
+    assert "m1 and a1 see different repositories" in output
+
+
+def _release(unit: str, text: str) -> dict[str, Contents]:
+    return {"contents": Contents({unit: Part(text, "", (unit,))})}
+
+
+@pytest.mark.thorough
+def test_a_changed_manifest_reaches_nothing_outside_its_application(case: Case) -> None:
+    give_engine(case.shell, case.shell.fleet.machines[1])
+    case.back_up(FILES)
+    changes: dict[str, dict[str, Any]] = {
+        "are called shop-NAME": _release("other.service", service()),
+        "on the machine itself.*--trust": _release("shop-web.service", service("2")),
+        "the path /etc.*--trust": _release("shop-x.service", container("1", "[Container]\nVolume=/etc:/a\n")),
+        "the secret bank.key.*--trust": _release("shop-x.service", container("1", "[Container]\nSecret=bank.key\n")),
+        "the secret bank.pin.*--trust": {"secrets": ["bank.pin"], "values": {"bank.pin": b"1"}},
+        "does not match": {"values": {"bank.pin": b"1"}},
+        "does not match its": {"volumes": {"a1": ["/var/lib/other"]}},
+    }
+    for refusal, change in changes.items():
+        case.rewrite(**change)
+        case.request()
+        with pytest.raises(Failed, match=refusal):
+            case.run()
+    for change in ({"volumes": {"a1": ["other"]}}, {"images": [Image("sha256:" + "0" * 64, "other:1", "", [])]}):
+        case.request()
+        with pytest.raises(Failed, match=r"other.*--trust"):
+            PatientSession().call(verbs.CHECK("shop", replace(case.inventory, **change)))
+    case.await_running_with(b"present")
+
+
+def test_a_restored_release_follows_from_its_files_alone(case: Case) -> None:
+    case.back_up(FILES)
+    parts = case.inventory.contents.parts
+    web = replace(parts["shop-web.service"], units=("other.service",))
+    case.rewrite(contents=Contents({**parts, "shop-web.service": web}))
+    case.request()
+    case.run()
+    assert case.shell.ask(verbs.TASK.name, {"unit": "other.service"})["reason"] == "it was destroyed"
+    case.await_running_with(b"saved")

@@ -1,0 +1,51 @@
+"""Finds what a backup would be given beyond its application.
+
+Every machine whose volumes are backed up can write to the repository, so a backup is not trusted by default.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from fleet.apps import confinement
+from fleet.apps.backups.manifest import Inventory
+from fleet.apps.project import scoped
+from fleet.apps.records import APPS, AppRecord, Contents
+from fleet.images import names as image_names
+from fleet.unitfile import parser, secrets
+from fleet.unitfile.spec import UnitSpec
+
+from ..call import Call
+from ..pace import Pace
+from .app_records import contents
+from .image_pins import find_pushed
+
+
+async def unconfined_units(call: Call, name: str, release: Contents) -> list[str]:
+    """The files that are not confined, each with a reason, except for those of the releases that the cluster keeps."""
+    fleet, pace, found, known = call.fleet, Pace(call.actor), [], set[tuple[str, str]]()
+    record = fleet.find(AppRecord, APPS, name)
+    for number in record.kept if record is not None else ():
+        known.update((unit, part.content) for unit, part in contents(fleet, name, number).parts.items())
+        await call.actor.sleep(0)
+    own = {unit for file, part in release.parts.items() for unit in (file, *part.units)}
+    for unit, part in release.parts.items():
+        if (unit, part.content) not in known:
+            stored = fleet.unit(unit)
+            if why := confinement.problem(name, unit, part.content, stored.content if stored else "", own, True):
+                found.append(f"{unit}: {why}")
+            await pace.spend(8 * len(part.content))
+    return found
+
+
+async def foreign_names(call: Call, name: str, saved: Inventory, users: Sequence[UnitSpec]) -> list[str]:
+    """The volumes and secrets of others that none of ``users`` has, and the tags of others that would be created."""
+    volumes = {one for group in saved.volumes.values() for one in group}
+    volumes -= {one for spec in users for one in spec.volumes}
+    stored = {secrets.secret_of(one) for one in saved.secrets}
+    stored -= {secrets.secret_of(one) for spec in users for one in parser.secret_names(spec)}
+    tags = {image.tag for image in saved.images if image_names.application_of(image.tag) != name}
+    found = await call.read(lambda store: [f"the image {tag}" for tag in tags if find_pushed(store, tag) is None])
+    for kind, names in (("volume", volumes), ("secret", stored)):
+        found += [f"the {kind} {one}" for one in names if not one.startswith(scoped(name, ""))]
+    return [f"{one} does not belong to {name}" for one in sorted(found)]
