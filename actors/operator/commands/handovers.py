@@ -96,13 +96,15 @@ def check_at_once(known: StoredUnits, givers: Collection[str], created: int = 0)
     return [f"{name} gives up storage, so it gets its new file at once, and keeps it if it fails" for name in givers]
 
 
-def way_back(handovers: Iterable[Handover], command: str) -> list[str]:
-    """The warning that the old writers stay away; ``command`` brings them back."""
+def way_back(handovers: Collection[Handover], command: str, created: Collection[str] = ()) -> list[str]:
+    """The warning that the old writers stay away; ``command`` brings them back once ``created`` are stopped."""
     if not (givers := sorted({one.giver for one in handovers})):
         return []
+    new = sorted({one.taker for one in handovers}.intersection(created))
+    first = f"to stop {', '.join(new)}, then " if new else ""
     return [
         f"the storage does not return to {', '.join(givers[:5])} if its new writer fails, as it would with "
-        f"'argosy app deploy'. Keep the earlier files: the way back is 'argosy unit {command}' with all of them"
+        f"'argosy app deploy'. Keep the earlier files: the way back is {first}'argosy unit {command}' with all of them"
     ]
 
 

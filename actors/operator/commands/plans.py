@@ -217,7 +217,7 @@ async def _with_handovers(
             raise Failed(f"{name} gives up storage, and so cannot wait for {min(jobs)}; apply that job first")
     at_once = handovers.check_at_once(known, givers, sum(starting[name] for name in givers))
     notes = [*made.warnings, *warnings.values(), *handover.warnings(changing), *at_once]
-    notes += handovers.way_back(changing, "apply --prune")
+    notes += handovers.way_back(changing, "apply", made.names("create"))
     return dataclasses.replace(made, warnings=notes, givers=tuple(givers))
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator
 from random import Random
 from typing import Any
@@ -91,12 +92,15 @@ def test_the_plan_of_unit_apply_names_the_way_back_from_a_failed_successor(site:
     apply(site, old)
     files = unit_files(site, {name: one._replace(version="bad") for name, one in new.items()})
     warnings = site.shop.fleet.do("unit.plan", files=files, set="shop", prune=True)["warnings"]
-    assert any("does not return" in one and "'argosy unit apply --prune'" in one for one in warnings)
+    [advice] = [one for one in warnings if "does not return" in one and "'argosy unit apply'" in one]
     answer = site.shop.fleet.do("unit.apply", files=files, set="shop", prune=True)
     restarted = {"swap": ["shop-db.service", "shop-log.service"], "split": ["shop-web.service"]}
     assert answer["restarted"] == restarted.get(edit, [])
     site.shop.world.run(15)
-    apply(site, old)
+    for unit in re.findall(r"to stop (\S+),", advice):
+        site.shop.fleet.do("unit.stop", units=[unit])
+    site.shop.fleet.do("unit.apply", files=unit_files(site, old), set="shop")
+    site.settles_on(old)
 
 
 def test_the_plan_and_the_status_name_the_handover(site: Writers) -> None:
