@@ -7,9 +7,12 @@ import contextlib
 import socket
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import chain
 from typing import Any
 
+from ..machine.processes import has_ended, visible_start
 from ..units.sessions import READ_BYTES, STDERR, STDOUT, UnitSession
 from .engine import Engine
 
@@ -17,6 +20,10 @@ from .engine import Engine
 _RETRY_S = 0.05
 #: Seconds that the engine has to report the exit status of a command.
 _STATUS_S_MAX = 5.0
+#: So many seconds after a command's exit, Docker silently drops the output that is not in its buffer of so many bytes.
+_LINGER_S, _ENGINE_BYTES = 2.0, 10**6
+#: Seconds between two looks for that exit while output waits, and the most bytes that are read ahead after it.
+_EXIT_S, _REST_BYTES_MAX = 0.2, 8 * 2**20
 _CUT_OFF = "the engine has cut off the command's output"
 
 
@@ -41,6 +48,7 @@ class ContainerSession(UnitSession):
         self._engine = engine
         self._size = size
         self._exec_id = ""
+        self._pid, self._start = 0, ""  # the command's process, once it was seen on this machine
         self._socket: socket.socket | None = None
         self._stream: Any = None
         self._has_space = threading.Event()
@@ -87,6 +95,43 @@ class ContainerSession(UnitSession):
         self._loop.call_soon_threadsafe(work)
 
     def _receive(self, stream: socket.socket) -> None:
+        """Pass output on as it is fetched; once the command has exited, take the rest before the engine drops it."""
+        pieces = self._pieces(stream)
+        for piece in pieces:
+            self._on_loop(partial(self._on_output, *piece))
+            if (exited := self._wait_for_space()) is not None:
+                break
+            if self._closed:
+                return
+        else:
+            return
+        rest, late = _read_ahead(pieces, exited + _LINGER_S)
+        for piece in chain(rest, pieces):
+            self._has_space.wait()
+            if self._closed:
+                return
+            self._on_loop(partial(self._on_output, *piece))
+        if late >= _ENGINE_BYTES:
+            raise OSError("the engine may have dropped the end of the command's output, which was read too late")
+
+    def _wait_for_space(self) -> float | None:
+        """Returns None; or, if the command exits first, about when it did."""
+        seen = time.monotonic()
+        while not self._has_space.is_set() and not self._closed:
+            if self._has_exited():
+                return seen
+            seen = time.monotonic()
+            self._has_space.wait(_EXIT_S)
+        return None
+
+    def _has_exited(self) -> bool:
+        if self._start:
+            return has_ended(self._pid, self._start)
+        runs, self._pid, _ = self._engine.entered(self._exec_id)
+        self._start = visible_start(self._pid, self._container)
+        return not runs
+
+    def _pieces(self, stream: socket.socket) -> Iterator[tuple[str, bytes]]:
         """Split the engine's frames into standard output and standard error."""
         stream.settimeout(None)
         while True:
@@ -103,16 +148,13 @@ class ContainerSession(UnitSession):
                 if not data:
                     return
                 size = size - len(data) if self._size is None else 0
-                self._on_loop(lambda kind=kind, data=data: self._on_output(kind, data))  # type: ignore[misc]
-                self._has_space.wait()
-                if self._closed:
-                    return
+                yield kind, data
 
     # -- on the loop's thread -------------------------------------------------------------------------
 
     def _on_output(self, kind: str, data: bytes) -> None:
         self._add_output(kind, data)
-        if self._is_full:
+        if self._is_full and not self._closed:
             self._has_space.clear()
 
     def _opened(self) -> None:
@@ -175,6 +217,18 @@ class ContainerSession(UnitSession):
         if self._socket is not None:
             with contextlib.suppress(OSError):
                 self._socket.shutdown(socket.SHUT_RDWR)
+
+
+def _read_ahead(pieces: Iterator[tuple[str, bytes]], deadline: float) -> tuple[list[tuple[str, bytes]], int]:
+    """The next pieces, and how many of their bytes came after a deadline."""
+    found, size, late = [], 0, 0
+    for kind, data in pieces:
+        found.append((kind, data))
+        size += len(data)
+        late += len(data) if time.monotonic() > deadline else 0
+        if size >= _REST_BYTES_MAX:
+            break
+    return found, late
 
 
 def _read_exactly(stream: socket.socket, size: int) -> bytes | None:

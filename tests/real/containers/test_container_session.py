@@ -110,3 +110,29 @@ def test_output_that_is_cut_off_is_no_success(
 
     session = asyncio.run(play())
     assert (session.code, "output" in session.error) == (code, bool(code))
+
+
+@pytest.mark.parametrize(("linger", "code"), [(3600, 0), (0, 126)])
+def test_the_last_output_is_taken_from_the_engine_although_nobody_fetches_it(
+    monkeypatch: pytest.MonkeyPatch, linger: float, code: int
+) -> None:
+    """Docker drops it soon after the command's end.  If that may have happened, the command has not succeeded."""
+    engine, frame, fetched = Engine(), b"\1\0\0\0\0\1\0\0" + bytes(2**16), bytearray()
+    monkeypatch.setattr("runners.containers.session._LINGER_S", linger)
+    engine.may_answer.set()
+    engine.theirs.settimeout(PATIENCE_S)
+
+    async def play() -> int | None:
+        news = asyncio.Event()
+        session = ContainerSession(asyncio.get_running_loop(), engine, "c", ["dump"], {}, None, news.set, print)
+        with engine.theirs:
+            for _ in range(48):
+                await asyncio.to_thread(engine.theirs.sendall, frame)
+        while await news.wait():
+            news.clear()
+            fetched.extend(b"".join(data for _, data in session.fetch()))
+            if session.code is not None:
+                break
+        return session.code
+
+    assert (asyncio.run(play()), len(fetched)) == (code, 48 * 2**16)

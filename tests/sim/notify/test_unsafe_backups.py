@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from unittest.mock import patch
 
+import pytest
+
 from fleet.volumes.backup_jobs import BackupJob, Unsafe
 from fleet.workloads import Ended
 
@@ -20,6 +22,7 @@ def back_up(s: Scene, status: int) -> None:
         s.world.run(90)
 
 
+@pytest.mark.thorough
 def test_unsafe_backups_are_reported_once_unless_they_were_chosen() -> None:
     with scene(size=1, agents=0) as s:
         server = s.add("hook")
