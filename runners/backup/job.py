@@ -18,7 +18,7 @@ from fleet.volumes.backup_jobs import DUMP_TAG, RUN_TAG, SAFE_TAG, UNSAFE_TAG, B
 from fleet.volumes.writers import Writer
 from kernel.ports import VolumeError
 
-from ..volumes.paths import VolumeDirectory, VolumeLocator, path_of
+from ..volumes.paths import VolumeDirectory, VolumeLocator, path_of, size_of
 from . import processes, repository
 from .capture import capture
 from .mirror import TREE
@@ -29,6 +29,8 @@ logger = logging.getLogger("argosy.backup")
 
 #: Seconds for which a backup waits for its host process at the beginning, and around the pause.
 HOST_S, HOST_AGAIN_S = 60.0, 0.5
+#: A dump may have so many bytes, and so many times the size of its volume more: an endless one fills the repository.
+DUMP_BYTES, DUMP_FACTOR = 2**30, 100
 
 
 class Host(Protocol):
@@ -71,9 +73,17 @@ class BackupRun:
         for writer in {writer.dump: writer for writer in writers if writer.dump}.values():  # replicas need only one
             with self._reporting(volume):
                 options = self._options(volume, SAFE_TAG, DUMP_TAG + writer.unit, is_dump=True)
-                repository.save_dump(partial(self._host.dump, writer), options)
+                repository.save_dump(partial(self._dump, volume, writer), options)
                 logger.info("%s: saved the dump of %s", volume, writer.unit)
         return bool(writers) and all(writer.dump for writer in writers) and volume not in self._failed
+
+    def _dump(self, volume: str, writer: Writer) -> Iterator[bytes]:
+        with ExitStack() as cleanup:
+            left = DUMP_BYTES + DUMP_FACTOR * size_of(self._open(volume, cleanup).folder)
+        for piece in self._host.dump(writer):
+            if (left := left - len(piece)) < 0:
+                raise VolumeError(f"the dump of {writer.unit} is over {DUMP_FACTOR} times as large as the volume")
+            yield piece
 
     def _save_files(self, volumes: list[str]) -> None:
         with ExitStack() as cleanup:

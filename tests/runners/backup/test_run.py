@@ -225,3 +225,12 @@ def test_a_file_that_cannot_be_read_fails_the_backup(machine: Machine, monkeypat
     wrapper.chmod(0o755)
     monkeypatch.setenv("PATH", str(machine.folder), prepend=":")
     assert machine.back_up() == 1 and [one.is_safe for one in repository.snapshots()] == [False]
+
+
+def test_a_dump_that_is_far_larger_than_its_volume_fails(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("runners.backup.job.DUMP_BYTES", 1)
+    machine.output = lambda: iter([bytes(MIB)] * 10)
+    for size, status, dumps in ((1, 1, [""]), (MIB, 0, ["", "db.service"])):
+        (machine.lib / "a/rows").write_bytes(b"x" * size)
+        assert machine.back_up() == status
+        assert [one.dump for one in repository.snapshots() if one.is_safe] == dumps
