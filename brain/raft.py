@@ -118,6 +118,9 @@ class Raft:
             self._campaign(pre=True)
         elif self._urgent_ticks and self.role is Role.PRE_CANDIDATE:  # the others may have lost their links only now
             self._messages.extend(self._vote_requests(Kind.PRE_VOTE, self.term + 1, forced=False))
+        elif self._urgent_ticks and self.role is Role.CANDIDATE and self.id in self._votes:  # its vote is on disk
+            requests = self._vote_requests(Kind.VOTE, self.term, forced=False)
+            self._messages.extend([request for request in requests if request.to in self.config.hosts])
         self._urgent_ticks = max(0, self._urgent_ticks - 1)
 
     def set_election_ticks(self, ticks: int) -> None:
@@ -136,10 +139,14 @@ class Raft:
         followers notice at the same moment, and take turns by their ids.
         """
         if self.role is Role.FOLLOWER and peer == self.leader:
-            turn = len([host for host in self.config.hosts if host <= self.id and host != peer])
-            self._elapsed = max(self._elapsed, self.election_ticks)
-            self._timeout = self._elapsed + min(turn, self.settings.lost_link_ticks)
+            self._take_turn(peer)
             self._urgent_ticks = self.election_ticks
+
+    def _take_turn(self, passed: str) -> None:
+        """Campaign within a few ticks, after the hosts with lower ids other than ``passed``."""
+        turn = len([host for host in self.config.hosts if host <= self.id and host != passed])
+        self._elapsed = max(self._elapsed, self.election_ticks)
+        self._timeout = self._elapsed + min(turn, self.settings.lost_link_ticks)
 
     def heard_from(self, peer: str, term: int) -> None:
         """A heartbeat or its reply has arrived, and waits to be handled: the peer counts as reachable."""
@@ -486,9 +493,12 @@ class Raft:
         if granted:
             self.vote = m.frm
             self._elapsed = 0
+        elif free and self._urgent_ticks:  # the dead leader's last entry has arrived since the pre-vote
+            self._take_turn(m.frm)
         self._after_sync.append(Message(Kind.VOTE_REPLY, self.id, m.frm, self.term, reject=not granted))
 
     def _on_vote_reply(self, m: Message) -> None:
+        is_news = m.frm not in self._votes
         self._votes.setdefault(m.frm, not m.reject)
         granted = {peer for peer, yes in self._votes.items() if yes}
         refused = set(self._votes) - granted
@@ -499,6 +509,8 @@ class Raft:
                 self._become_leader()
         elif self.config.has_quorum(refused):
             self._become_follower(self.term, "")
+        elif self._urgent_ticks and is_news and refused and len(self._unheard()) == 1:  # split: the last voter is dead
+            self._take_turn(self._unheard()[0])
 
     # -- steps by role -------------------------------------------------------------------
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from brain.raft import Kind, Message, Role
+from brain.raft import Kind, Message, Role, Settings
 
 from .cores import ELECTION, SETTINGS, Network, drive, follower, raft, ticks
+from .kills import Kill
 
 
 def test_a_follower_that_loses_its_leader_campaigns_within_a_few_ticks() -> None:
@@ -87,3 +88,10 @@ def test_a_follower_does_not_compete_with_the_candidate_that_it_supports() -> No
 def test_a_new_leader_does_not_count_its_dead_predecessor_as_active() -> None:
     leader = _without_leader(5).elect("2")
     assert [peer for peer, progress in leader.progress.items() if progress.active] == ["3", "4", "5"]
+
+
+@pytest.mark.parametrize("voters", [3, 5])
+def test_no_order_of_events_costs_an_election_timeout(voters: int) -> None:
+    """A last entry may arrive between the pre-vote and the vote, and four survivors may split their votes."""
+    pauses = [Kill(seed, voters, delay=1, sync=1).ticks_without_leader() for seed in range(400)]
+    assert max(pauses) < Settings().election_ticks
