@@ -258,7 +258,7 @@ class RaftPeer(Actor):
 
     def _check_lateness(self, now: float) -> None:
         """Transfer leadership after sustained lateness; but first end leases that the successor would start afresh."""
-        self._handover.note_run(self.replica.pumped_at, self.replica.leads)
+        self._handover.note_run(self.replica.pumped_at, self.replica.leads, self.replica.raft.log.commit)
         successor = self._handover.successor(self.replica.raft, now)
         if successor and not self.expiry.misses_machine():
             self._handover.note_attempt(now)

@@ -28,12 +28,14 @@ class Handover:
     def __init__(self) -> None:
         self._behind_s = 0.0
         self._pumped_at = self._pumped_before = 0.0  # as seen at the last two ticks
+        self._commit = self._commit_before = 0  # likewise
         self._tried_at = -math.inf
         self._busy_at: dict[str, float] = {}  # by follower
         self._answered_at: dict[str, float] = {}
 
-    def note_run(self, pumped_at: float, leads: bool) -> None:
-        """Note, at each tick, when the peer's main loop last ran."""
+    def note_run(self, pumped_at: float, leads: bool, commit: int) -> None:
+        """Note, at each tick, when the peer's main loop last ran, and the commit index."""
+        self._commit_before, self._commit = self._commit, commit
         self._pumped_before, self._pumped_at = self._pumped_at, pumped_at
         gap = pumped_at - self._pumped_before
         behind_s = self._behind_s + (min(gap, RUN_S_MAX) if gap > LATE_S else -gap)
@@ -47,10 +49,12 @@ class Handover:
         """The voter to hand over to now, if any.
 
         Those that keep up must be a quorum: an election that waits for a late vote times out, again and again.
+        A vote is also late if it waits for a disk.
         """
         if self._behind_s < SUSTAINED_S or now - self._tried_at < AGAIN_S or EXTERNAL in raft.config.voters:
             return ""
-        prompt = [peer for peer in raft.progress if peer in raft.config.voters and self._keeps_up(peer)]
+        writing = [peer for peer, progress in raft.progress.items() if progress.match >= self._commit_before]
+        prompt = [peer for peer in writing if peer in raft.config.voters and self._keeps_up(peer)]
         return max(prompt, key=lambda peer: raft.progress[peer].match) if raft.config.has_quorum(prompt) else ""
 
     def _keeps_up(self, follower: str) -> bool:

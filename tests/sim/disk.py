@@ -8,6 +8,7 @@ operation, and all later ones fail until another process opens the disk.
 from __future__ import annotations
 
 import random
+from typing import Any
 
 from kernel.ports import DiskError
 from kernel.sim import SimDisk, SimMachine
@@ -66,3 +67,18 @@ class StepwiseDisk(SimDisk):
         if self._machine.world.healed or not operations or not self._error_rate:
             return -1
         return self._rng.randrange(operations) if self._rng.random() < self._error_rate else -1
+
+
+class HeldWrites:
+    """A disk on which writes wait; ``full``: the reason that it gives."""
+
+    def __init__(self, machine: Any, full: str) -> None:
+        self._disk, self._submit = machine.disk, machine.disk.submit
+        self._held: list[tuple[Any, ...]] = []
+        self._disk.full = full
+        self._disk.submit = lambda *batch, **_: self._held.append(batch)
+
+    def release(self) -> None:
+        self._disk.full, self._disk.submit = "", self._submit
+        for batch in self._held:
+            self._submit(*batch)

@@ -12,6 +12,7 @@ from brain import commands
 from fleet.records import ALIVE, key_of
 from kernel.sim import Faults, World
 
+from ..disk import HeldWrites
 from ..fleet import FleetMachine
 from ..stage import Stage
 
@@ -145,3 +146,23 @@ def test_work_that_follows_the_leader_does_not_pass_leadership_around_for_ever(s
         stage.world.run(TURN_S + 0.01)
     assert 1 <= raft.term - term <= len(stage.fleet.members)
     assert (_leases(stage), stage.fleet.books.starts) == before
+
+
+def test_it_stays_while_the_disk_of_a_follower_could_not_store_a_vote(stage: Stage) -> None:
+    leader, disk = stage.fleet.leader(), HeldWrites(_followers(stage)[0], "")
+    before = leader.host.raft.view.raft.term, _leases(stage)
+    leader.host.raft.ask(Propose(commands.lease_grant(7, 2000)))
+    leader.keep_busy(2 * TURN_S, 60)
+    stage.world.run(2 * HANDOVER_S)
+    assert (leader.host.raft.view.raft.term, _leases(stage)) == before
+    disk.release()
+    stage.wait(lambda: stage.fleet.leader() not in (leader, None), HANDOVER_S)
+
+
+def test_it_hands_over_during_a_stream_of_writes(stage: Stage) -> None:
+    busy = stage.fleet.leader()
+    busy.keep_busy(TURN_S, 60)
+    for lease in range(1, 10 * HANDOVER_S):
+        busy.host.raft.ask(Propose(commands.lease_grant(lease, 60_000)), block=False)
+        stage.world.run(0.1)
+    assert stage.fleet.leader() not in (busy, None)

@@ -16,6 +16,7 @@ from fleet.severity import up_and_wanted
 from gateway.web import PARTS, overview_of
 from kernel.sim import Faults, World
 
+from ..disk import HeldWrites
 from ..stage import Stage
 
 FULL = "disk full: /data"
@@ -53,21 +54,6 @@ def _agent(stage: Stage) -> Any:
 
 def _record(reader: Any, machine: Any) -> MachineRecord:
     return MachineRecord.load(reader.host.raft.view.store.live[key_of(MACHINES, machine.name)].value)
-
-
-class HeldWrites:
-    """A disk on which writes wait; ``full``: the reason that it gives."""
-
-    def __init__(self, machine: Any, full: str) -> None:
-        self._disk, self._submit = machine.disk, machine.disk.submit
-        self._held: list[tuple[Any, ...]] = []
-        self._disk.full = full
-        self._disk.submit = lambda *batch, **_: self._held.append(batch)
-
-    def release(self) -> None:
-        self._disk.full, self._disk.submit = "", self._submit
-        for batch in self._held:
-            self._submit(*batch)
 
 
 @pytest.mark.parametrize("pick", [_leader, _follower])
