@@ -472,7 +472,9 @@ class TcpNet:
     def send_now(self, machine: str, payload: bytes) -> None:
         """Write a frame to a machine's control link, ahead of those that wait for the end of the loop's turn."""
         peer = self._peers.get((machine, CONTROL))
-        link = (peer.link if peer is not None else None) or self._callers.get((machine, CONTROL))
+        link = peer.link if peer is not None else None
+        if link is None or not link.sender:
+            link = self._callers.get((machine, CONTROL))
         stream = link.stream if link is not None and link.sender else None
         if stream is not None and stream.unsent_bytes <= SEND_QUEUE_BYTES_MAX:
             stream.write(frame(payload))

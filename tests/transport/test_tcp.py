@@ -582,3 +582,14 @@ async def test_a_guest_has_limited_time(loopback: Loopback, monkeypatch: pytest.
     one = loopback.net("m1")
     await one.serve()
     assert await (await loopback.guest(one)).closed()
+
+
+@scenario
+async def test_the_stand_in_answers_a_machine_before_the_link_to_it_is_greeted(loopback: Loopback) -> None:
+    """A busy event loop reads the hello only after its turn."""
+    one, two = await loopback.pair()
+    peer = one.net._peers["m2", tcp.CONTROL]
+    greeted, peer.link = peer.link, tcp._Link(one.net, "m2", tcp.CONTROL)
+    one.net.send_now("m2", b"renewed")
+    peer.link = greeted
+    await until(lambda: two.frames, "the frame")
