@@ -24,6 +24,8 @@ from .compose import compose_file, read_compose
 from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
 from .folder import Units, read_folder, units_of
 
+_NEW_CONTAINERS = Note("", "unlike with Compose, each restart loses what a container has written outside its volumes")
+
 
 def load(
     path: Path,
@@ -60,8 +62,8 @@ def _project(
                 "volumes that only an image declares, and restarts the services that wait for its health; "
                 "deploy again after the upgrade"
             )
-            return read_compose(path, name, profiles, files, env_files, is_upgraded=False)
-        return project
+            project = read_compose(path, name, profiles, files, env_files, is_upgraded=False)
+        return msgspec.structs.replace(project, notes=[*project.notes, _NEW_CONTAINERS])
     if profiles or env_files:
         raise ProjectError(
             f"{path}: {'--profile' if profiles else '--env-file'} is for Compose files, and this folder has none"

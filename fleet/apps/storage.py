@@ -76,6 +76,7 @@ def warnings(specs: Sequence[UnitSpec], live: Sequence[UnitSpec], volumes: Volum
     new = [use for spec in specs for use in mounts(spec) if use.source not in before]
     successors = {("", use.target): use for use in new} | {(use.unit, use.target): use for use in new}
     remaining, found = {spec.name.full for spec in specs}, []
+    movable = {volume for spec in live for volume in spec.movable_volumes}
     for source, old in before.items():
         if source in after:
             continue
@@ -85,6 +86,8 @@ def warnings(specs: Sequence[UnitSpec], live: Sequence[UnitSpec], volumes: Volum
             text += f"; {successor.unit} gets {successor.source} at {old.target} instead"
             if not old.is_path:
                 text += f". To keep the data, mount a volume with 'name: {source}' there"
+        elif old.unit in remaining and source in movable:
+            text += f"; it may start with an empty {old.target}"
         found.append(text)
     found += [
         f"{use.unit} gets the data that an earlier unit has left in the volume {source}{_on(volumes, source)}"

@@ -90,6 +90,18 @@ class KeptVolumes:
                 self._name(target, volume, sources[target])
         return added
 
+    def warning(self, create: dict[str, Any]) -> str:
+        """For the unit's log: which volumes of its image the container of this request will not pass on."""
+        if self._is_enabled:
+            return ""
+        given = {*_sources(create["HostConfig"]), *map(posixpath.normpath, create.get("Volumes", ()))}
+        declared = sorted(self._declared(create["Image"]) - given)
+        lost = [path for path in declared if of_images.can_name(path) and not of_images.is_scratch(path)]
+        return "\n".join(
+            f"the image's VOLUME {path} is deleted when this container ends; Volume=NAME:{path} would keep its data"
+            for path in lost[: of_images.PATHS_MAX]
+        )
+
     def _name(self, target: str, volume: str, name: str) -> None:
         """The file keeps the new name, so that a rollback to a release without it finds the data."""
         try:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -14,6 +15,7 @@ from fleet.workloads import EngineSilent, Event, Pulled, Pulling
 from ..images.pull import Cancelled, ImagePull, shown
 from .engine import INVOCATION, STEP, ContainerState, EngineUnavailable, Missing, Refused
 from .engine_calls import BackOff
+from .engine_log import write_note
 from .kept_volumes import KeptVolumes
 from .networking import Connector
 from .preparation import Preparer
@@ -174,6 +176,9 @@ class ContainerStart:
         options["SecurityOpt"] = [_with_profile(option) for option in options.get("SecurityOpt", [])]
         mounts = self._context.secrets.write(self._unit, self._wanted.secrets)
         kept = self._volumes.mounts(create, self._wanted.movable_volumes)
+        with suppress(OSError, Missing, Refused):
+            if warning := self._volumes.warning(create):
+                write_note(self._context.folder(self._unit), warning)
         options["Mounts"] = [*options.get("Mounts", []), *mounts, *kept]
         return {**create, "Labels": labels, "Env": env, "HostConfig": options}
 

@@ -98,6 +98,16 @@ def test_redis_keeps_its_data_until_its_machine_is_lost_and_can_get_it_back(site
     assert old_copy(site, "cache") is None
 
 
+def test_a_unit_outside_applications_is_told_that_its_volume_is_not_kept(site: Site) -> None:
+    file = site.folder / "lone.container"
+    file.write_text("[Container]\nImage=localhost/redis:7\n[X-Fleet]\nMachineMetadata=pool=data\n")
+    site.ok("unit", "submit", str(file))
+    site.ok("--timeout=150", "unit", "start", "lone")
+    log = site.ok("unit", "logs", "lone")
+    site.ok("--timeout=150", "unit", "destroy", "lone")
+    assert "Volume=NAME:/data" in log
+
+
 def test_the_plan_knows_the_volumes_of_built_and_pushed_images(site: Site) -> None:
     site.client.start_engine(ENGINE)
     with closing(site.client.engine()) as client:
