@@ -28,6 +28,7 @@ from transport.errors import RemoteError
 
 from ..output import volume_progress
 from ..session import FAILED, TIMED_OUT, USAGE, ClientSession, die, warn
+from .writers import open_for_writing
 
 if TYPE_CHECKING:
     from actors.operator.commands.volume_operations import OperationRow
@@ -76,8 +77,8 @@ def import_folders(
 
 
 def _measure(folder: Path, volume: str) -> int | None:
-    """The bytes in a folder; None if it is empty.  Exits unless all of it can be read."""
-    size, is_empty, folders = 0, True, [str(folder)]
+    """The bytes in a folder; None if it is empty.  Exits unless all of it can be read, and nothing writes to it."""
+    size, is_empty, folders, writers = 0, True, [str(folder)], open_for_writing()
     try:
         while folders:
             with os.scandir(folders.pop()) as entries:
@@ -87,8 +88,12 @@ def _measure(folder: Path, volume: str) -> int | None:
                         folders.append(entry.path)
                     elif entry.is_file(follow_symlinks=False):
                         file = os.open(entry.path, os.O_RDONLY)
-                        size += os.fstat(file).st_size
+                        info = os.fstat(file)
                         os.close(file)
+                        size += info.st_size
+                        if pid := writers.get((info.st_dev, info.st_ino)):
+                            cause = f"process {pid} has {entry.path} open for writing; stop it first"
+                            die(f"{folder} cannot be imported into the volume {volume}: {cause}", FAILED)
     except OSError as error:
         remedy = "run the command as a user who can read it, or move the folder away to start with an empty volume"
         die(
@@ -154,6 +159,7 @@ def _send(session: ClientSession, operation: str, folder: Path) -> None:
     """Send a folder as a tar stream, and end the stream only if tar has read all of it, unchanged."""
     command = ["tar", "--create", "--numeric-owner", "--file=-", "."]
     ticket, offset, seconds = "", 0, max(session.timeout, 2 * VOLUME.timeout_s)
+    before = stamp_of(str(folder), None)  # tar notices only changes of the file that it is reading
     with tempfile.TemporaryFile() as errors:
         try:
             tar = subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, stderr=errors)
@@ -166,8 +172,8 @@ def _send(session: ClientSession, operation: str, folder: Path) -> None:
                 ahead = reader.submit(tar.stdout.read, VOLUME.piece_bytes_max)
                 ticket = session.try_call(volume_verbs.IMPORT_PIECE(operation, ticket, offset, data), seconds)
                 offset += len(data)
-        if tar.returncode:
+        if tar.returncode or stamp_of(str(folder), None) != before:
             errors.seek(0)
-            said = errors.read(500).decode(errors="replace").strip()
+            said = errors.read(500).decode(errors="replace").strip() or "it has changed meanwhile"
             die(f"{folder} was not imported: {said}; stop what writes to it, and try again", FAILED)
     session.try_call(volume_verbs.IMPORT_PIECE(operation, ticket, offset, b""), seconds)

@@ -13,10 +13,10 @@ from itertools import islice
 STAMP_ENTRIES_MAX = 10_000
 
 
-def stamp_of(folder: str) -> str:
+def stamp_of(folder: str, entries_max: int | None = STAMP_ENTRIES_MAX) -> str:
     """A digest of the times at which the entries of a folder were last changed."""
     digest = 0
-    for info in islice(_entries(folder), STAMP_ENTRIES_MAX):
+    for info in islice(_entries(folder), entries_max):
         digest += int.from_bytes(hashlib.sha256(f"{info.st_ino} {info.st_size} {info.st_ctime_ns}".encode()).digest())
     return f"{digest % 2**64:016x}"
 

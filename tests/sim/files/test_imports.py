@@ -91,3 +91,24 @@ def test_an_operator_imports_nothing(shell: Shell, tmp_path: Path, capsys) -> No
     with pytest.raises(SystemExit):
         imported(tmp_path)
     assert "needs an administrator" in capsys.readouterr().err
+
+
+def test_a_folder_that_is_open_for_writing_is_refused(shell: Shell, tmp_path: Path, capsys) -> None:
+    with (tmp_path / "rows").open("a"), pytest.raises(SystemExit):
+        imported(tmp_path)
+    assert "open for writing" in capsys.readouterr().err
+    with (tmp_path / "rows").open():
+        imported(tmp_path)
+    assert VOLUME in shell.fleet.data["a1"]
+
+
+def test_a_file_that_changes_after_it_was_read_fails_the_import(shell: Shell, tmp_path: Path, capsys) -> None:
+    def write_meanwhile(verb: str, args: dict) -> object:
+        if verb == volume.IMPORT_PIECE.name:
+            (tmp_path / "rows").write_text("a later commit, and more")
+        return shell.ask(verb, args)
+
+    shell.relay = write_meanwhile
+    with pytest.raises(SystemExit):
+        imported(tmp_path)
+    assert "stop what writes to it" in capsys.readouterr().err and VOLUME not in shell.fleet.data["a1"]
