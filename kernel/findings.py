@@ -48,3 +48,5 @@ class Findings(Struct, frozen=True):
 
     found: dict[str, Finding] = {}
     mounts: tuple[ComposeMount, ...] = ()
+    #: the projects' other volumes that have data of their own
+    others: tuple[str, ...] = ()

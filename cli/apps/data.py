@@ -47,6 +47,7 @@ def search_of(project: Project, imports: Mapping[str, Path], options: AdoptOptio
         stamps={volume: stamp_of(str(folder)) for volume, folder in imports.items()},
         machines=options.machines,
         expects_project=bool(options.project),
+        placeholders=tuple(volume for volume, folder in imports.items() if not any(folder.glob("[!.]*"))),
     )
 
 

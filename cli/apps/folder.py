@@ -10,8 +10,9 @@ from msgspec.structs import replace
 
 from actors.operator.arguments import DropIn, UnitFile
 from fleet.apps import namespace
+from fleet.apps.data_search import Search
 from fleet.apps.namespace import DEFAULT_NETWORK, Namespace
-from fleet.apps.project import Import, Project, ProjectError, name_from
+from fleet.apps.project import Import, Project, ProjectError, name_from, scoped
 from fleet.container import companions
 from fleet.unitfile import dropins, names, parser, secrets, syntax
 from kernel.text import TextError
@@ -44,7 +45,18 @@ def read_folder(folder: Path, name: str) -> Project:
         ]
     except OSError as error:
         raise ProjectError(f"{error.filename}: {error.strerror}") from None
-    return Project(name or name_from(directory.name), str(directory), {}, values, imports)
+    name = name or name_from(directory.name)
+    return Project(name, str(directory), {}, values, imports, search=_search(directory, name))
+
+
+def _search(directory: Path, name: str) -> Search:
+    """The folder may have been converted from a Compose project of the application's name."""
+    services = [file.stem.removesuffix("@") for file in directory.glob("*.container")]
+    return Search(
+        other_projects=(name, name.replace("-", "_")) if services else (),
+        keys={scoped(name, file.stem): file.stem for file in directory.glob("*.volume")},
+        services={service: f"{name}-{service}" for service in services},
+    )
 
 
 def _visible(folder: Path) -> list[Path]:

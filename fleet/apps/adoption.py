@@ -19,7 +19,7 @@ from ..scheduling.placement import Placements, lasting_refusal
 from ..unitfile.spec import UnitSpec
 from .data_search import Copy, Search
 from .project import scoped
-from .storage import Use, groups, uses
+from .storage import Use, groups, mounts, uses
 
 #: The most machines that one message names.
 _NAMED_MAX = 5
@@ -32,6 +32,8 @@ class Survey:
     answers: Mapping[str, Findings]
     silent: Sequence[str] = ()
     older: Sequence[str] = ()
+    #: a stopped engine cannot be told from none
+    without_engine: Sequence[str] = ()
 
 
 @dataclass(slots=True)
@@ -70,10 +72,23 @@ def new_uses(specs: Sequence[UnitSpec], live: Sequence[UnitSpec]) -> list[Use]:
     return [use for spec in specs for use in uses(spec) if use.source not in known]
 
 
-def question(search: Search, wanted: Sequence[Use]) -> Question:
+def untied_uses(specs: Sequence[UnitSpec], live: Sequence[UnitSpec]) -> list[Use]:
+    """The new mounts of data that tie no unit to a machine, such as those of global units and of drivers' volumes."""
+    known = {use.source for spec in live for use in mounts(spec)} | {use.source for spec in specs for use in uses(spec)}
+    return [
+        use
+        for spec in specs
+        for use in mounts(spec)
+        if use.source not in known
+        if not use.is_path or (use.writes and not spec.volumes and not folders.is_of_every_machine(use.source))
+    ]
+
+
+def question(search: Search, wanted: Sequence[Use], untied: Sequence[Use] = ()) -> Question:
     """What each machine is asked."""
+    keys = sorted({search.keys[use.source] for use in wanted if use.source in search.keys})
+    wanted = [*wanted, *untied]
     volumes = sorted({use.source for use in wanted if not use.is_path})
-    keys = [search.keys[volume] for volume in volumes if volume in search.keys]
     volumes += [f"{project}_{key}" for project in search.projects for key in keys]
     return Question(tuple(volumes), tuple(sorted({use.source for use in wanted if use.is_path})), search.projects)
 
@@ -88,7 +103,7 @@ class Adopter:
         self._state = state
         self._result = Adoption()
 
-    def decide(self, specs: Sequence[UnitSpec], wanted: Sequence[Use]) -> Adoption:
+    def decide(self, specs: Sequence[UnitSpec], wanted: Sequence[Use], live: Sequence[UnitSpec] = ()) -> Adoption:
         """Choose a machine for each group of units that shares storage."""
         by_unit: dict[str, list[Use]] = {}
         for use in wanted:
@@ -105,13 +120,49 @@ class Adopter:
             if own := [use for unit in units for use in by_unit.get(unit, ())]:
                 self._settle(group, own, _best([one for unit in units for one in candidates.get(unit, ())]))
         result, unasked = self._result, [*self._survey.silent, *self._survey.older]
-        if unasked and (new := sorted({use.source for use in wanted if not self._state.volumes.copies(use.source)})):
+        untied = untied_uses(specs, live)
+        self._check_untied(untied)
+        self._name_others(untied, is_first=not live)
+        new = sorted({use.source for use in (*wanted, *untied) if not self._state.volumes.copies(use.source)})
+        if new and self._survey.without_engine:
+            result.warnings.append(
+                f"no container engine answers on {_listed(self._survey.without_engine)}: if one is only stopped, its "
+                f"data for {_listed(new)} is missed"
+            )
+        if new and unasked:
             result.warnings.append(
                 f"{_listed(unasked)} could not be searched: data there for {_listed(new)} may be missed"
             )
         for lines in (result.adopted, result.notes, result.warnings, result.refusals):
             lines[:] = dict.fromkeys(lines)
         return result
+
+    def _check_untied(self, untied: Sequence[Use]) -> None:
+        answers = self._survey.answers
+        for use in untied:
+            found = {machine: one.found[use.source] for machine, one in answers.items() if use.source in one.found}
+            for machine, finding in found.items():
+                self._check_users(_Candidate(use, use.source, machine, finding))
+            holders = sorted(self._name(machine) for machine, finding in found.items() if not finding.is_empty)
+            if 0 < len(holders) < len(answers):
+                self._result.warnings.append(
+                    f"{use.source} has data on {_listed(holders)}, but {use.unit} is not tied to it, and may start "
+                    "empty on other machines"
+                )
+            elif not found and use.source in self._search.required:
+                self._miss(use, "")
+
+    def _name_others(self, untied: Sequence[Use], is_first: bool) -> None:
+        """Warn of Compose's volumes that are no candidates: of all at first, later of those that new mounts had."""
+        keys = self._search.keys
+        new = {f"{one}_{keys[use.source]}" for one in self._search.projects for use in untied if use.source in keys}
+        self._result.warnings += [
+            f"no unit gets the data in Compose's volume {volume} on {self._name(machine)}; to use it in place, mount "
+            "it as an external volume"
+            for machine, answer in self._survey.answers.items()
+            for volume in sorted(answer.others)
+            if is_first or volume in new
+        ]
 
     # -- candidates -------------------------------------------------------------------------------
 
@@ -132,6 +183,7 @@ class Adopter:
         units = {(spec.name.prefix, spec.name.instance or "1"): spec.name.full for spec in specs}
         new = {(use.unit, use.target): use for use in wanted if not use.is_path}
         kept = {(use.unit, use.target) for spec in specs for use in uses(spec)}
+        untied = {(use.unit, use.target) for use in untied_uses(specs, ()) if not use.is_path}
         for machine, answer in self._survey.answers.items():
             for mount in answer.mounts:
                 place = units.get((self._search.services.get(mount.service, ""), mount.replica), ""), mount.target
@@ -139,10 +191,10 @@ class Adopter:
                     continue
                 if place in new:
                     yield _Candidate(new[place], mount.source, machine, finding, mount.project)
-                elif place not in kept and not mount.source.startswith("/"):
+                elif place not in kept and (not mount.source.startswith("/") or place in untied):
                     self._result.warnings.append(
                         f"Compose's service {mount.service} has data at {mount.target}, which no unit keeps: it stays "
-                        f"in the volume {mount.source} on {self._name(machine)}"
+                        f"in {'the volume ' * (mount.source[0] != '/')}{mount.source} on {self._name(machine)}"
                     )
 
     def _may_adopt(self, one: _Candidate) -> bool:
@@ -157,14 +209,26 @@ class Adopter:
         elif self._is_imported(one):
             self._check_users(one)
         elif one.source.startswith("/"):
-            how = "to import it, deploy from the project's folder on that machine"
-            warnings.append(f"{volume} starts without the data that Compose has in {self._where(one)}; {how}")
+            self._miss_folder(one)
         elif one.project != self._search.project:
             how = f"'--adopt-project {one.project}' copies it"
             warnings.append(f"{volume} starts without the data in {self._where(one)}; {how}")
         else:
             return True
         return False
+
+    def _miss_folder(self, one: _Candidate) -> None:
+        """Compose has run in another folder than the client's.  Once the volume exists, it is too late to import."""
+        search, volume = self._search, one.use.source
+        text = (
+            f"without the data that Compose has in {self._where(one)}; deploy from the project's folder on that "
+            "machine, or mount this absolute path"
+        )
+        is_filled = volume in search.imports and volume not in search.placeholders
+        if is_filled or one.project != search.project or (search.machines and one.machine not in search.machines):
+            self._result.warnings.append(f"{volume} starts {text}")
+        else:
+            self._result.refusals.append(f"{volume} would start {text}; --no-adopt starts without Compose's data")
 
     def _compare(self, one: _Candidate) -> None:
         """The volume exists, as after a release that has failed; Compose may have run again since."""
@@ -258,6 +322,9 @@ class Adopter:
             return
         if one.project or not self._is_own(one.use):
             result.adopted.append(self._where(one))
+        if volume in self._search.required and volume.startswith(scoped(self._application, "")):
+            why = "it is external, but named like the application's own"
+            result.warnings.append(f"'app remove --volumes' would delete {self._where(one)}: {why}")
         if one.project:
             result.copies.append(Copy(volume, one.source, self._name(one.machine), one.finding.stamp))
             result.notes.append(f"{self._where(one)} is copied into {volume}, and kept; --no-adopt starts without it")

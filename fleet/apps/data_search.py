@@ -23,6 +23,8 @@ class Search(Struct, frozen=True, omit_defaults=True):
     machines: tuple[str, ...] = ()
     #: the operator has named the project, so it must have data
     expects_project: bool = False
+    #: the imports that have only hidden files, such as ``.gitkeep``
+    placeholders: tuple[str, ...] = ()
 
     @property
     def projects(self) -> tuple[str, ...]:

@@ -11,6 +11,8 @@ from .records import Checkout
 #: Keys in which two installations of the same files differ, and those that change with each version or checkout.
 _OF_INSTALLATION = ("SecretVersion", "Route", "PublishPort")
 _OF_VERSION = ("FileVersion", "X-Directory")
+#: What Bitbucket and Azure DevOps put into a repository's path for only one of HTTPS and SSH.
+_OF_PROTOCOL = ("scm", "_git", "v3")
 
 
 def is_same_project(ours: Checkout, theirs: Checkout, new: Mapping[str, str], live: Mapping[str, str]) -> bool:
@@ -18,7 +20,9 @@ def is_same_project(ours: Checkout, theirs: Checkout, new: Mapping[str, str], li
     if ours.place == theirs.place:
         return True
     if ours.lineage and theirs.lineage:
-        return ours.lineage == theirs.lineage and not (ours.has_remote and theirs.has_remote)
+        if ours.has_remote and theirs.has_remote:  # a fork has the same first commit, and a shallow clone another
+            return _without_server(ours.place) == _without_server(theirs.place)
+        return ours.lineage == theirs.lineage
     before, after = _settings(live), _settings(new)
     if any(key in _OF_INSTALLATION for _, key, _ in before - after):
         return False
@@ -26,6 +30,12 @@ def is_same_project(ours: Checkout, theirs: Checkout, new: Mapping[str, str], li
     has_unchanged = bool(live.keys() - {unit for unit, _, _ in before ^ after})
     has_same_file = bool(ours.digest) and ours.digest == theirs.digest
     return has_same_file or (bool(before) and before <= after) or (is_namesake and has_unchanged)
+
+
+def _without_server(place: str) -> tuple[str, list[str]]:
+    """A folder and its repository's path: CI, mirrors and SSH aliases have other names for the server."""
+    folder, _, address = place.rpartition(" in ")
+    return folder, [part for part in address.lower().split("/")[1:] if part not in _OF_PROTOCOL]
 
 
 def _settings(texts: Mapping[str, str]) -> set[tuple[str, str, str]]:

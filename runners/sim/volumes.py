@@ -96,8 +96,12 @@ class SimVolumes(Volumes):
 
     def search(self, cluster: str, question: Question) -> Findings:
         names = [name for name in (*question.volumes, *question.paths) if name in self._data]
+        prefixes = tuple(f"{project}_" for project in question.projects)
         return Findings(
-            {one: Finding(self.measure(one)[1], not self._data[one], stamp=self._data[one].hex()) for one in names}
+            {one: Finding(self.measure(one)[1], not self._data[one], stamp=self._data[one].hex()) for one in names},
+            others=tuple(
+                one for one, data in self._data.items() if data and one.startswith(prefixes) and one not in names
+            ),
         )
 
     def duplicate(self, volume: str, operation: str, source: str, stamp: str) -> None:

@@ -28,25 +28,27 @@ class _Mount(NamedTuple):
     container: str  # its id
     user: User
     labels: dict[str, str]
-    volume: str  # empty for a path
+    volume: str  # one that binds a folder also has a path
     path: str
     target: str
 
 
 def search(engine: Engine, cluster: str, question: Question) -> Findings:
     """What this machine has of what is asked for; raises the engine's errors."""
-    mounts = list(_foreign_mounts(engine, cluster))
+    volumes = engine.call(QUERY_S_MAX, lambda client: client.volumes())["Volumes"] or ()
+    bound = {one["Name"]: _bound_folder(one.get("Options") or {}) for one in volumes}
+    mounts = list(_foreign_mounts(engine, cluster, bound))
     of_projects = tuple(
         ComposeMount(
             one.labels[_PROJECT],
             one.labels.get(_SERVICE, ""),
             one.target,
-            one.volume or one.path,
+            one.path or one.volume,
             one.labels.get(_NUMBER, "1"),
         )
         for one in mounts
         if one.labels.get(_PROJECT) in question.projects and one.labels.get(_ONE_OFF) != "True" and one.user.writes
-        if _ANONYMOUS.fullmatch(one.volume) or not one.volume
+        if _ANONYMOUS.fullmatch(one.volume) or one.path
     )
     found = {}
     for name in dict.fromkeys((*question.volumes, *question.paths, *(one.source for one in of_projects))):
@@ -55,16 +57,28 @@ def search(engine: Engine, cluster: str, question: Question) -> Findings:
                 found[name] = _of_path(engine, name, mounts, is_of_project=name not in question.paths)
             else:
                 found[name] = _of_volume(engine, name, mounts)
-    return Findings(found, of_projects)
+    others = tuple(
+        one["Name"]
+        for one in volumes
+        if (one.get("Labels") or {}).get(_PROJECT) in question.projects and one["Name"] not in found
+        if not (one.get("Options") or {}).get("device")
+        if one["Driver"] != "local" or not os.access(one["Mountpoint"], os.R_OK) or not _is_empty(one["Mountpoint"])
+    )
+    return Findings(found, of_projects, others)
 
 
-def _foreign_mounts(engine: Engine, cluster: str) -> Iterator[_Mount]:
+def _bound_folder(options: dict[str, str]) -> str:
+    return options.get("device", "") if {"bind", "rbind"} & {*options.get("o", "").split(",")} else ""
+
+
+def _foreign_mounts(engine: Engine, cluster: str, bound: dict[str, str]) -> Iterator[_Mount]:
     for container in engine.call(QUERY_S_MAX, lambda client: client.containers(all=True)):
         labels, name = container.get("Labels") or {}, min(container["Names"] or [container["Id"]], key=len).lstrip("/")
         for mount in container.get("Mounts") or () if labels.get(CLUSTER) != cluster else ():
             if mount["Type"] in ("volume", "bind"):
                 user = User(name, container["State"] not in _STOPPED, mount["RW"])
-                path = os.path.realpath(mount["Source"]) if mount["Type"] == "bind" else ""
+                folder = mount["Source"] if mount["Type"] == "bind" else bound.get(mount.get("Name", ""))
+                path = os.path.realpath(folder) if folder else ""
                 yield _Mount(container["Id"], user, labels, mount.get("Name", ""), path, mount["Destination"])
 
 

@@ -36,15 +36,15 @@ PROJECTS_MAX = 4
 async def plan_data(call: Call, name: str, new: Contents, old: Contents, search: Search | None) -> Adoption:
     """What a release does to data; raises whatever prevents that.  Without ``search``, no machine is asked."""
     fleet, specs, live = call.fleet, await _specs(call, new), await _specs(call, old)
-    wanted, survey = adoption.new_uses(specs, live), Survey({})
+    wanted, untied, survey = adoption.new_uses(specs, live), adoption.untied_uses(specs, live), Survey({})
     if search is not None:
         search = _checked(call, name, search)
-        if wanted or (search.projects and not live):
-            survey = await _survey(call, adoption.question(search, wanted))
+        if wanted or untied or (search.projects and not live):
+            survey = await _survey(call, adoption.question(search, wanted, untied))
             for machine in (one for one in search.machines if one not in survey.answers):
                 raise Failed(f"--adopt-from: {fleet.machine_name(machine)} could not be searched; see 'argosy doctor'")
     state = placements(fleet.items, {}, call.wall())
-    result = Adopter(name, search, survey, state).decide(specs, wanted) if search is not None else Adoption()
+    result = Adopter(name, search, survey, state).decide(specs, wanted, live) if search is not None else Adoption()
     if result.adopted and call.keeps_rights:
         how = "an administrator deploys this release" + ", or --no-adopt starts without it" * bool(result.copies)
         raise Forbidden(f"only administrators adopt data, such as {result.adopted[0]}: {how}")
@@ -79,6 +79,8 @@ def _checked(call: Call, name: str, search: Search) -> Search:
     """The search with the ids of its machines.  Only administrators learn of other Compose projects."""
     if len(search.projects) > PROJECTS_MAX:
         raise BadRequest(f"projects_max: a deployment looks for at most {PROJECTS_MAX} Compose projects")
+    for key in (key for key in search.keys.values() if "/" in key):  # it becomes part of a URL of the engine
+        raise BadRequest(f"{key[:80]!r} is no volume of a Compose file")
     if call.keeps_rights:
         if search.expects_project:
             raise Forbidden("only administrators adopt data with --adopt-project")
@@ -100,7 +102,12 @@ async def _survey(call: Call, question: Question) -> Survey:
         if not isinstance(reply, BaseException) and fleet.is_alive(machine)
     }
     silent = machines.keys() - answers.keys() - older
-    return Survey(answers, sorted(machines[one].name for one in silent), sorted(machines[one].name for one in older))
+    return Survey(
+        answers,
+        sorted(machines[one].name for one in silent),
+        sorted(machines[one].name for one in older),
+        sorted(record.name for record in fleet.machines().values() if not record.engine),
+    )
 
 
 async def _specs(call: Call, contents: Contents) -> list[UnitSpec]:

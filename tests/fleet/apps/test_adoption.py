@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.apps import adoption
+from fleet.apps import adoption, identity
 from fleet.apps.adoption import Adopter, Adoption, Survey
 from fleet.apps.data_search import Search
+from fleet.apps.records import Checkout
 from fleet.scheduling.placement import Candidate, Placements
 from fleet.unitfile import dialect, parser
 from kernel.findings import ComposeMount, Finding, Findings, User
@@ -55,11 +56,33 @@ def test_each_replica_gets_its_own_anonymous_volume_and_the_others_are_named() -
     assert "it stays in the volume v3 on m1" in found.warnings[0]
 
 
-def test_a_folder_that_only_the_machine_has_is_named() -> None:
+def test_a_folder_that_only_the_machine_has_does_not_start_empty() -> None:
     answer = Findings({"/opt/shop/data": Finding("a")}, (ComposeMount("shop", "db", "/data", "/opt/shop/data"),))
-    assert "without the data that Compose has in /opt/shop/data on m1" in decide("shop.dir:/data", answer).warnings[0]
+    assert "without the data that Compose has in /opt/shop/data on m1" in decide("shop.dir:/data", answer).refusals[0]
 
 
 def test_an_older_machine_may_have_an_external_volume() -> None:
     found = decide("photos:/data", Findings(), older=("m2",))
     assert not found.refusals and "m2 could not be searched" in found.warnings[-1]
+
+
+def test_a_global_service_is_no_second_writer() -> None:
+    answer = Findings({"photos": Finding("a", users=(User("other"),))})
+    assert "the container other uses" in decide("photos:/data\n[X-Fleet]\nGlobal=true", answer).refusals[0]
+
+
+@pytest.mark.parametrize(
+    ("place", "lineage", "is_same"),
+    [
+        ("deploy in git.example/team/shop", "shallow", True),
+        ("deploy in ssh-alias/Team/Shop", "first", True),
+        ("deploy in ci.example/scm/team/shop", "shallow", True),
+        ("deploy in git.example/team/_git/shop", "shallow", True),
+        ("deploy in git.example/fork/shop", "first", False),
+        ("deploy in git.example/other/team/shop", "other", False),
+        ("blog/deploy in ssh-alias/team/shop", "other", False),
+    ],
+)
+def test_a_repository_has_several_addresses(place: str, lineage: str, is_same: bool) -> None:
+    theirs = Checkout("deploy in git.example/team/shop", "first", True)
+    assert identity.is_same_project(Checkout(place, lineage, True), theirs, {}, {}) == is_same

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 from collections.abc import Iterator
 from contextlib import closing
 
@@ -18,7 +19,7 @@ _MISSING = missing()
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 PSQL = "PGPASSWORD=made-up psql -h 127.0.0.1 -U postgres -Atc"
-FILES = "/photos/f /books/f /kept/f /inbox/f"
+FILES = "/photos/f /books/f /kept/f /inbox/f /bound/f"
 ODD_FILES = "cd /kept; ln f hard; ln -s /etc/passwd link; mkfifo pipe; chown 12:34 . f; chmod 2750 ."
 ATTRIBUTES = "stat -c '%N %u:%g %a %h %F' /kept /kept/*"
 
@@ -50,7 +51,8 @@ def test_a_stopped_project_is_taken_over_with_all_its_data(site: Site) -> None:
 
     assert "the external volume photos was found on no machine" in project.run(1, "deploy")
     on_h3("docker", "volume", "create", "photos")
-    compose("up", "--detach")
+    on_h3("mkdir", "/etc/bound")
+    compose("--profile=extra", "up", "--detach")
     inside("db", f"{PSQL} 'create table t as select generate_series(1, 1000)'")
     inside("queue", "redis-cli set job waiting")
     attributes = inside("files", f"echo kept | tee {FILES} > /dev/null; {ODD_FILES}; {ATTRIBUTES}")
@@ -58,11 +60,16 @@ def test_a_stopped_project_is_taken_over_with_all_its_data(site: Site) -> None:
 
     refusal = project.run(1, "deploy")
     assert "the container office-db-1 uses Compose's volume office_rows on h3" in refusal
-    for used in ("the volume photos", "/etc/office", project.folder / "inbox"):
+    for used in ("the volume photos", "/etc/office", "/etc/bound", project.folder / "inbox"):
         assert f"the container office-files-1 uses {used} on h3" in refusal
     compose("stop")
     assert "docker update --restart=no office-files-1" in project.run(1, "deploy")
     on_h3("docker", "update", "--restart=no", "office-files-1")
+    checkout = site.folder / "workstation/office"
+    (checkout / "inbox").mkdir(parents=True)
+    (checkout / "inbox/.gitkeep").touch()
+    elsewhere = str(shutil.copy(project.folder / "compose.yaml", checkout))
+    assert "office.inbox-dir would start without the data" in project.run(1, "deploy", "--file", elsewhere)
     assert not site.json("volume", "list")
 
     assert "was undone" in project.run(1, "deploy", FILES="exit 1", RESTART="no")
@@ -76,10 +83,10 @@ def test_a_stopped_project_is_taken_over_with_all_its_data(site: Site) -> None:
         site.ok("volume", "forget", volume)
         on_h3("docker", "volume", "rm", volume)
 
-    project.deploy()
+    assert "no unit gets the data in Compose's volume office_state on h3" in project.deploy()
     assert set(project.machines().values()) == {"h3"}
     assert project.read("db", f"{PSQL} 'select count(*) from t'") == "1001"
-    assert project.read("files", f"cat {FILES} /inbox/later && wc -c < /inbox/large").split() == ["kept"] * 4 + [
+    assert project.read("files", f"cat {FILES} /inbox/later && wc -c < /inbox/large").split() == ["kept"] * 5 + [
         "9437184"
     ]
     assert project.read("files", ATTRIBUTES) == attributes
@@ -89,4 +96,4 @@ def test_a_stopped_project_is_taken_over_with_all_its_data(site: Site) -> None:
     project.run(0, "remove", "--volumes")
     compose("start")
     assert inside("db", f"{PSQL} 'select count(*) from t'") == "1001"
-    assert inside("files", f"cat {FILES}").split() == ["kept"] * 4
+    assert inside("files", f"cat {FILES}").split() == ["kept"] * 5

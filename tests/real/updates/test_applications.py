@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -86,7 +87,19 @@ def test_hosts_of_earlier_versions_start_and_damage_nothing(cluster: Cluster) ->
         assert done.returncode == 0, done.stderr + cluster.host_logs()
         wait_until(f"version {version}", lambda: cluster.ask("machine.list")[0]["version"] == version)
 
+    def deploy_blog(number: int, **variables: str) -> None:
+        (cluster.home / "blog").mkdir(exist_ok=True)
+        text = f"[Service]\nExecStart=/bin/sleep 100{number}\n[X-Argosy]\nSecret=pw\nUpdate=monitor 0s\n{STAYS}\n"
+        (cluster.home / "blog/web.service").write_text(text)
+        shutil.copytree(cluster.home / "shop/secrets", cluster.home / "blog/secrets", dirs_exist_ok=True)
+        done = cluster.argosy("app", "deploy", "blog", **variables)
+        assert f"release {number} of blog is live" in done.stdout, done.stdout + done.stderr
+
+    deploy_blog(1)
+    deploy_blog(2, PYTHONPATH=str(previous))
     restart(version_of(previous), PYTHONPATH=str(previous))
+    deploy_blog(3)
+    cluster.ok("app", "remove", "blog")
     assert cluster.ask("app.status", name="shop")["release"] == 2
     restart(version_of(older), PYTHONPATH=str(older))
     cluster.submit("plain", "[Service]\nExecStart=/bin/true\nType=oneshot\n")

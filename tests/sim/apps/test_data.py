@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -206,6 +207,68 @@ def test_a_large_folder_is_imported_beside_adopted_data(shop: Author) -> None:
     shop.data["a3"]["/srv/media"] = b"films"
     shop.deploy()
     assert shop.data["a3"]["shop.data-dir"].count(rows) == 1 and shop.machines() == {"db": "a3"}
+
+
+@thorough
+def test_a_volume_that_names_the_local_driver_is_copied(shop: Author) -> None:
+    shop.write({"rows": {"driver": "local"}}, db="rows:/data")
+    shop.data["a3"]["shop_rows"] = b"rows"
+    shop.deploy()
+    assert shop.data["a3"]["shop.rows"] == b"rows"
+
+
+@thorough
+def test_the_plan_names_data_that_is_not_taken_over(shop: Author) -> None:
+    agent = {"volumes": ["state:/state", "photos:/photos"], "deploy": {"mode": "global"}}
+    shop.write({"rows": {"driver": "plugin"}, "photos": EXTERNAL}, agent=agent, db="rows:/data", web="own:/data")
+    shop.data["a2"] |= dict.fromkeys(("shop_state", "shop_rows", "shop_own", "photos"), b"x")
+    plan = shop.run(1, "plan")
+    assert re.findall(r"no unit gets the data in Compose's volume (\S+) on a2", plan) == ["shop_rows", "shop_state"]
+    assert "photos has data on a2, but shop-agent.service is not tied to it" in plan
+    assert "no container engine answers on" in plan
+
+
+@thorough
+def test_a_converted_folder_names_the_volumes_of_compose(shop: Author, tmp_path: Path) -> None:
+    shop.write(db="rows:/data Old_Logs:/logs")
+    shop.data["a2"] |= {"shop_rows": b"rows", "shop_Old_Logs": b"logs"}
+    shop.run(0, "convert", "--out", str(tmp_path / "units"))
+    shop.folder = tmp_path / "units"
+    plan = shop.run(1, "plan", "--name", "shop")
+    assert "'--adopt-project shop' copies it" in plan and "shop_Old_Logs on a2" in plan
+    shop.deploy("--name", "shop", "--adopt-project", "shop")
+    assert shop.data["a2"]["shop.rows"] == b"rows"
+
+
+@thorough
+def test_only_new_storage_is_searched_for(shop: Author, monkeypatch: pytest.MonkeyPatch) -> None:
+    shop.write(db="rows:/data")
+    shop.data["a2"] |= {"shop_rows": b"rows", "shop_state": b"state"}
+    shop.deploy()
+    search, asked = SimVolumes.search, []
+    monkeypatch.setattr(SimVolumes, "search", lambda *args: asked.append(args) or search(*args))
+    shop.deploy()
+    shop.write(db="rows:/elsewhere")
+    shop.deploy()
+    assert not asked
+    shop.write(db="rows:/elsewhere", agent={"volumes": ["state:/state"], "deploy": {"mode": "global"}})
+    plan = shop.run(1, "plan")
+    assert len(asked) == 3 and "shop_state on a2" in plan and "shop_rows" not in plan
+
+
+@thorough
+def test_an_external_volume_in_the_applications_namespace_gets_a_warning(shop: Author) -> None:
+    shop.write({"media": {"external": True, "name": "shop.media"}}, db="media:/data")
+    shop.data["a2"]["shop.media"] = b"films"
+    assert "'app remove --volumes' would delete the volume shop.media on a2" in shop.run(1, "plan")
+
+
+@thorough
+def test_the_key_of_a_volume_is_no_path(shop: Author) -> None:
+    search = {"project": "shop", "keys": {"shop.rows": "a/b"}}
+    shop.shell.relay = lambda verb, args: shop.shell.ask(verb, args | {"search": search} if "search" in args else args)
+    shop.write(db="rows:/data")
+    assert "is no volume" in shop.run(2, "plan")
 
 
 # -- plans ------------------------------------------------------------------------------------------------
