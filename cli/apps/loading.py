@@ -19,7 +19,7 @@ from ..files.secret_versions import pin_secrets
 from ..files.shipping import Shipment
 from ..images.project import fix_images
 from ..images.volumes import keep_volumes
-from ..session import USAGE, ClientSession, die, warn
+from ..session import FAILED, USAGE, ClientSession, die, warn
 from .compose import compose_file, read_compose
 from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
 from .folder import Units, read_folder, units_of
@@ -60,7 +60,7 @@ def _project(
             warn(
                 f"not all machines have Argosy {GUARDS_DATA} ({', '.join(older[:5])}), so a restart loses the "
                 "volumes that only an image declares, and restarts the services that wait for its health; "
-                "deploy again after the upgrade"
+                "deploy again after the upgrade. Those machines are not searched for existing data"
             )
             project = read_compose(path, name, profiles, files, env_files, is_upgraded=False)
         return msgspec.structs.replace(project, notes=[*project.notes, _NEW_CONTAINERS])
@@ -91,6 +91,8 @@ def prepare(
     Data is copied, and secrets set, only when the release has passed all checks.  Files and secrets are sent
     last: builds and imports may take longer than the cluster keeps what no unit names.  A dry run stores nothing.
     """
+    if (adopt.machines or adopt.project) and (older := older_machines(session)):  # an older host would ignore them
+        die(f"--adopt-from and --adopt-project need Argosy {GUARDS_DATA}; upgrade {', '.join(older[:5])}", FAILED)
     shipment, sources = Shipment(project.name), dict[str, str]()
     files = fix_images(
         session,
