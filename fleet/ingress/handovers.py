@@ -13,12 +13,18 @@ class Handovers:
     def __init__(self, table: RouteTable) -> None:
         self._table = table
         self._routes: dict[str, float] = {}  # with the time of the last change
+        self._failing: dict[str, float] = {}  # those of them that lose instances unannounced, and since when
         self._stopping: dict[str, float] = {}  # by instance
 
     def note(self, key: bytes, before: EndpointRecord | None, after: EndpointRecord | None, now: float) -> None:
         """An endpoint has changed.  A new one counts too: without a health check, it may not be listening yet."""
         for record in filter(None, (before, after)):
             self._routes.update(dict.fromkeys(record.routes, now))
+            for route in record.routes:
+                if record.withdrawal:
+                    self._failing.pop(route, None)
+                elif after is None:
+                    self._failing.setdefault(route, now)
         if after is not None:
             self._stopping.pop(instance_id(key), None)
         elif before is not None and before.withdrawal:
@@ -29,9 +35,11 @@ class Handovers:
         self._routes[route] = now
 
     def held(self, now: float) -> frozenset[str]:
-        """The routes that expect an instance, so that requests wait for one."""
+        """The routes that expect an instance, so that requests wait for one.  A crash loop does not prolong that."""
         self._routes, records = _recent(self._routes, now), self._table.routes
-        return frozenset(route for route in self._routes if route in records and not records[route].is_stopped)
+        self._failing = {route: since for route, since in self._failing.items() if route in self._routes}
+        expecting = (route for route in self._routes if now - self._failing.get(route, now) < HOLD_S)
+        return frozenset(route for route in expecting if route in records and not records[route].is_stopped)
 
     def stopping(self, now: float) -> frozenset[str]:
         """The instances whose withdrawal has ended."""

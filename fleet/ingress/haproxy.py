@@ -201,6 +201,9 @@ global
   ssl-default-bind-options ssl-min-ver TLSv1.2
   ssl-default-bind-ciphers ECDHE+AESGCM:ECDHE+CHACHA20
 .if feature(LUA)
+.if version_atleast(3.2)
+  tune.lua.bool-sample-conversion normal
+.endif
   lua-load {waiting_room.SCRIPT}
 .endif
 

@@ -7,6 +7,8 @@ from .proxy import HOLD_S
 SCRIPT = "waiting_room.lua"
 #: The open requests of a route beyond which no more are held, so that one route cannot take all connections.
 HELD_MAX = 5000
+#: The part of HAProxy's connections that the room may have; each of its requests has another one, from the client.
+ROOM_SHARE = 0.25
 #: Milliseconds between two looks of a request at its route.
 POLL_MS = 100
 #: When a request was first held, in seconds since 1970; it may enter the room again.  Clients cannot set it.
@@ -18,6 +20,7 @@ def script() -> str:
     return f"""\
 -- Written by Argosy; changes are overwritten.
 local latest = {{}}
+local capacity
 
 -- The figures of a backend, read at most every 10 ms.
 local function figures(name)
@@ -33,7 +36,8 @@ end
 core.register_action("await_server", {{"http-req"}}, function(txn)
   local name = txn:get_var("txn.backend")
   local deadline = tonumber(txn.sf:req_fhdr("{HEADER}")) + {HOLD_S}
-  if figures(name).requests > {HELD_MAX} then return end
+  capacity = capacity or core.get_info().Maxconn * {ROOM_SHARE}
+  if txn.f:fe_conn() > capacity or figures(name).requests > {HELD_MAX} then return end
   repeat
     if core.now().sec >= deadline then return end
     core.msleep({POLL_MS})

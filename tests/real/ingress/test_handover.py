@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import select
+import shutil
 import socket
 import time
 from collections.abc import Callable, Iterator
@@ -129,6 +131,39 @@ def test_a_full_waiting_room_refuses_further_requests(
         alone.held.add("full.test")
         alone.route("full.test")
         assert post(alone, "full.test").status == 503
+
+
+@pytest.mark.thorough
+def test_held_requests_leave_connections_for_other_routes(
+    tmp_path: Path, search_path: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(waiting_room, "HOLD_S", 3600)
+    small, dead = tmp_path / "haproxy", [f"{number}.test" for number in range(4)]
+    small.write_text(f'#!/bin/sh\nexec {shutil.which("haproxy", path=search_path)} -n 40 "$@"\n')
+    small.chmod(0o755)
+    with ExitStack() as stack:
+        alone = Ingress(tmp_path, stack, str(tmp_path))
+        alone.held.update(dead)
+        alone.routes.update(dict.fromkeys(dead, False))
+        alone.route("well.test", "well")
+        for host in dead * 15:
+            client = stack.enter_context(socket.create_connection(("127.0.0.1", alone.http), PATIENCE_S))
+            client.sendall(f"GET / HTTP/1.0\r\nHost: {host}\r\n\r\n".encode())
+            select.select([client], [], [], 0.05)
+        assert post(alone, "well.test").status == 200
+
+
+@pytest.mark.thorough
+def test_without_lua_nothing_is_held(tmp_path: Path, search_path: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    whole = haproxy.configuration
+    monkeypatch.setattr(haproxy, "configuration", lambda *given: whole(*given).replace("feature(LUA)", "0"))
+    with ExitStack() as stack:
+        alone = Ingress(tmp_path, stack, search_path)
+        alone.held.add("plain.test")
+        alone.route("plain.test")
+        assert post(alone, "plain.test").status == 503
+        alone.route("plain.test", "plain")
+        assert post(alone, "plain.test").status == 200
 
 
 @pytest.mark.parametrize("is_reloaded", [False, pytest.param(True, marks=pytest.mark.thorough)])

@@ -87,3 +87,17 @@ def test_an_instance_that_does_not_return_is_awaited_for_a_limited_time(edge: Ed
     edge.world.run(HOLD_S - 1)
     assert told == ["serves", "holds"] and not wanted(edge).stopping
     edge.wait(lambda: told[-1] == "fails", 2 * IDLE_S)
+
+
+def test_a_crash_loop_does_not_prolong_the_wait(edge: Edge, told: list[str]) -> None:
+    edge.ask("app.deploy", name="shop", files=[file("shop-web", f"{KEYS}\nRestart=always\nRestartSec=10s")])
+    edge.wait(lambda: edge.ask("app.releases", name="shop")[-1]["ended"])
+
+    def crash() -> str:
+        edge.end("shop-web")
+        edge.world.run(11)
+        return told[-2]
+
+    assert [crash() for _ in range(10)] == ["holds"] * 4 + ["fails"] * 6
+    edge.world.run(HOLD_S + IDLE_S)
+    assert crash() == "holds"
