@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from fleet.records import PlaceRecord
+from brain import commands
+from fleet.records import DONE, PlaceRecord, key_of
 from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements, matching
 from fleet.unitfile.spec import UnitSpec
 
 from . import movable
 from .decisions import Pass
+from .relations import has_lost_its_work
 from .view import View
 
 
@@ -58,6 +60,10 @@ def place_missing(turn: Pass, stuck: int = 0) -> None:
         for machine in alive[1:]:
             turn.leave(unit, machine, "it runs once from now on", "constraint")  # it was a global unit
         if alive:
+            continue
+        if spec.type == "oneshot" and unit not in view.holders and has_lost_its_work(view, unit):
+            turn.steps.add([view.stored.guard(unit)], [commands.delete(key_of(DONE, unit))])
+            turn.unplaced[unit] = "it runs again, because the storage that it prepared is gone"
             continue
         if spec.is_job and view.job_end(unit) is not None:
             if unit not in view.holders:  # a machine that comes back must not run it again

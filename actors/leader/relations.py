@@ -103,8 +103,22 @@ def _awaited(view: View, service: str, near: str) -> Instance | None:
 
 def _instance(view: View, unit: str, near: str) -> Instance:
     machines = view.placed.get(unit, set())
-    phase = phase_of(view, unit, near) if view.job_end(unit) is None else Phase.DONE
+    if view.job_end(unit) is None:
+        phase = phase_of(view, unit, near)
+    else:
+        phase = Phase.WAITING if has_lost_its_work(view, unit) else Phase.DONE
     return Instance(unit, phase, view.graph.specs[unit].type == "oneshot", bool(machines) and machines <= view.lost)
+
+
+def has_lost_its_work(view: View, unit: str) -> bool:
+    """Whether a completed job must run again, because one of its volumes was given up."""
+    if not view.runs_once(unit) or any(machine in view.alive for machine in view.placed.get(unit, ())):
+        return False
+    end = view.job_end(unit)
+    if end is None or not end.machine or view.units[unit].desired is not Desired.LAUNCHED:
+        return False
+    spec, volumes = view.graph.specs[unit], view.placements.volumes
+    return not all(volumes.home(volume, unit) for volume in spec.volumes if volume not in spec.movable_volumes)
 
 
 def _has_stopping_client(view: View, unit: str) -> bool:

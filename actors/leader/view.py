@@ -46,6 +46,7 @@ from fleet.scheduling.start_order import Instance
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import UNNAMED, version_of
+from fleet.volumes.writes import writes_to_memory
 from kernel._aliases import keep_old_names
 
 from ..replica.window import scan
@@ -588,9 +589,11 @@ class View:
             known.note(unit, unit in self.units)
 
     def runs_once(self, unit: str) -> bool:
-        """Whether others start after this oneshot: its work is then for the cluster, and no machine repeats it."""
+        """Whether others start after this oneshot, and its work outlasts a reboot: then no machine repeats it."""
         spec = self.specs.shared.get(unit)
-        return spec is not None and spec.type == "oneshot" and not spec.is_global and bool(self.graph.services_of(unit))
+        if spec is None or spec.type != "oneshot" or spec.is_global or not self.graph.services_of(unit):
+            return False
+        return not writes_to_memory(self.graph.specs[unit])
 
     def job_end(self, unit: str) -> JobEnd | None:
         """The completion of a job in the wanted run, if there is one."""

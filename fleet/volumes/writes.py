@@ -18,6 +18,8 @@ from .usage import STATE_ROOT
 
 #: Paths that containers mount to reach the machine, not to keep data.
 _NO_DATA = re.compile(r"/|/tmp|/(dev|proc|sys|run|var/run)(/.*)?|/etc/(localtime|timezone)|.*\.sock")
+#: Paths that a reboot empties; a socket there belongs to another program.
+_VOLATILE = re.compile(r"/(tmp|run|var/run|dev/shm)(/.*)?(?<!\.sock)")
 _SHARES = ("nfs", "nfs4", "cifs")
 #: A file without any of these words names no storage, and need not be parsed.
 _MAY_WRITE = re.compile("Volume|Mount|StateDirectory|PodmanArgs")
@@ -37,6 +39,16 @@ def written(spec: UnitSpec) -> tuple[str, ...]:
     elif spec.type != "oneshot":  # a process reaches these by their paths; a job that does so is a backup
         found += spec.with_volumes
     return tuple(sorted({posixpath.normpath(name) for name in found if not _NO_DATA.fullmatch(name)}))
+
+
+def writes_to_memory(spec: UnitSpec) -> bool:
+    """Whether a unit can leave files for others that a reboot erases."""
+    if spec.container is None:
+        return bool(spec.directories.get("runtime"))
+    writable = (mount for mount in spec.container.volumes + spec.container.mounts if not mount.get("ReadOnly"))
+    drivers = (mount.get("VolumeOptions", {}).get("DriverConfig", {}) for mount in writable)
+    has_tmpfs = any(driver.get("Options", {}).get("type") == "tmpfs" for driver in drivers)
+    return has_tmpfs or any(_VOLATILE.fullmatch(path) for path in _mounted(spec.container))
 
 
 def _mounted(container: ContainerSpec) -> Iterator[str]:

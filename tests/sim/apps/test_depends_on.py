@@ -20,6 +20,10 @@ from .shop import Shop, arguments, service
 
 HEALTHY, COMPLETED = {"condition": "service_healthy"}, {"condition": "service_completed_successfully"}
 CHECKED = {"restart": "always", "healthcheck": {"test": ["CMD", "true"]}}
+VOLUMES = {
+    "data": {"name": "shop_data"},
+    "memory": {"name": "shop_memory", "driver_opts": {"type": "tmpfs", "device": "tmpfs"}},
+}
 SHOP: dict[str, Any] = {
     "db": CHECKED,
     "migrate": {"depends_on": {"db": HEALTHY}},
@@ -54,7 +58,7 @@ class Composed(Shop):
         """Deploy, and let these jobs complete; returns why the release has failed."""
         self.started.clear()
         alone = {name: keys | {"network_mode": "none"} for name, keys in services.items()}
-        units = units_of(project(alone, volumes={"data": {"name": "shop_data"}}))
+        units = units_of(project(alone, volumes=VOLUMES))
         self.fleet.do("app.deploy", name="shop", files=msgspec.to_builtins(units.files), replicas=units.replicas)
         for job in jobs:
             self.world.run(5)
@@ -141,6 +145,46 @@ def test_a_job_that_leaves_its_machine_is_not_repeated(shop: Composed, is_draine
     shop.stage.do("unit.start", "shop-migrate")
     assert not shop.up(SHOP) and shop.started == []
     assert not shop.up(SHOP | {"migrate": SHOP["migrate"] | {"image": "app:2"}}, "migrate")
+
+
+def prepared(source: str) -> dict[str, Any]:
+    """A job prepares a volume or a directory of the machine for a service."""
+    mounts = {"volumes": [volume(source, "/data") | ({"type": "bind"} if source.startswith("/") else {})]}
+    return {"chown": mounts, "web": mounts | {"restart": "always", "depends_on": {"chown": COMPLETED}}}
+
+
+@pytest.mark.parametrize(("source", "runs"), [("memory", 2), ("/run/shop", 2), ("data", 1), ("/srv/shop", 1)])
+def test_a_reboot_repeats_a_job_whose_work_it_erases(shop: Composed, source: str, runs: int) -> None:
+    assert not shop.up(prepared(source), "chown")
+    machine = shop.stage.machine(next(row["machine"] for row in shop.status()["instances"] if "chown" in row["unit"]))
+    machine.crash()
+    machine.start()
+    shop.world.run(20)
+    assert shop.started.count("chown") == runs
+
+
+def test_a_job_prepares_the_empty_volume_that_replaces_a_lost_one(shop: Composed) -> None:
+    assert not shop.up(prepared("data"), "chown")
+    shop.cut_power("web")
+    shop.world.run(20)
+    shop.fleet.do("volume.forget", volume="shop.data")
+    shop.world.run(20)
+    assert shop.started == ["chown"]
+    shop.complete("shop-chown.service")
+    shop.stage.wait(lambda: shop.started == ["chown", "web"])
+
+
+def test_a_job_is_not_repeated_when_its_volume_returns_or_moves(shop: Composed) -> None:
+    assert not shop.up(prepared("data"), "chown")
+    home = shop.stage.where("shop-web")
+    machine = shop.cut_power("web")
+    shop.world.run(20)
+    machine.start()
+    shop.stage.wait(lambda: shop.started == ["web"])
+    shop.fleet.data[home]["shop.data"] = b"rows"
+    shop.fleet.do("volume.start-move", volume="shop.data", machine="m2" if home == "m1" else "m1")
+    shop.stage.wait(lambda: shop.started == ["web", "web"])
+    assert shop.stage.where("shop-web") != home
 
 
 def test_a_failed_job_keeps_the_new_version_from_starting(shop: Composed) -> None:
