@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 
 from ..unitfile import syntax
@@ -30,6 +31,16 @@ def is_same_project(ours: Checkout, theirs: Checkout, new: Mapping[str, str], li
     has_unchanged = bool(live.keys() - {unit for unit, _, _ in before ^ after})
     has_same_file = bool(ours.digest) and ours.digest == theirs.digest
     return has_same_file or (bool(before) and before <= after) or (is_namesake and has_unchanged)
+
+
+def only_renames(ours: Checkout, theirs: Checkout, new: Mapping[str, str], live: Mapping[str, str]) -> bool:
+    """Whether files from the application's own folder still run all its programs; a folder may hold several projects."""
+    is_proven = ours.place == theirs.place or bool(ours.lineage and theirs.lineage)
+    return is_proven and is_same_project(ours, theirs, new, live) and _programs(live) <= _programs(new)
+
+
+def _programs(texts: Mapping[str, str]) -> Counter[str]:
+    return Counter(value for _, key, value in _settings(texts) if key in ("Image", "ExecStart"))
 
 
 def _without_server(place: str) -> tuple[str, list[str]]:

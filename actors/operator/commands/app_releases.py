@@ -221,11 +221,6 @@ async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tup
     _refuse_foreign_units(name, files)
     record = call.fleet.find(AppRecord, APPS, name)
     live = contents(call.fleet, name, record.current).parts if record is not None else {}
-    if not args.is_named and 2 * len(gone := sorted(live.keys() - files.texts.keys())) > len(live):
-        raise BadRequest(
-            f"the application {name} seems to be another project: this would destroy {', '.join(gone[:10])}. "
-            f"If it is, choose another --name; if not, '--name {name}' replaces it"
-        )
     if record is not None and not args.is_named:
         _refuse_other_project(args, record, files, live)
     files.warnings.extend(
@@ -272,6 +267,12 @@ def _refuse_other_project(
     args: DeployArguments, record: AppRecord, files: CheckedFiles, live: Mapping[str, Part]
 ) -> None:
     ours, theirs, texts = args.checkout, record.checkout, {unit: part.content for unit, part in live.items()}
+    gone = sorted(live.keys() - files.texts.keys())
+    if 2 * len(gone) > len(live) and not (ours and theirs and identity.only_renames(ours, theirs, files.texts, texts)):
+        raise BadRequest(
+            f"the application {args.name} seems to be another project: this would destroy {', '.join(gone[:10])}. "
+            f"If it is, choose another --name; if not, '--name {args.name}' replaces it"
+        )
     if ours and theirs and not ours.has_own_name and not identity.is_same_project(ours, theirs, files.texts, texts):
         raise BadRequest(
             f"the application {args.name} was deployed from {theirs.place}, and {ours.place} seems to be another "

@@ -369,6 +369,21 @@ def test_an_application_of_an_earlier_release_is_deployed_from_anywhere(shop: Au
     assert "release 2 of deploy is live" in shop.deploy()
 
 
+@thorough
+def test_the_only_service_can_be_renamed_but_not_replaced(shop: Author, tmp_path: Path) -> None:
+    shop.write(db="rows:/data")
+    shop.deploy()
+    shop.write(base="rows:/data")
+    assert "release 2 of shop is live" in shop.deploy()
+    shop.write(base={"volumes": ["rows:/data"], "deploy": {"replicas": 1}})
+    assert "release 3 of shop is live" in shop.deploy()
+    shop.write(tool={"image": IMAGE.replace("/app", "/tool")})
+    assert "seems to be another project" in shop.run(2, "deploy")
+    shop.folder = tmp_path / "other/shop"
+    shop.write(db="rows:/data")
+    assert "seems to be another project" in shop.run(2, "deploy")
+
+
 # -- volumes stay together ----------------------------------------------------------------------------------
 
 
