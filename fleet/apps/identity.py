@@ -34,7 +34,7 @@ def is_same_project(ours: Checkout, theirs: Checkout, new: Mapping[str, str], li
 
 
 def only_renames(ours: Checkout, theirs: Checkout, new: Mapping[str, str], live: Mapping[str, str]) -> bool:
-    """Whether files from the application's own folder still run all its programs; a folder may hold several projects."""
+    """Whether files from the application's folder still run all its programs; a folder may hold several projects."""
     is_proven = ours.place == theirs.place or bool(ours.lineage and theirs.lineage)
     return is_proven and is_same_project(ours, theirs, new, live) and _programs(live) <= _programs(new)
 
