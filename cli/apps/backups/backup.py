@@ -10,7 +10,6 @@ from itertools import count
 from uuid import uuid4
 
 import msgspec
-from runners.backup import repository
 
 from actors.operator.arguments import UnitFile
 from actors.operator.verbs import app_backup as verbs
@@ -25,6 +24,7 @@ from fleet.version import VERSION
 from fleet.volumes.backup_jobs import RUN_TAG, SAFE_TAG, BackupJob, Unsafe, host_name
 from kernel.backups import Snapshot
 from kernel.errors import Failed
+from runners.backup import repository
 
 from ...session import ClientSession
 from .images import read_image
