@@ -27,6 +27,8 @@ def is_same_project(ours: Checkout, theirs: Checkout, new: Mapping[str, str], li
     before, after = _settings(live), _settings(new)
     if any(key in _OF_INSTALLATION for _, key, _ in before - after):
         return False
+    if live.keys() == new.keys() and _commands(before) == _commands(after) and not _has_data(before):
+        return True  # if that is wrong, a rollback puts everything back
     is_namesake = ours.place.split("/")[-2:] == theirs.place.split("/")[-2:]
     has_unchanged = bool(live.keys() - {unit for unit, _, _ in before ^ after})
     has_same_file = bool(ours.digest) and ours.digest == theirs.digest
@@ -37,6 +39,15 @@ def only_renames(ours: Checkout, theirs: Checkout, new: Mapping[str, str], live:
     """Whether files from the application's folder still run all its programs; a folder may hold several projects."""
     is_proven = ours.place == theirs.place or bool(ours.lineage and theirs.lineage)
     return is_proven and is_same_project(ours, theirs, new, live) and _programs(live) <= _programs(new)
+
+
+def _commands(settings: set[tuple[str, str, str]]) -> set[tuple[str, str]]:
+    """The image or executable of each unit."""
+    return {(unit, value.partition(" ")[0]) for unit, key, value in settings if key in ("Image", "ExecStart")}
+
+
+def _has_data(settings: set[tuple[str, str, str]]) -> bool:
+    return any(key in ("Volume", "Mount", "StateDirectory", "PodmanArgs") for _, key, _ in settings)
 
 
 def _programs(texts: Mapping[str, str]) -> Counter[str]:
