@@ -18,6 +18,8 @@ SUSTAINED_S: Final = 10.0
 RUN_S_MAX: Final = 2.5
 #: Seconds for which a follower counts as busy after its stand-in has answered for it.
 BUSY_S: Final = 5.0
+#: Seconds for which a follower's disk counts as slow after it lacked a committed entry for a whole late run.
+SLOW_DISK_S: Final = 60.0
 #: Seconds between two attempts of one host: the cause may be work that moves with the leadership.
 AGAIN_S: Final = 300.0
 
@@ -32,6 +34,7 @@ class Handover:
         self._tried_at = -math.inf
         self._busy_at: dict[str, float] = {}  # by follower
         self._answered_at: dict[str, float] = {}
+        self._lagged_at: dict[str, float] = {}
 
     def note_run(self, pumped_at: float, leads: bool, commit: int) -> None:
         """Note, at each tick, when the peer's main loop last ran, and the commit index."""
@@ -46,14 +49,18 @@ class Handover:
         (self._busy_at if reply.index == ALL_RECEIVED else self._answered_at)[reply.frm] = now
 
     def successor(self, raft: Raft, now: float) -> str:
-        """The voter to hand over to now, if any.
+        """The voter to hand over to now, if any; it is asked at each tick.
 
         Those that keep up must be a quorum: an election that waits for a late vote times out, again and again.
         A vote is also late if it waits for a disk.
         """
+        if self._pumped_at - self._pumped_before > LATE_S:
+            for peer, progress in raft.progress.items():
+                if progress.match < self._commit_before:
+                    self._lagged_at[peer] = now
         if self._behind_s < SUSTAINED_S or now - self._tried_at < AGAIN_S or EXTERNAL in raft.config.voters:
             return ""
-        writing = [peer for peer, progress in raft.progress.items() if progress.match >= self._commit_before]
+        writing = [peer for peer in raft.progress if now - self._lagged_at.get(peer, -math.inf) > SLOW_DISK_S]
         prompt = [peer for peer in writing if peer in raft.config.voters and self._keeps_up(peer)]
         return max(prompt, key=lambda peer: raft.progress[peer].match) if raft.config.has_quorum(prompt) else ""
 

@@ -152,11 +152,13 @@ def test_it_stays_while_the_disk_of_a_follower_could_not_store_a_vote(stage: Sta
     leader, disk = stage.fleet.leader(), HeldWrites(_followers(stage)[0], "")
     before = leader.host.raft.view.raft.term, _leases(stage)
     leader.host.raft.ask(Propose(commands.lease_grant(7, 2000)))
-    leader.keep_busy(2 * TURN_S, 60)
+    leader.keep_busy(2 * TURN_S, 200)
     stage.world.run(2 * HANDOVER_S)
     assert (leader.host.raft.view.raft.term, _leases(stage)) == before
     disk.release()
-    stage.wait(lambda: stage.fleet.leader() not in (leader, None), HANDOVER_S)
+    stage.world.run(HANDOVER_S)
+    assert stage.fleet.leader() is leader, "a disk that has only just caught up may still be slow"
+    stage.wait(lambda: stage.fleet.leader() not in (leader, None), 60)
 
 
 def test_it_hands_over_during_a_stream_of_writes(stage: Stage) -> None:
