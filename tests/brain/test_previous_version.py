@@ -27,7 +27,11 @@ def applied(source: Path) -> list[str]:
     return done.stdout.splitlines()
 
 
-@pytest.mark.parametrize("commit", [PREVIOUS, FORMAT_0_2, LAST_OF_0_1], ids=["previous", "0.2.0", "0.1.0"])
+@pytest.mark.parametrize(
+    "commit",
+    [PREVIOUS, pytest.param(FORMAT_0_2, marks=pytest.mark.thorough), LAST_OF_0_1],
+    ids=["previous", "0.2.0", "0.1.0"],
+)
 def test_an_earlier_version_comes_to_the_same_state(tmp_path: Path, commit: str) -> None:
     source = unpack_previous(tmp_path, commit)
     assert is_older(version_of(source), VERSION)

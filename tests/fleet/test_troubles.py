@@ -21,6 +21,7 @@ from fleet.ingress.certificate_status import CertificateRow, State
 from fleet.ingress.certificates import OrderRecord
 from fleet.ingress.records import IngressConfig
 from fleet.records import (
+    FormerVolume,
     MachineRecord,
     Orders,
     RolloutKind,
@@ -30,7 +31,7 @@ from fleet.records import (
     Run,
     StateRecord,
 )
-from fleet.troubles import advice, ingress, links, machines, releases, units
+from fleet.troubles import advice, ingress, links, machines, old_copies, releases, units
 from fleet.troubles.links import Reading
 from fleet.troubles.report import CHECK_OF, Check, Findings, Outcome
 from fleet.troubles.trouble import Kind, Severity, Troubles
@@ -71,6 +72,9 @@ def everything() -> Iterator[Any]:
     yield from (units.shared(units.exited(COPY, FAILED), [COPY.unit], count) for count in (2, 1000))
     yield from (units.unplaced(COPY), units.unplaced(COPY, "/var/lib/db"), units.unplaced(Copy("a.service", "")))
     yield units.of_backup(COPY, "WithVolumes=db", FAILED)
+    for is_set_aside in (False, True):
+        former = FormerVolume("shop.data", (COPY.unit,), NOW, is_set_aside=is_set_aside)
+        yield old_copies.left_behind("shop.data-old", former, COPY._replace(app="shop"))
     summaries = ("disk full", "disk fault", "engine down", "store damaged", "certificate not renewed", "other")
     yield from machines.of_problems("id", "m1", [f"{summary}: why" for summary in summaries], False)
     yield from (machines.lost("id", "m1", Orders()), machines.disk_low("id", "m1", Disk("/", (), 100, 5, 0.95)))

@@ -164,6 +164,7 @@ release halt
 """
 #: Commands with ``--json`` that the simulator cannot run.
 NOT_RUN = {
+    **dict.fromkeys(("app backup", "app backups", "app restore"), "needs restic, run by a real unit"),
     "app logs": "it prints what unit logs does",
     "cluster move-store": "needs etcd",
     "cluster recover": "needs a stopped host",
