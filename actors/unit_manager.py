@@ -175,7 +175,7 @@ class UnitManager(Actor):
         if self._is_halted and message.placement is not None:
             return
         old, new = self.placement, message.placement
-        self.placement = new
+        self.placement = self._status.assigned = new
         if self.workload.link is Link.UNOPENED:
             if new is not None:
                 self._load(new)
@@ -233,6 +233,7 @@ class UnitManager(Actor):
                 return True
             self._is_halted = True
             self.placement = dataclasses.replace(self.placement, launched=False, withdraws=False)
+            self._status.assigned = self.placement
             self._settle()
         if self._withdrawal.is_active and not self._permission.lease_held:  # nobody can confirm it
             self._stop_now()

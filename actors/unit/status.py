@@ -22,6 +22,7 @@ class Status:
     def __init__(self, context: UnitContext, health: Health) -> None:
         #: the placement that the service was loaded from
         self.loaded: Placement | None = None
+        self.assigned: Placement | None = None  # the newest placement
         #: why the unit does not run, if a reason is known
         self.problem = ""
         #: when the sub-state changed, in seconds since 1970; a reload does not count
@@ -80,5 +81,14 @@ class Status:
             return  # the main process is being started: report when the shim answers
         if not self.is_muted and (self.withdrawal or not self._health.unchecked):
             state = self.state(service)
-            is_hidden = was_fenced and service is not None and service.is_idle
+            is_hidden = (
+                service is not None and service.is_idle and (was_fenced or (state.is_over and self._resumes(service)))
+            )
             self._reporter.tell(replace(state, active="deactivating", sub="stop") if is_hidden else state)
+
+    def _resumes(self, service: Service) -> bool:
+        """Whether a run was stopped and is wanted again, so that its end is no outcome."""
+        new, old = self.assigned, self.loaded
+        if service.wanted or new is None or old is None:
+            return False
+        return new.start == old.start and new.launched and not (new.withdraws or new.is_done)

@@ -371,13 +371,9 @@ def want(fleet: FleetMirror, known: StoredUnits, units: list[str], desired: Desi
         if not known.source(unit):
             also = f" (and unknown template {parsed.template})" if parsed.template else ""
             raise Missing(f"unknown unit {unit}{also}; submit its file first")
-        is_stopped = unit in known and known[unit].record.desired is not Desired.LAUNCHED
-        # starting a unit that has ended, or is being stopped, begins a new run, with its own outcome
+        # starting a unit that has ended begins a new run, with its own outcome
         has_ended = desired is Desired.LAUNCHED and (
-            any(
-                state.is_over or (is_stopped and state.active == "deactivating")
-                for state in fleet.states_of(unit).values()
-            )
+            any(state.is_over for state in fleet.states_of(unit).values())
             or (
                 unit in known
                 and finished_run(fleet, unit, known[unit].record) is not None
