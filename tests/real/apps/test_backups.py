@@ -183,12 +183,13 @@ def test_a_restore_from_s3_outlives_the_machine_that_runs_it(pack: Path, tmp_pat
         with tally.start("restore", f"s3:http://{address}/bucket") as client:
             wait_until("the first volume", lambda: new.rows("volume", "list"))
             os.kill(server, signal.SIGSTOP)
+            assert new.units()[RESTORE]["machine"] == "h3"
             new.ok("machine", "metadata", "h1", f"{STORE_FACT}=yes")
             new.cut_power(3)
             os.kill(server, signal.SIGCONT)
             output, _ = client.communicate(timeout=RELEASE_S)
         assert client.returncode == 0, output
-        assert (values(tally), new.units()[RESTORE]["machine"]) == ({"saved"}, "h1")
+        assert values(tally) == {"saved"}
         tally.run(0, "backup", f"s3:http://{address}/bucket")
 
 
