@@ -161,6 +161,8 @@ def volume_backup(session: ClientSession, name: str, repository: str, every: str
     except ValueError as error:
         die(backups.without_password(str(error)), USAGE)
     _initialize(session, name, repository)
+    if repository.startswith("/"):
+        warn(f"unless {repository} is a network share, these backups are lost with the volume's machine")
     if older := older_machines(session):
         warn(f"these backups read live files and are unsafe; repeat this command after upgrading {', '.join(older)}")
     files = {f"{backup.name}.service": backup.unit(keep) if older else job.unit()}
@@ -264,6 +266,10 @@ def volume_restore(
         overwrite=overwrite,
     )
     row = volume_progress.read(session.call(restore))
+    if overwrite or not machine:
+        warn(
+            f"data that the backup replaces is deleted; until it has arrived, 'argosy volume cancel {name}' keeps that"
+        )
     for warning in row.warnings:
         warn(f"warning: {warning}")
     if no_block:

@@ -32,6 +32,7 @@ def test_backups_under_load_restore_consistently_or_are_called_unsafe(tmp_path: 
         assert not problems(bank)
         done = hosts.argosy("volume", "backup", VOLUME, bank.repository, "--max-pause", "0.001")
         assert done.returncode == 0 and "unsafe, because the pause reached its limit" in done.stderr
+        assert "lost with the volume's machine" in done.stderr
         [problem] = problems(bank)
         assert "the last backup of volume data is unsafe" in problem and "reached its limit" in problem
         assert hosts.ok("volume", "backups", VOLUME).count("unsafe: the pause") == 1
