@@ -112,7 +112,7 @@ WORKS: dict[str, Work] = {
     "fleet-update": fleet_update.updating,
     "hollow": hollow_rows.fleets,
 }
-#: The headline figures of docs/performance.md.
+#: The headline figures of docs/internals/performance.md.
 GOALS = ["tell", "start", "put", "get64", "quorum64", "grpc", "ceiling", "hostile", "pysyncobj", "hollow"]
 #: Seconds after which the whole command gives up, whatever hangs.
 _LIMIT_S = {True: 1500, False: 18000}
@@ -134,7 +134,7 @@ def _arguments() -> argparse.Namespace:
         metavar="MACHINESxUNITS",
         help="measure a hollow fleet of this size instead of the usual ones; repeatable",
     )
-    parser.add_argument("--goals", action="store_true", help="the headline figures of docs/performance.md")
+    parser.add_argument("--goals", action="store_true", help="the headline figures of docs/internals/performance.md")
     parser.add_argument("--list", action="store_true", help="name the rows and end")
     parser.add_argument("--no-write", action="store_true", help="keep nothing in bench/results")
     return parser.parse_args()

@@ -1,4 +1,4 @@
-"""Write the pages in ``docs/reference/`` from the code: ``make reference``.
+"""Write the generated pages of ``docs/reference/`` from the code: ``make reference``.
 
 ``tests/test_manual.py`` fails when a page differs from what this program writes.
 """
@@ -103,7 +103,7 @@ def commands() -> Iterator[str]:
     yield "`argosy COMMAND --help` prints the same text. These options stand before the command:"
     yield from options(root)
     variables = [f"`{option.envvar}` sets `{option.opts[0]}`" for option in cli.params if option.envvar]
-    yield f"{'; '.join(variables)}. All commands have the same [exit statuses](../operations.md#exit-statuses)."
+    yield f"{'; '.join(variables)}. All commands have the same [exit statuses](../guides/operations.md#exit-statuses)."
     sections = {title: list(subcommands(root, names.split())) for title, names in SECTIONS.items()}
     links = {
         title: ", ".join(f"[{context.info_name}](#{anchor(context.command_path)})" for context in contexts)
@@ -116,7 +116,7 @@ def commands() -> Iterator[str]:
             yield from describe(context)
     yield "## The executable etcd"
     yield (
-        "`etcd` runs the store alone, [for etcd's clients](../compatibility.md). Each flag takes one or two dashes,\n"
+        "`etcd` runs the store alone, [for etcd's clients](compatibility.md). Each flag takes one or two dashes,\n"
         "and is also a variable: `--data-dir` is `ETCD_DATA_DIR`."
     )
     rows = [(f"`--{f.name}`", f.default and f"`{f.default}`", prose(f.meaning)) for f in etcd_flags.EFFECTIVE]
@@ -139,7 +139,7 @@ def configuration() -> Iterator[str]:
     )
     yield (
         "In a variable, commas separate the items of a list and the `KEY=VALUE` pairs of a table. A host that\n"
-        "joins a cluster has [other defaults](../operations.md#more-hosts) for `data-dir` and `transport`."
+        "joins a cluster has [other defaults](../guides/operations.md#more-hosts) for `data-dir` and `transport`."
     )
     defaults, rows = config.HostConfig(), []
     for setting in fields(config.HostConfig):
@@ -168,21 +168,21 @@ def by_reason(reasons: Mapping[str, str]) -> list[tuple[str, str]]:
 def descriptions(section: str, names: Iterable[str]) -> Iterator[tuple[str, str]]:
     """For each key, a link to the part of the manual that describes it; raises if there is none."""
     page = "containers.md" if section in ("Container", "Pod", *companion_keys.KEYS) else "units.md"
-    _, *parts = re.split(r"^#+ (.*)$", (DOCS / page).read_text(), flags=re.M)
+    _, *parts = re.split(r"^#+ (.*)$", (REFERENCE / page).read_text(), flags=re.M)
     texts = dict(zip(parts[::2], parts[1::2], strict=True))
     for name in sorted(names):
         condition = re.fullmatch(r"(?:Condition|Assert)(\w+)", name)
         pattern = rf"\b{condition[1]}\b" if condition else rf"[` ]{name}="
         heading = next((heading for heading in DESCRIBED_IN[section] if re.search(pattern, texts[heading])), None)
         if heading is None:
-            raise LookupError(f"docs/{page} must describe {name}= below {' or '.join(DESCRIBED_IN[section])}")
-        yield f"`{name}=`", f"[{prose(heading)}](../{page}#{anchor(heading)})"
+            raise LookupError(f"docs/reference/{page} must describe {name}= below {' or '.join(DESCRIBED_IN[section])}")
+        yield f"`{name}=`", f"[{prose(heading)}]({page}#{anchor(heading)})"
 
 
 def unit_keys() -> Iterator[str]:
     """Every key that the parser of unit files knows."""
     yield (
-        "Every key that `argosy unit verify` knows; [units.md](../units.md) has their meanings and defaults. All\n"
+        "Every key that `argosy unit verify` knows; [units.md](units.md) has their meanings and defaults. All\n"
         "other keys are refused. Keys that start with `X-` belong to other programs and are ignored, except in\n"
         "[X-Fleet], where an unknown rule must not be lost."
     )
@@ -200,7 +200,7 @@ def unit_keys() -> Iterator[str]:
         yield table(("key", "described in"), descriptions(section, supported[section]))
     yield "## Keys that only systemd carries out"
     yield (
-        "These keys of [Service] take effect where [systemd runs the units](../units.md#systemd-as-the-supervisor).\n"
+        "These keys of [Service] take effect where [systemd runs the units](units.md#systemd-as-the-supervisor).\n"
         "A unit with one of the following is placed only on such machines:"
     )
     yield listed(native.NEEDED)

@@ -61,7 +61,7 @@ ACTIVE = {
     Sub.AUTO_RESTART: "activating",
 }
 
-#: Which sub-states may follow which; every change is checked against it, and docs/units.md shows it.
+#: Which sub-states may follow which; every change is checked against it, and docs/reference/units.md shows it.
 TRANSITIONS: dict[Sub, tuple[Sub, ...]] = {
     Sub.DEAD: (Sub.CONDITION, Sub.START, Sub.START_PRE, Sub.START_POST, Sub.FAILED, Sub.RUNNING, Sub.EXITED),
     Sub.CONDITION: (Sub.START_PRE, *SIGNALLED, Sub.STOP_POST),

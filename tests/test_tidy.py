@@ -16,7 +16,7 @@ from cli.main import COMMANDS
 #: On one worker, which reads the files once.
 pytestmark = pytest.mark.xdist_group("tidy")
 ROOT = Path(__file__).resolve().parent.parent
-#: Each package may import the packages listed for it; see docs/architecture.md.
+#: Each package may import the packages listed for it; see docs/internals/architecture.md.
 PACKAGES: dict[str, set[str]] = {
     "metrics": set(),
     "kernel": {"metrics"},
@@ -241,12 +241,12 @@ def test_message_numbers_are_unique_and_stable() -> None:
 
 
 def test_dependencies_are_explained() -> None:
-    """docs/dependencies.md says why each one is there."""
-    text = (ROOT / "docs" / "dependencies.md").read_text()
+    """docs/internals/dependencies.md says why each one is there."""
+    text = (ROOT / "docs" / "internals" / "dependencies.md").read_text()
     listed = re.search(r"dependencies = \[(.*?)\]", (ROOT / "pyproject.toml").read_text(), re.S)
     assert listed is not None
     for name in re.findall(r'"([A-Za-z0-9_-]+)', listed.group(1)):
-        assert f"`{name}`" in text, f"docs/dependencies.md does not explain {name}"
+        assert f"`{name}`" in text, f"docs/internals/dependencies.md does not explain {name}"
 
 
 def test_installed_packages_have_exact_versions() -> None:
@@ -260,10 +260,10 @@ def test_installed_packages_have_exact_versions() -> None:
 
 
 def test_the_table_of_states_in_the_docs_is_the_code() -> None:
-    """docs/units.md draws the state machine that runs."""
+    """docs/reference/units.md draws the state machine that runs."""
     from fleet.service_types import ACTIVE, TRANSITIONS
 
-    text = (ROOT / "docs" / "units.md").read_text()
+    text = (ROOT / "docs" / "reference" / "units.md").read_text()
     for sub, after in TRANSITIONS.items():
         row = f"| {sub.value} | {ACTIVE[sub]} | {', '.join(a.value for a in after)} |"
         assert row in text, row

@@ -91,7 +91,7 @@ class Commands:
         )
 
     def environment(self, spec: UnitSpec) -> dict[str, str]:
-        """systemd's environment for a service, and Argosy's variables (docs/units.md)."""
+        """systemd's environment for a service, and Argosy's variables (docs/reference/units.md)."""
         return self._environment(spec, [])
 
     def _environment(self, spec: UnitSpec, warnings: list[str]) -> dict[str, str]:

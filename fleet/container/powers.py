@@ -1,4 +1,4 @@
-"""What each key of [Container] gives a container of its machine, and so who may write it (docs/security.md).  Pure."""
+"""What each key of [Container] gives a container of its machine, and who may write it (docs/concepts/security.md)."""
 
 from __future__ import annotations
 

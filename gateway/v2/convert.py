@@ -1,7 +1,7 @@
 """Translates between requests to ``/v2/keys`` and commands of the store, as etcd 3.4 does.
 
 Pure translation: a form becomes a command or a read, an outcome becomes JSON.  Spec with
-codes, causes and headers: docs/compatibility.md.
+codes, causes and headers: docs/reference/compatibility.md.
 """
 
 from __future__ import annotations

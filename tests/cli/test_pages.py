@@ -11,9 +11,7 @@ import pytest
 
 from cli.main import cli
 
-from ..test_tidy import ROOT
-
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")), ROOT / "deploy" / "README.md"]
+from ..manual import PAGES, ROOT
 
 
 def unknown(text: str) -> str:
@@ -35,7 +33,7 @@ def unknown(text: str) -> str:
     return ""
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+@pytest.mark.parametrize("page", [*PAGES, ROOT / "deploy" / "README.md"], ids=lambda page: str(page.relative_to(ROOT)))
 def test_commands_in_sentences_exist(page: Path) -> None:
     named = re.findall(r"`(argosy [^`]+)`", page.read_text())
     wrong = {text: word for text in named if (word := unknown(" ".join(text.split())))}

@@ -1,7 +1,7 @@
 """Generated container files give the engine what Podman 5's Quadlet generator gives ``podman run``.
 
 The generator writes a service; its command line is read as any other, which ``test_systemd.py`` compares with systemd.
-The files avoid the differences that docs/containers.md lists.
+The files avoid the differences that docs/reference/containers.md lists.
 """
 
 from __future__ import annotations

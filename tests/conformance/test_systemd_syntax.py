@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=m
 SEEDS = range(int(os.environ.get("SYNTAX_SEEDS", "400")))
 #: Prints its arguments and its environment as the kernel has them, each followed by a separator.
 PROGRAM = "#!/bin/sh\ncat /proc/$$/cmdline; printf '\\036'; cat /proc/$$/environ; printf '\\036'\n"
-#: The refusals of files that systemd runs, at least in part; docs/units.md lists them.
+#: The refusals of files that systemd runs, at least in part; docs/reference/units.md lists them.
 REFUSED = re.compile(
     "are not UTF-8|is not NAME=value|is not closed|unknown specifier|an absolute path|a service needs one"
 )

@@ -1,4 +1,4 @@
-"""The programs in docs/python.md: each starts with its file name in a comment, and is followed by its output."""
+"""The programs in docs/reference/python.md: each starts with its file name in a comment, and is followed by its output."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import NamedTuple
 from ..test_tidy import ROOT
 from ..waiting import PATIENCE_S
 
-PAGE = (ROOT / "docs" / "python.md").read_text()
+PAGE = (ROOT / "docs" / "reference" / "python.md").read_text()
 _BLOCKS = re.compile(r"^```python\n(# (\w+\.py)\n.*?)^```\n(?:\n```text\n(.*?)^```\n)?", re.M | re.S)
 
 

@@ -15,7 +15,7 @@ from .signatures import accepts
 
 INVENTORY = Path(__file__).with_name("inventory.txt")
 HEADER = """\
-# Argosy's public interface; docs/interface.md explains the lines.
+# Argosy's public interface; docs/reference/interface.md explains the lines.
 # `python -m tests.interface` adds what the code offers besides.  Do not change or delete a released line.
 """
 

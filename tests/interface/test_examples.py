@@ -1,4 +1,4 @@
-"""The examples of docs/python.md; ``tests/real/api/test_public_interface.py`` runs those that need a cluster."""
+"""The examples of docs/reference/python.md; ``tests/real/api/test_public_interface.py`` runs those that need a cluster."""
 
 from __future__ import annotations
 

@@ -19,7 +19,9 @@ pytestmark = pytest.mark.xdist_group("interface")
 def test_nothing_has_disappeared_or_changed_incompatibly(part: str) -> None:
     assert recorded(part)
     if broken := inventory.broken(recorded(part), offered(part)):
-        pytest.fail("\n".join(["the public interface is broken (docs/interface.md):", *broken]), pytrace=False)
+        pytest.fail(
+            "\n".join(["the public interface is broken (docs/reference/interface.md):", *broken]), pytrace=False
+        )
 
 
 @pytest.mark.parametrize("part", PARTS)
@@ -47,7 +49,7 @@ def test_every_path_that_the_gateway_names_is_part_of_a_route() -> None:
 
 
 def test_the_lines_that_the_manual_quotes_are_in_the_inventory() -> None:
-    table = (ROOT / "docs" / "interface.md").read_text().partition("| part |")[2].partition("\n\n")[0]
+    table = (ROOT / "docs" / "reference" / "interface.md").read_text().partition("| part |")[2].partition("\n\n")[0]
     quoted = {line for row in table.splitlines()[2:] for line in re.findall(r"`(.+?)`", row.split("|")[2])}
     assert quoted
     assert quoted - set(inventory.read()) == set()

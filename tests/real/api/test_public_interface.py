@@ -1,4 +1,4 @@
-"""A real host serves every route of the inventory, and the examples of docs/python.md operate it."""
+"""A real host serves every route of the inventory, and the examples of docs/reference/python.md operate it."""
 
 from __future__ import annotations
 

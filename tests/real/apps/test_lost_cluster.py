@@ -20,7 +20,7 @@ from .stock_images import NGINX, REDIS
 _MISSING = missing()
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
-MANUAL = Path(__file__).parents[3] / "docs/operations.md"
+MANUAL = Path(__file__).parents[3] / "docs/guides/operations.md"
 QUEUE_IMAGE = replace(REDIS, name="queue:1", folders=("data", "spool"))
 QUEUE = "[Container]\nImage=localhost/queue:1\nVolume=jobs:/data\nExec=redis-server --appendonly yes\n"
 #: The runbook's words in capitals.

@@ -21,13 +21,12 @@ from pathlib import Path
 
 import pytest
 
-from ...test_tidy import ROOT
+from ...manual import PAGES, ROOT
 from ...waiting import wait_until
 from .. import engine
 from ..cluster import argosy_command, environment
 from ..namespaces import Network, missing
 
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
 #: Commands that are not run here, by their beginning, and why.
 ELSEWHERE = {
     "make demo": "tests/real/install/test_demo.py plays it",
@@ -53,9 +52,9 @@ ELSEWHERE = {
 #: Pages that assume a local cluster.
 WITH_CLUSTER = {"certificates.md", "compatibility.md", "locks.md", "monitoring.md", "scheduling.md"}
 #: The page that `make test` runs; it has the README's commands, too.  `make test-all` runs all.
-TOUR = ROOT / "docs" / "tour.md"
+TOUR = ROOT / "docs" / "start" / "tour.md"
 #: The page whose commands ``test_wordpress.py`` runs, on the machines of the demo.
-TUTORIAL = ROOT / "docs" / "tutorial.md"
+TUTORIAL = ROOT / "docs" / "start" / "tutorial.md"
 #: Starts an engine at Docker's usual socket, with a stand-in for the image that the tutorial would download.
 ENGINE = """
 import os, signal
