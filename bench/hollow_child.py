@@ -212,7 +212,7 @@ class HollowMeter:
 
     def read(self, subject: Subject, grid: Grid, done: Callable[[Part | None, BaseException | None], None]) -> None:
         """It keeps no series."""
-        done(None, OSError("a hollow machine keeps no figures"))
+        done(None, OSError("a hollow machine keeps no usage data"))
 
 
 def _workplace(loop: asyncio.AbstractEventLoop, name: str, books: ProcessLedger) -> tuple[SimMachine, Workloads]:

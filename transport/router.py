@@ -238,7 +238,7 @@ class Router:
 
     def _on_reply(self, sender: str, number: Any, ok: Any, packed: Any) -> None:
         if type(number) is not int or type(ok) is not bool:
-            raise FrameError("a reply carries its number and whether it went well")
+            raise FrameError("a reply carries its number and whether it succeeded")
         pending = self._asks.get(number)
         if pending is not None and pending[1] != sender:
             self.bad_frames += 1  # numbers are easy to guess: only who was asked may answer

@@ -44,7 +44,7 @@ class FigureCollector(StoreClient):
             raise UnknownAgent(f"machine {message.agent} is not an agent of this cluster")
         report = _read(message.message)
         if report.machine != message.agent:
-            raise BadRequest("an agent reports only its own figures")
+            raise BadRequest("an agent reports only its own usage")
         return self._note(report)
 
     @handles(Command)

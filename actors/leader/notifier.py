@@ -98,7 +98,7 @@ class Notifier(LeaderActor):
             try:
                 await self._report()
             except Exception as error:  # no quorum, or the control actor is starting
-                logger.debug("troubles are not reported now: %s", error)
+                logger.debug("problems are not reported now: %s", error)
             if self._has_targets:
                 self._deliver()
             await self.sleep(POLL_S)

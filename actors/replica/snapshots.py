@@ -339,7 +339,7 @@ class Snapshots:
             self._abandon(incoming, ReplicaError(UNREADABLE, str(error)))
             return
         if store.was_compact and self._must_stay_plain(store):  # this peer's own store may be older than its update
-            text = "this machine may return to a version that cannot read the compact format"
+            text = "this machine may roll back to a version that cannot read the compact format"
             self._abandon(incoming, ReplicaError(UNREADABLE, text))
             return
         self._incoming = None

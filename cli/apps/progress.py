@@ -41,7 +41,7 @@ def follow(session: ClientSession, name: str, number: int, is_quiet: bool) -> di
     try:
         return _follow(session, name, number, is_quiet, goes_on)
     except KeyboardInterrupt:
-        die(f"interrupted; {goes_on}; 'argosy app rollback {name}' undoes it", INTERRUPTED)
+        die(f"interrupted; {goes_on}; 'argosy app rollback {name}' rolls it back", INTERRUPTED)
 
 
 def _follow(session: ClientSession, name: str, number: int, is_quiet: bool, goes_on: str) -> dict[str, Any]:

@@ -167,7 +167,7 @@ def app_deploy(
     """Make a project the next release of its application.
 
     The cluster fetches the images, runs the jobs that others require, and rolls the services, even if this command is
-    interrupted.  If one of them fails, all return to the previous release, and the command exits with 1.
+    interrupted.  If one of them fails, the whole release is rolled back, and the command exits with 1.
     """
     from ..apps import loading
 
@@ -186,9 +186,9 @@ def app_deploy(
 @as_json_option
 @pass_session
 def app_rollback(session: ClientSession, name: str, to: int, no_block: bool, as_json: bool) -> None:
-    """Return to an earlier release, without running its jobs.
+    """Roll back to an earlier release, without running its jobs.
 
-    During a deployment, undo that.
+    During a deployment, roll that deployment back.
     """
     plan = session.call(app_verbs.ROLLBACK(name, to=to))
     if plan["rows"]:
@@ -197,7 +197,7 @@ def app_rollback(session: ClientSession, name: str, to: int, no_block: bool, as_
     row = {} if no_block else follow(session, name, plan["release"], is_quiet=True)
     Answer(
         plan | {"state": row.get("state", "rolling-back"), "reason": row.get("reason", "")},
-        f"release {plan['release']} of {name} is {'being ' * no_block}undone",
+        f"release {plan['release']} of {name} is {'being ' * no_block}rolled back",
     ).print(as_json)
 
 
@@ -231,14 +231,18 @@ def _release(session: ClientSession, plan: dict[str, Any], no_block: bool, as_js
         print_json(plan | {"state": state, "reason": row.get("reason", "")})
     if state == "failed":
         then = f"{name} has release {row['live']}" if row["live"] else "its units were destroyed"
-        outcome = "was only partly undone" if row["reason"].endswith(ROLLBACK_STOPPED) else f"was undone, and {then}"
+        outcome = (
+            "was only partly rolled back"
+            if row["reason"].endswith(ROLLBACK_STOPPED)
+            else f"was rolled back, and {then}"
+        )
         die(show.cell(f"release {number} {outcome}: {row['reason']}"), FAILED)
     if row and not as_json and row["ended"]:
         click.echo(f"release {number} of {name} is live")
     elif row and not as_json:
         promote = " and ".join(f"'argosy unit rollout {unit} promote'" for unit in row["canaries"])
         click.echo(f"release {number} of {name} has healthy canaries: continue with {promote},")
-        click.echo(f"or undo it with 'argosy app rollback {name}'")
+        click.echo(f"or roll it back with 'argosy app rollback {name}'")
 
 
 @app.command("list")

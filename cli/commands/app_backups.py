@@ -118,7 +118,7 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
 @answers
 @pass_session
 def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options: str | bool) -> Answer:
-    """Return an application to a backup, in this cluster or a new one.
+    """Restore an application from a backup, in this cluster or a new one.
 
     It keeps running until the whole backup has arrived; then its data is replaced, and its saved release starts.  The
     cluster completes that without this command.  A new cluster needs REPOSITORY and the secret restic-password.
@@ -131,7 +131,7 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
     if backup.unsafe:
         warn(f"it is unsafe ({backup.unsafe}): a database in it may start with wrong data, so check it")
     if backup.omits_data:
-        warn("it is partial: the data that it leaves out, such as paths of a machine, does not return to that time")
+        warn("it is partial: the data that it leaves out, such as paths of a machine, is not restored")
     for warning in plan.warnings:
         warn(warning)
     if replaces := (dict.fromkeys(backup.volumes, "its new machine") if args.overwrite else {}) | plan.replaces:

@@ -44,7 +44,7 @@ def demo(folder: str, offset: int, once: bool, engine: str, store: str | None, a
 def demo_update(folder: str, offset: int, once: bool) -> None:
     """Watch machines update themselves under a running service.
 
-    A broken version follows, and the first machine that tries it returns to the old one by itself.
+    A broken version follows, and the first machine that tries it rolls back by itself.
     """
     from ..demo.update import run
 

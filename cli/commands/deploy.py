@@ -55,7 +55,7 @@ def unit_scale(session: ClientSession, template: str, count: int, no_block: bool
 def unit_update(session: ClientSession, files: tuple[str, ...], policy: str, no_block: bool, as_json: bool) -> None:
     """Replace the files of units, instance by instance.
 
-    Instances that do not become healthy return to their old file.  Exits with 1 when an update was rolled
+    Instances that do not become healthy are rolled back.  Exits with 1 when an update was rolled
     back, paused or failed.
     """
     from ..files.shipping import ship_files
@@ -81,7 +81,7 @@ def unit_update(session: ClientSession, files: tuple[str, ...], policy: str, no_
 @as_json_option
 @pass_session
 def unit_rollback(session: ClientSession, name: str, to: str, no_block: bool, as_json: bool) -> None:
-    """Return a unit to its last good version.
+    """Roll a unit back to its last good version.
 
     During a rollout that is the version before it.
     """

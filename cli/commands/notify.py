@@ -35,7 +35,7 @@ _COLUMNS: Columns = [
 
 @click.group()
 def notify() -> None:
-    """Report troubles by mail, chat or webhook.
+    """Report problems by mail, chat or webhook.
 
     The leader reports lost machines, full disks, failed releases, restart loops, failed units, failed backups and
     certificates that cannot be renewed, and their ends.

@@ -59,7 +59,7 @@ class Overview:
 def top(session: ClientSession, interval: float, once: bool, sort: str | None, as_json: bool) -> None:
     """Watch the cluster, its machines and its units, with their usage.
 
-    Units in trouble come first, unless --sort is given.  Ctrl-C ends it.
+    Units with problems come first, unless --sort is given.  Ctrl-C ends it.
     """
     if as_json:
         overview = _fetch(session)

@@ -167,7 +167,7 @@ def _broken_version(stage: Stage, session: ClientSession, folder: Path, client: 
         back = all(row["version"] == NEW and row["state"] in ("refused", "halted") for row in rows.values())
         return bool(answer.get("halted")) and back and not session.try_call(lock_verbs.STATUS(), 3.0)[0]["holders"]
 
-    stage.await_("the return of the canary, and the halt", halted, 2 * STEP_S)
+    stage.await_("the rollback of the canary, and the halt", halted, 2 * STEP_S)
     tried = [row for row in _machines(session).values() if row["failed"]]
     if len(tried) != 1:
         raise DemoFailed(f"{len(tried)} machines tried the broken version, not one")

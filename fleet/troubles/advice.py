@@ -186,7 +186,7 @@ def no_health_check(unit: str, app: str) -> Problem:
         check=Check.HEALTH_CHECKS,
         id=f"no-health-check/{unit}",
         summary=f"{unit} has no health check",
-        reason="if it hangs, it keeps getting requests, and an update that breaks it is not undone",
+        reason="if it hangs, it keeps getting requests, and an update that breaks it is not rolled back",
         remedy=f"Add {'healthcheck: to its Compose service, or ' * bool(app)}HealthCheck= to [X-Argosy] in its file",
         fix=deploy_again(app),
     )

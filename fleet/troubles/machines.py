@@ -149,7 +149,7 @@ def lock_overdue(group: str, holder: str, why: str, since: float) -> Trouble:
         summary=f"{holder} holds the reboot lock {group} beyond its deadline",
         reason=f"other machines cannot reboot in its place; it took the lock for: {why or 'no reason'}",
         since=since,
-        remedy=f"If {holder} is well, or gone for good, release the lock",
+        remedy=f"If {holder} is healthy, or gone for good, release the lock",
         fix=argosy("lock", "release", "--group", group, "--force", "--", holder),
         details=argosy("lock", "status", "--group", group),
     )

@@ -30,7 +30,7 @@ def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | N
         name=name,
         app=name,
         unit=last.culprit,
-        summary=f"release {last.number} of {name} has failed; {outcome if last.ended else 'it is being undone'}",
+        summary=f"release {last.number} of {name} has failed; {outcome if last.ended else 'it is rolling back'}",
         reason=last.failure,
         since=last.ended or None,
         remedy="Correct the cause or take the change back, and deploy again",
@@ -51,7 +51,7 @@ def of_rollout(unit: str, record: RolloutRecord, now: float) -> tuple[Trouble, f
         return None
     remedy, fix = "Correct the cause or take the change back, and update it again", deploy_again("")
     if is_paused:
-        remedy, fix = "Resume the rollout once the cause is removed, or undo it", argosy("unit", "rollback", unit)
+        remedy, fix = "Resume the rollout once the cause is removed, or roll it back", argosy("unit", "rollback", unit)
     trouble = Trouble(
         id=id_of(Kind.RELEASE_FAILED, unit, f"{record.began:.0f}"),
         kind=Kind.RELEASE_FAILED,

@@ -224,7 +224,7 @@ async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tup
     if record is not None and not args.is_named:
         _refuse_other_project(args, record, files, live)
     files.warnings.extend(
-        f"{unit}: on-failure {spec.update.on_failure} has no effect: a release succeeds as a whole, or is undone"
+        f"{unit}: on-failure {spec.update.on_failure} has no effect: a failed release is rolled back as a whole"
         for unit, spec in files.services.items()
         if spec.update.on_failure != "rollback"
     )
@@ -347,7 +347,7 @@ def _refuse_during_deployment(fleet: FleetMirror, name: str, record: AppRecord |
     if record.deployment.phase is Phase.REMOVING:
         raise Failed(f"{name} is being removed; try again when 'argosy app list' no longer shows it")
     if newest.failure and (older := fleet.older_machines(REPAIRS_RELEASES)):
-        raise Failed(f"{busy} undone; wait for it, or upgrade {', '.join(older[:5])} to Argosy {REPAIRS_RELEASES}")
+        raise Failed(f"{busy} rolled back; wait for it, or upgrade {', '.join(older[:5])} to Argosy {REPAIRS_RELEASES}")
     if not newest.failure and contents(fleet, name, newest.number) != new:
         raise Failed(f"{busy} deployed; wait for it, or end it with 'argosy app rollback {name} --no-block'")
 

@@ -102,7 +102,7 @@ async def _check_machines(
         await call.actor.sleep(AGAIN_S)
     findings.made(Check.DISKS, [as_problem(trouble) for trouble in low])
     if unseen:
-        findings.skip(Check.DISKS, f"{some(map(fleet.machine_name, unseen))}: no current figures")
+        findings.skip(Check.DISKS, f"{some(map(fleet.machine_name, unseen))}: no current usage data")
 
 
 async def _check_units(call: Call, findings: Findings) -> None:

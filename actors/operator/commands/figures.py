@@ -65,7 +65,7 @@ def current(call: Call) -> Board:
 async def show_series(call: Call, args: SeriesArguments) -> Series:
     """The series of a unit, an application or a machine."""
     if sum(map(bool, (args.unit, args.app, args.machine))) != 1:
-        raise BadRequest("figures are of one unit, one application or one machine: name exactly one")
+        raise BadRequest("usage is shown for a unit, an application or a machine: name exactly one")
     fleet, now = call.fleet, call.wall()
     until = args.until or now
     since = args.since or until - PERIOD_S
@@ -141,7 +141,7 @@ async def _ask(
         await call.actor.sleep(0)
     if missing := sorted(map(fleet.machine_name, set(machines) - {machine for machine, _ in parts})):
         more = f" and {len(missing) - NAMES_MAX} more" if missing[NAMES_MAX:] else ""
-        notices.append(f"no figures from {', '.join(missing[:NAMES_MAX])}{more}: lost, silent or older than 0.3.0")
+        notices.append(f"no usage data from {', '.join(missing[:NAMES_MAX])}{more}: lost, silent or older than 0.3.0")
     return parts
 
 
@@ -156,6 +156,6 @@ async def read_here(call: Call, args: PartArguments) -> bytes:
     """This machine's part of a series, encoded: the transport would check each of its numbers."""
     meter = call.host.ports.meter
     if meter is None:
-        raise Missing("this host keeps no figures")
+        raise Missing("this host keeps no usage data")
     grid = Grid(args.start, args.step_s, args.points)
     return msgspec.msgpack.encode(await call.actor.outcome(partial(meter.read, Subject(tuple(args.units)), grid)))

@@ -56,13 +56,13 @@ export const restartApp = (name) => ({
 /** Without `to`, the release that is being deployed is undone. */
 export const rollBackApp = (name, to = 0) => ({
   label: "Roll back",
-  title: to ? `Roll ${name} back to release ${to}` : `Undo the deployment of ${name}`,
+  title: to ? `Roll ${name} back to release ${to}` : `Roll back the deployment of ${name}`,
   effect: "The services return to their earlier files and images. Jobs are not run, and data stays as it is.",
   verb: "app.rollback",
   args: () => ({ name, to }),
   command: () => `argosy app rollback ${quoted(name)}${to ? ` --to ${to}` : ""}`,
   done: ({ release, rows, changes }) => {
-    if (!rows.length) return `Release ${release} is being undone.`;
+    if (!rows.length) return `Release ${release} is being rolled back.`;
     return changes ? `Release ${release} has begun.` : "Nothing had to be changed.";
   },
 });

@@ -56,7 +56,7 @@ export function eventBrowser(subject, ...tools) {
   const pages = ({ older }) => (older || query.before) && h("nav", { class: "pager", "aria-label": "Pages" },
     pageLink("Newest", query.before && changed({})), pageLink("Older", older && changed({ before: older })));
   return [
-    toolbar(choices("level", [["", "All"], ["trouble", "Trouble"]]), tools, rangePicker(range, SPANS)),
+    toolbar(choices("level", [["", "All"], ["trouble", "Problems"]]), tools, rangePicker(range, SPANS)),
     panel("", loaded(askEvents(subject, range, filters), (answer) => [eventTable(answer), pages(answer)])),
   ];
 }

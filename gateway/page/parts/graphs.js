@@ -133,7 +133,7 @@ export function graphs(subject, range) {
     return [
       failure && notice("warn", failure),
       figures.length ? [h("div", { class: "graphs" }, figures), h("p", { class: "legend" }, legend(answer))]
-        : empty("No figures were collected in this range."),
+        : empty("No usage data was collected in this range."),
       answer.notices.map((text) => h("p", { class: "footnote" }, sentence(text))),
     ];
   }), rangePicker(range, SPANS));

@@ -81,7 +81,7 @@ export function pastTrouble(title, subject, range, { isShown = () => true, whenE
     ["Subject", subjectLink, "tight"],
     ["What happened", (row) => [eventText(row), row.times > 1 && faint(` · ${row.times} times`)], "text"],
     ["Machine", (row) => machineLink(row.machine), "tight wide"],
-  ], older ? `None among the last ${RECENT_EVENTS} events of trouble.` : whenEmpty),
+  ], older ? `None among the last ${RECENT_EVENTS} problem events.` : whenEmpty),
   notices.map(({ text }) => h("p", { class: "footnote" }, sentence(text)))]),
   link(address("events", "", { ...subject, ...range, level: "trouble" }), more));
 }

@@ -79,7 +79,7 @@ export function app({ name, query }) {
     troublesOf((trouble) => trouble.app === name && !(mayRead && trouble.kind === "release-failed")),
     mayRead ? loaded(asked, services) : units(),
     status && graphs({ app: name }, range),
-    pastTrouble("Trouble in this range", { app: name }, range),
+    pastTrouble("Problems in this range", { app: name }, range),
     mayRead && status && resources(status),
   ];
   return [

@@ -69,7 +69,7 @@ export function machine({ name, query }) {
           row.leaving.length > 0 && [`Left: ${plural(row.leaving.length, "unit")}; deadline: `, ago(row.drain_deadline)]),
         panel("", loaded(asked, details)),
         row && [panel("Disks", loaded(asked, disks)), graphs({ machine: name }, range)],
-        pastTrouble("Trouble in this range", { machine: name }, range),
+        pastTrouble("Problems in this range", { machine: name }, range),
       ],
       units: () => serverListing("unit.page", { machine: name }, "Find a unit", (rows) => unitTable(rows, ["Machine"])),
       events: () => eventBrowser({ machine: name }),

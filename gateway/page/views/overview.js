@@ -97,7 +97,7 @@ export function overview() {
       tile("machines", "Machines", machines, ({ counts }) => share(withProblems(counts, current), "ready", "healthy")),
       tile("machines", "Quorum", cluster, quorum)),
     underWay(),
-    pastTrouble("Earlier trouble", {}, LAST_DAY, { isShown: isPast, whenEmpty: "No other trouble in the last 24 hours." }),
+    pastTrouble("Earlier problems", {}, LAST_DAY, { isShown: isPast, whenEmpty: "No other problems in the last 24 hours." }),
     apps.value?.length > 0 && panel("Applications",
       loaded(apps, (rows) => table(byUrgency(rows).slice(0, ROWS), (row) => row.app, APP_COLUMNS)), link(address("apps"), "All applications")),
     panel("Machines", loaded(machines, ({ rows }) => machineTable(rows, cluster.value?.leader)), link(address("machines"), "All machines")),

@@ -28,7 +28,7 @@ export function failedRelease({ app, release: live, releases }) {
     lines.length > 0 && [h("p", { class: "faint" }, `The last lines of ${shortName(failed.culprit)}:`), logLines(lines)],
     problems.map((text) => h("p", { class: "faint" }, text)),
   ];
-  const then = !failed.ended ? "It is being undone." : live ? `It was undone, and release ${live} is live.` : "Its units were destroyed.";
+  const then = !failed.ended ? "It is being rolled back." : live ? `It was rolled back, and release ${live} is live.` : "Its units were destroyed.";
   return panel("", h("div", { class: "trouble bad" }, icon("bad"), h("div", null,
     h("div", { class: "summary" }, h("h3", null, `Release ${failed.release} failed`), faint(`by ${failed.who} · `, ago(failed.began))),
     h("p", null, failed.reason),

@@ -85,7 +85,7 @@ export function unit({ name: given, query }) {
         isGone && notice("off", `The cluster has no unit ${name} now. If it had one, its events and logs remain for some days.`),
         troublesOf(concernsUnit(name)),
         !isGone && state(),
-        pastTrouble("Trouble in this range", { unit: name }, range),
+        pastTrouble("Problems in this range", { unit: name }, range),
         !isGone && !name.endsWith(".timer") && graphs({ unit: name }, range),
       ],
       logs: may("unit.logs") && (() => logViewer({ units: [name] })),

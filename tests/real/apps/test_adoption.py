@@ -72,7 +72,7 @@ def test_a_stopped_project_is_taken_over_with_all_its_data(site: Site) -> None:
     assert "office.inbox-dir would start without the data" in project.run(1, "deploy", "--file", elsewhere)
     assert not site.json("volume", "list")
 
-    assert "was undone" in project.run(1, "deploy", FILES="exit 1", RESTART="no")
+    assert "was rolled back" in project.run(1, "deploy", FILES="exit 1", RESTART="no")
     compose("start", "db")
     inside("db", f"{PSQL} 'insert into t values (0)'")
     compose("stop")

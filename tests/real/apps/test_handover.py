@@ -45,7 +45,7 @@ def test_a_database_is_renamed_replicated_split_and_rolled_back(tmp_path: Path) 
         check_rows(project, "store")
 
         file.write_text(renamed.replace("services:\n", BROKEN))
-        assert "release 2 was undone" in project.run(1, "deploy")
+        assert "release 2 was rolled back" in project.run(1, "deploy")
         check_rows(project, "store")
 
         file.write_text(renamed)

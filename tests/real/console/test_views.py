@@ -156,7 +156,7 @@ def test_graphs_and_earlier_trouble_say_that_events_are_missing(browser: Browser
     with open_tab(browser, f"{url}#/nothing") as tab:
         page = tab.page
         page.route("**/ui/v1/call", answer)
-        for view, title in (("", "Earlier trouble"), ("machines/m1", "Usage")):
+        for view, title in (("", "Earlier problems"), ("machines/m1", "Usage")):
             page.goto(f"{url}#/{view}")
             expect(page.locator("section").filter(has_text=title)).to_contain_text("Events may be missing")
         page.unroute_all(behavior="ignoreErrors")

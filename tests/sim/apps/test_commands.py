@@ -51,7 +51,7 @@ def test_two_applications_have_the_same_files_and_one_is_rolled_back(shell: Shel
     failed = shell.run("app", "deploy", shop)
     assert failed.exit_code == 1 and "shop-far.service: no machine can take it" in failed.stderr
     (shop / "far.service").write_text(DB + "[X-Fleet]\nConflicts=db.service\n")
-    assert "release 4 was undone, and shop has release 3" in shell.run("app", "deploy", shop).stderr
+    assert "release 4 was rolled back, and shop has release 3" in shell.run("app", "deploy", shop).stderr
     shell.ok("app", "logs", "shop", "far")
     assert "running" in shell.ok("app", "status", "shop")
     shell.ok("app", "logs", "shop", "web")
@@ -86,7 +86,7 @@ def test_progress_has_few_lines_and_names_the_canaries(shell: Shell, shop: Path)
     )
     (shop / "web@.service").write_text((shop / "web@.service").read_text().replace("serve 1", "serve 2"))
     assert "'argosy unit rollout shop-web@.service promote'" in shell.ok("app", "deploy", shop)
-    assert shell.ok("app", "rollback", "shop") == "release 2 of shop is undone\n"
+    assert shell.ok("app", "rollback", "shop") == "release 2 of shop is rolled back\n"
 
 
 @pytest.mark.thorough

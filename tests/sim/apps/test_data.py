@@ -171,7 +171,7 @@ def test_the_project_of_another_name_is_copied_only_on_request(shop: Author) -> 
 def test_a_failed_release_keeps_the_data_and_an_outdated_copy_is_refused(shop: Author) -> None:
     shop.write(db="rows:/data", web={"image": "r.example/app:missing"})
     shop.data["a2"]["shop_rows"] = b"rows"
-    assert "was undone" in shop.run(1, "deploy")
+    assert "was rolled back" in shop.run(1, "deploy")
     assert shop.data["a2"] == {"shop_rows": b"rows", "shop.rows": b"rows"}
     shop.write(db="rows:/data")
     shop.data["a2"]["shop_rows"] = b"more rows"
