@@ -103,7 +103,7 @@ def commands() -> Iterator[str]:
     yield "`argosy COMMAND --help` prints the same text. These options stand before the command:"
     yield from options(root)
     variables = [f"`{option.envvar}` sets `{option.opts[0]}`" for option in cli.params if option.envvar]
-    yield f"{'; '.join(variables)}. All commands have the same [exit statuses](../guides/operations.md#exit-statuses)."
+    yield f"{'; '.join(variables)}. All commands have the same [exit statuses](hosts.md#exit-statuses)."
     sections = {title: list(subcommands(root, names.split())) for title, names in SECTIONS.items()}
     links = {
         title: ", ".join(f"[{context.info_name}](#{anchor(context.command_path)})" for context in contexts)
@@ -139,7 +139,7 @@ def configuration() -> Iterator[str]:
     )
     yield (
         "In a variable, commas separate the items of a list and the `KEY=VALUE` pairs of a table. A host that\n"
-        "joins a cluster has [other defaults](../guides/operations.md#more-hosts) for `data-dir` and `transport`."
+        "joins a cluster has [other defaults](../start/install.md#more-hosts) for `data-dir` and `transport`."
     )
     defaults, rows = config.HostConfig(), []
     for setting in fields(config.HostConfig):

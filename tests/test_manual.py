@@ -67,3 +67,15 @@ def test_every_committed_benchmark_run_is_cited() -> None:
     listing = subprocess.run(["git", "ls-files", "bench/results"], cwd=ROOT, capture_output=True, text=True, check=True)
     cited = {path.stem for path, _ in links(ROOT / "docs" / "internals" / "performance.md")}
     assert not {Path(name).stem for name in listing.stdout.split()} - cited
+
+
+def test_the_index_has_every_page() -> None:
+    linked = {path.resolve() for path, _ in links(ROOT / "docs" / "README.md")}
+    assert not {page for page in (ROOT / "docs").glob("*/*.md") if page.parent.name != "decisions"} - linked
+
+
+@pytest.mark.parametrize("name", ["architecture.md", "deployment.md"])
+def test_the_source_files_that_a_page_names_exist(name: str) -> None:
+    text = (ROOT / "docs" / "internals" / name).read_text()
+    named = re.findall(r"`((?:actors|brain|cli|fleet|gateway|host|kernel|runners)/[\w/]+(?:\.py|/))`", text)
+    assert named and not [path for path in named if not (ROOT / path).exists()]

@@ -1,4 +1,4 @@
-"""Commands that the pages name in a sentence exist, with their options; ``tests/real/install/test_docs.py`` runs the blocks."""
+"""Commands that the pages name exist, with their options; ``tests/real/install/test_docs.py`` runs the ``console`` blocks."""
 
 from __future__ import annotations
 
@@ -36,6 +36,7 @@ def unknown(text: str) -> str:
 @pytest.mark.parametrize("page", [*PAGES, ROOT / "deploy" / "README.md"], ids=lambda page: str(page.relative_to(ROOT)))
 def test_commands_in_sentences_exist(page: Path) -> None:
     named = re.findall(r"`(argosy [^`]+)`", page.read_text())
+    named += re.findall(r"^    (argosy [^#\n]+)", page.read_text(), re.MULTILINE)
     wrong = {text: word for text in named if (word := unknown(" ".join(text.split())))}
     assert not wrong
 

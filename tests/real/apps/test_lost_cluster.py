@@ -20,7 +20,7 @@ from .stock_images import NGINX, REDIS
 _MISSING = missing()
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
-MANUAL = Path(__file__).parents[3] / "docs/guides/operations.md"
+MANUAL = Path(__file__).parents[3] / "docs/guides/recovery.md"
 QUEUE_IMAGE = replace(REDIS, name="queue:1", folders=("data", "spool"))
 QUEUE = "[Container]\nImage=localhost/queue:1\nVolume=jobs:/data\nExec=redis-server --appendonly yes\n"
 #: The runbook's words in capitals.
@@ -29,7 +29,7 @@ WORDS = {"APP": "tally", "VOLUME": "jobs", "TAG": "localhost/queue:1", "NAME": "
 
 def runbook() -> list[str]:
     """The commands of its table."""
-    section = MANUAL.read_text().partition("### Everything is lost")[2].partition("\n## ")[0]
+    section = MANUAL.read_text().partition("## Everything is lost")[2].partition("\n## ")[0]
     commands = re.findall(r"^\|.*?\| `(argosy (?:app|volume|image|access) [^`]+)`", section, re.MULTILINE)
     return [" ".join(WORDS.get(word, word) for word in command.split()) for command in commands]
 

@@ -17,6 +17,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from itertools import chain
 from pathlib import Path
 
 import pytest
@@ -50,8 +51,18 @@ ELSEWHERE = {
     'curl -H "Authorization: Bearer $ARGOSY_TOKEN"': "runs inside a unit: tests/real/security/test_unit_identity.py",
 }
 #: Pages that assume a local cluster.
-WITH_CLUSTER = {"certificates.md", "compatibility.md", "locks.md", "monitoring.md", "scheduling.md"}
-#: The page that `make test` runs; it has the README's commands, too.  `make test-all` runs all.
+WITH_CLUSTER = {
+    "certificates.md",
+    "ci.md",
+    "compatibility.md",
+    "locks.md",
+    "monitoring.md",
+    "scheduling.md",
+    "secrets.md",
+}
+#: Pages that go on with the cluster of install.md, in this order.
+RUNBOOKS = [ROOT / "docs" / "guides" / name for name in ("machines.md", "recovery.md")]
+#: The page that `make test` runs.  `make test-all` runs all.
 TOUR = ROOT / "docs" / "start" / "tour.md"
 #: The page whose commands ``test_wordpress.py`` runs, on the machines of the demo.
 TUTORIAL = ROOT / "docs" / "start" / "tutorial.md"
@@ -200,7 +211,7 @@ class Machines:
             else:
                 self.run(started)
             return
-        log = self.folder / f"{command.line}.log"
+        log = self.folder / f"{command.machine}-{command.line}.log"
         process = self.start(command.machine, command.text.replace("ID.SECRET.DIGEST", self.token), log)
         if command.stays_open:
             self.open.append(process)
@@ -259,7 +270,7 @@ def machines(tmp_path: Path) -> Iterator[Machines]:
     [
         pytest.param(page, marks=() if page == TOUR else pytest.mark.thorough)
         for page in PAGES
-        if page != TUTORIAL and commands(page)
+        if page not in (TUTORIAL, *RUNBOOKS) and not all(map(elsewhere, commands(page)))
     ],
     ids=lambda page: page.name,
 )
@@ -274,10 +285,12 @@ def test_every_command_of_a_page_works(machines: Machines, page: Path) -> None:
             pytest.skip(reason)
         machines.start_engine(READER)
     machines.save_files(page)
-    for command in commands(page):
-        if command.text.startswith("argosy machine add --bootstrap"):  # the next commands need a cluster
-            machines.run(Command(command.line, READER, "argosy up --machines 3 --detach"))
-        elif not elsewhere(command):
+    pages = [page, *RUNBOOKS] if page.name == "install.md" else [page]
+    for command in chain.from_iterable(map(commands, pages)):
+        if "snapshot save brain.snap" in command.text:  # the recovered cluster should have units
+            start = "argosy unit submit examples/hello/hello@.service && argosy unit start 'hello@{1..3}'"
+            machines.run(Command(0, "alpha", start))
+        if not elsewhere(command):
             machines.run(command)
 
 
