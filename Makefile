@@ -12,8 +12,15 @@ PIP := $(BIN)/python -m pip install -q --no-input --constraint constraints.txt
 # Tests that run beside each other: most of them wait.
 LANES ?= 6
 PYTEST := PYTHONHASHSEED=0 $(BIN)/python -m pytest
+MERGE_CHECK := promise or not thorough
+# Each test's result is written to build/TARGET.jsonl at once.  RESUME=1 leaves out those that have passed there.
+RESUME ?=
+SUITE = -n $(LANES) --dist loadgroup --results=$(CURDIR)/build/$@.jsonl $(if $(RESUME),--resume)
+AREA ?=
 SEEDS ?= 500
-FIRST_SEED ?= 0
+ifndef FIRST_SEED
+FIRST_SEED := $(shell date +%s)000
+endif
 SEED_RANGE = $(FIRST_SEED):$$(($(FIRST_SEED) + $(SEEDS)))
 INPUTS ?= 100000
 # Options of `python -m bench`, such as --goals or --quick.
@@ -35,7 +42,7 @@ export PIP_DISABLE_PIP_VERSION_CHECK := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: demo demo-update check test test-fast test-all test-compiled test-os fuzz soak bench bench-fleet wheel deb compiled \
-	container image lock reference pictures clean test-images debian-demo debian-test debian-qemu app-tools
+	test-area test-thorough durations container image lock reference pictures clean test-images debian-demo debian-test debian-qemu app-tools
 
 $(BIN)/python:
 	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "Argosy needs Python 3.11 or newer; set PYTHON=")'
@@ -55,6 +62,7 @@ $(INSTALLED_TEST): pyproject.toml constraints.txt | $(BIN)/python
 # In a new checkout, one process compiles the tests and what they import; otherwise every worker would.
 $(COLLECTED): $(INSTALLED_TEST)
 	@$(PYTEST) --collect-only >/dev/null || true
+	@$(BIN)/python -m compileall -q $(PACKAGES)
 	@touch $@
 
 # Debian packages: installed when missing and allowed; otherwise the demo says what it uses instead.
@@ -134,18 +142,31 @@ compiled: $(WHEEL)
 	$(MAKE) -C $(COMPILED) $(INSTALLED_TEST) PYTHON=$(SHIPPED_PYTHON)
 
 test: debian-test $(COLLECTED)
-	$(PYTEST) -n $(LANES) --dist loadgroup -m 'not thorough'
+	$(PYTEST) $(SUITE) -m '$(MERGE_CHECK)'
+
+test-area: debian-test $(COLLECTED)
+	@test -n "$(AREA)" || { echo "name a folder of tests, such as: make test-area AREA=ingress" >&2; exit 2; }
+	$(PYTEST) $(SUITE) --area=$(AREA)
 
 test-fast: $(INSTALLED_TEST)
 	$(PYTEST) -n 4 --dist worksteal -m 'not thorough' tests/brain tests/fleet tests/gateway tests/kernel tests/transport \
 		tests/actors tests/runners/units tests/runners/test_fence.py tests/interface tests/test_tidy.py tests/test_fuzz.py
 
-test-all: debian-test $(COLLECTED)
-	$(PYTEST) -n $(LANES) --dist loadgroup
-	$(MAKE) test-compiled
+# Every test once.  Those of `make test` have run uncompiled before each merge, so here they run compiled.
+test-all:
+	$(if $(RESUME),,rm -f build/test-thorough.jsonl build/test-compiled.jsonl)
+	$(MAKE) --keep-going -j1 test-thorough test-compiled
+
+test-thorough: debian-test $(COLLECTED)
+	$(PYTEST) $(SUITE) -m 'not ($(MERGE_CHECK))'
 
 test-compiled: debian-test compiled
-	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m pytest -n $(LANES) --dist loadgroup -m 'not thorough'
+	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m pytest --collect-only >/dev/null || true
+	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m pytest $(SUITE) -m '$(MERGE_CHECK)'
+
+# Take over the durations of the last runs: they order the tests, and make the slow ones `thorough`.
+durations: $(INSTALLED_TEST)
+	$(BIN)/python -m tests.suite.durations build/test-thorough.jsonl build/test.jsonl
 
 # The system image is built, and machines in QEMU boot it: three update it, and two connect their containers.
 test-os: debian-qemu $(INSTALLED_TEST)
@@ -162,6 +183,7 @@ fuzz: $(INSTALLED_TEST)
 	$(BIN)/python -m tests.fuzz.guided --inputs $(INPUTS)
 
 soak: compiled
+	cd $(COMPILED) && PYTHONHASHSEED=0 SOAK_FIRST_SEED=$(FIRST_SEED) .venv/bin/python -m pytest $(SUITE) -m soak tests/sim
 	cd $(COMPILED) && .venv/bin/python -m tests.sim.run --size 3 --seeds $(SEED_RANGE)
 	cd $(COMPILED) && .venv/bin/python -m tests.sim.run --size 5 --seeds $(SEED_RANGE)
 	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --size 3 --seeds $(SEED_RANGE)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import fcntl
 import subprocess
+import sys
 import tomllib
 from pathlib import Path
 
@@ -31,6 +33,23 @@ def unpack_previous(folder: Path, commit: str = PREVIOUS) -> Path:
         pytest.skip(f"the previous version needs the history (git fetch --unshallow): {done.stderr.decode().strip()}")
     folder.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", folder], input=done.stdout, check=True)
+    return folder
+
+
+def install_previous(folder: Path, commit: str = PREVIOUS) -> Path:
+    """Its source with byte code, which is made once: compiling would take each new host several seconds."""
+    kept = ROOT / ".cache" / "releases" / f"{commit}-{sys.implementation.cache_tag}"
+    kept.parent.mkdir(parents=True, exist_ok=True)
+    with kept.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not kept.exists():
+            new = unpack_previous(kept.with_suffix(".new"), commit)
+            subprocess.run(
+                [sys.executable, "-m", "compileall", "-q", "-x", "^./(tests|bench)/", "."], cwd=new, check=True
+            )
+            new.rename(kept)
+    folder.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["cp", "-aT", kept, folder], check=True)
     return folder
 
 

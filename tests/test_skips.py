@@ -12,6 +12,7 @@ from xml.etree import ElementTree
 import pytest
 
 from . import again
+from .suite import results
 from .test_tidy import ROOT
 
 SKIPPED_TESTS = """
@@ -106,12 +107,12 @@ def test_outside_ci_tests_may_skip(project: Path) -> None:
 
 @pytest.mark.parametrize("words", [["--continue-on-collection-errors"], ["-n", "1"]], ids=["alone", "xdist"])
 def test_in_ci_every_kind_of_skip_fails(project: Path, words: list[str]) -> None:
-    done, outcomes = run(project, *words, CI="true")
+    done, outcomes = run(project, *words, "--results=run.jsonl", CI="true")
     assert done.returncode == 1
     assert outcomes == dict.fromkeys(SKIPS, "failed") | OTHERS
     assert "no test may be skipped in CI: apt-get install something" in done.stdout
-    last_failed = again.failed_tests((project / again.LAST_FAILED.relative_to(ROOT)).read_text())
-    assert "tests/real/test_module.py" in last_failed, "a second run of the others would hide the skipped module"
+    recorded = results.read(project / "run.jsonl")
+    assert recorded["tests/real/test_module.py"].outcome == "failed", "a second run would hide the skipped module"
 
 
 def test_the_mark_excuses_no_skip_inside_the_booted_machine(project: Path) -> None:

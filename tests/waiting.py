@@ -23,6 +23,10 @@ LOOK_S, LOOK_S_MAX = 0.05, 0.25
 NOT_YET = (RemoteError, ClientTimeout, UnreachableError, OSError, HTTPException, ValueError)
 
 
+class Timeout(AssertionError):
+    """Something did not happen in time.  Unlike other failures, a busy machine may be the cause."""
+
+
 def wait_until(what: str, condition: Callable[[], T | None], seconds: float = PATIENCE_S, look_s: float = LOOK_S) -> T:
     """Look until the condition gives something true, and return that; fail after ``seconds``."""
     first = time.monotonic()
@@ -38,6 +42,6 @@ def wait_until(what: str, condition: Callable[[], T | None], seconds: float = PA
             last = error
         now = time.monotonic()
         if now - first > seconds:
-            raise AssertionError(f"{what}: not within {seconds:g} s; last seen: {last!r}")
+            raise Timeout(f"{what}: not within {seconds:g} s; last seen: {last!r}")
         looked = now - begun  # no more than half of the time is spent looking
         time.sleep(max(look_s, looked, min((now - first) / 10, LOOK_S_MAX)))

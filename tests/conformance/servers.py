@@ -259,20 +259,20 @@ class Pair:
         return iter((self.theirs, self.ours))
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def _ours(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     with running(etcd_under_test(), OUR_MEMBERS, tmp_path_factory.mktemp("ours")) as server:
         yield server
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def pair(_ours: Server, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     """etcd 3.4, one member, and ours, three."""
     with running(debian_program("etcd"), 1, tmp_path_factory.mktemp("theirs")) as theirs:
         yield Pair(theirs, _ours)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def pair_v3(_ours: Server, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     """The same with etcd 3.5."""
     with running(real_etcd.program("etcd"), 1, tmp_path_factory.mktemp("theirs")) as theirs:

@@ -20,8 +20,6 @@ from .lines import lines, with_indexes
 from .requests import FORM
 from .servers import Pair, Server
 
-#: On one worker: each would start both clusters.
-pytestmark = pytest.mark.xdist_group("recorded")
 #: ``METHOD TARGET [FIELD ...]``.
 REQUESTS = """
     GET /health

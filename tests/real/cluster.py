@@ -23,12 +23,12 @@ from typing import Any
 from urllib.parse import urlencode
 
 from cli.provision import local_cluster
-from cli.session import ClientSession
+from cli.session import TIMED_OUT, ClientSession
 from transport.client import ClientTimeout
 from transport.local import SOCKET_NAME, LocalConnection
 
 from ..answers import Answer
-from ..waiting import PATIENCE_S, wait_until
+from ..waiting import PATIENCE_S, Timeout, wait_until
 from .booted import is_booted
 
 _LISTENED = (local_cluster.HTTP, local_cluster.GRPC, local_cluster.TRANSPORT, local_cluster.DNS)
@@ -100,6 +100,14 @@ def run_argosy(
         timeout=seconds,
         check=False,
     )
+
+
+def output_of(done: subprocess.CompletedProcess[str]) -> str:
+    """The output of a command that must have succeeded."""
+    if done.returncode:
+        failure = Timeout if done.returncode == TIMED_OUT else AssertionError
+        raise failure(f"{' '.join(map(str, done.args))}: {done.returncode}: {done.stderr}{done.stdout}")
+    return done.stdout
 
 
 def request(
@@ -291,9 +299,7 @@ class Cluster:
 
     def ok(self, *args: str, seconds: float = 90.0) -> str:
         """Run a command that must succeed; its output."""
-        done = self.argosy(*args, seconds=seconds)
-        assert done.returncode == 0, f"argosy {' '.join(args)}: {done.returncode}: {done.stderr}{done.stdout}"
-        return done.stdout
+        return output_of(self.argosy(*args, seconds=seconds))
 
     def json(self, *args: str) -> Any:
         """What a command prints with ``--json``."""

@@ -14,7 +14,7 @@ from typing import Any, Self
 from cli.session import ClientSession
 
 from ..waiting import PATIENCE_S, wait_until
-from .cluster import argosy_command, environment, port_offset, processes_of, run_argosy
+from .cluster import argosy_command, environment, output_of, port_offset, processes_of, run_argosy
 
 #: Commands that print the answer to their verb.  Tests poll them, and a process for each poll would slow hosts down.
 _POLLED = {("cluster", "status"), ("machine", "list"), ("unit", "list")}
@@ -120,7 +120,7 @@ class Hosts:
 
     def _poll(self, *words: str) -> Any:
         """What a command prints with ``--json``; None if no host answers."""
-        if self.operator or words not in _POLLED:
+        if words not in _POLLED:
             done = self.argosy("--timeout", "5", *words, "--json")
             return json.loads(done.stdout) if done.returncode == 0 else None
         session = ClientSession(*self._where(), timeout=5.0)
@@ -134,9 +134,7 @@ class Hosts:
 
     def ok(self, *arguments: str) -> str:
         """Run a command that must succeed; its output."""
-        done = self.argosy(*arguments)
-        assert done.returncode == 0, f"argosy {' '.join(arguments)}: {done.stderr}{done.stdout}"
-        return done.stdout
+        return output_of(self.argosy(*arguments))
 
     def json(self, *arguments: str) -> Any:
         """What a command prints with ``--json``."""

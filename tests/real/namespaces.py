@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Any
 
 from cli.demo.lab import network as lab
 from cli.demo.lab.network import HUB, in_network, missing
@@ -54,6 +55,21 @@ class Apart(Hosts):
     def on_machine(self, number: int, *words: str) -> list[str]:
         return self.network.command(f"h{number}", *words)
 
+    @contextmanager
+    def as_operator(self) -> Iterator[None]:
+        """Meanwhile this thread, and those that it starts, are on the operator's machine."""
+        space = self.network.space("op")
+        link = self.folder / space / "ns" / "net"
+        link.parent.mkdir(parents=True, exist_ok=True)
+        with suppress(FileExistsError):
+            link.symlink_to(f"/run/netns/{space}")
+        with in_network(self.folder / space):
+            yield
+
+    def _poll(self, *words: str) -> Any:
+        with self.as_operator():
+            return super()._poll(*words)
+
     def cut_power(self, number: int) -> None:
         """The machine falls silent: no connection is reset, and its next kernel knows none of them."""
         self.network.unplug(f"h{number}")
@@ -81,9 +97,7 @@ def voters_apart(folder: Path) -> Iterator[Apart]:
     hosts = Apart(folder, network)
     try:
         network.open()
-        (folder / "ns").mkdir()
-        (folder / "ns" / "net").symlink_to(f"/run/netns/{network.space('op')}")
-        with in_network(folder):
+        with hosts.as_operator():
             hosts.found(voters=3)
             hosts.operator = ()
             yield hosts

@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import os
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 import pytest
 
 
-def few_of(seeds: Iterable[int], count: int) -> list[Any]:
-    """All of them as parameters: the first ``count`` always, the others in ``make test-all``."""
-    return [seed if at < count else pytest.param(seed, marks=pytest.mark.thorough) for at, seed in enumerate(seeds)]
+def few_of(seeds: Sequence[int], count: int, found: Iterable[int] = ()) -> list[Any]:
+    """``make test`` runs the first ``count``, and ``make test-all`` a quarter and those that have ``found`` a bug.
+
+    ``make soak`` runs the whole list, shifted by ``SOAK_FIRST_SEED``.
+    """
+    if first := os.environ.get("SOAK_FIRST_SEED"):
+        return [pytest.param(int(first) + seed, marks=pytest.mark.soak) for seed in seeds]
+    kept = dict.fromkeys([*seeds[: max(count + 1, len(seeds) // 4)], *found])
+    return [pytest.param(seed, marks=[pytest.mark.thorough] * (at >= count)) for at, seed in enumerate(kept)]

@@ -12,7 +12,7 @@ import pytest
 
 from fleet.version import VERSION
 
-from ...previous import unpack_previous
+from ...previous import install_previous
 from ...waiting import wait_until
 from ..cluster import argosy_command, environment
 from ..network.site import ENGINE, Site, missing, running_site
@@ -159,7 +159,7 @@ def test_postgres_outlives_a_partition_and_yields_to_a_restore(site: Site) -> No
 
 def test_a_container_of_the_release_before_keeps_its_data_through_the_upgrade(tmp_path: Path) -> None:
     with pytest.MonkeyPatch.context() as previous:
-        previous.setenv("PYTHONPATH", str(unpack_previous(tmp_path / "source", BEFORE_IMAGE_VOLUMES)))
+        previous.setenv("PYTHONPATH", str(install_previous(tmp_path / "source", BEFORE_IMAGE_VOLUMES)))
         with running_site(tmp_path, 1, 0) as site:
             equip(site, 1)
             cache = Project(site, "cache")

@@ -11,7 +11,7 @@ import pytest
 
 from runners.shim.log import open_log
 
-from ...previous import FORMAT_0_2, unpack_previous
+from ...previous import FORMAT_0_2, install_previous
 from ...waiting import wait_until
 from ..booted import ROOT, Booted
 from ..cluster import STAYS, Cluster, port_offset
@@ -138,7 +138,7 @@ def test_readers_are_notified_of_journal_rotation(machine: Cluster, tmp_path: Pa
 @pytest.mark.parametrize("which", ["not previous_version", "previous_version"])
 def test_the_tests_of_this_file_pass_where_systemd_runs_units(tmp_path: Path, which: str) -> None:
     """On two machines: systemd runs the units of one host only."""
-    previous = unpack_previous(tmp_path / "shared" / "previous", FORMAT_0_2)
+    previous = install_previous(tmp_path / "shared" / "previous", FORMAT_0_2)
     booted = Booted(tmp_path, previous.parent)
     options = ("-p", "no:cacheprovider", "--basetemp=/tmp/tests", "-m", there.name, "-k", which)
     command = (sys.executable, "-m", "pytest", *options, str(Path(__file__).relative_to(ROOT)))

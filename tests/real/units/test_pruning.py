@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from ...previous import unpack_previous
+from ...previous import install_previous
 from ..cluster import port_offset, run_argosy
 
 #: Version 0.2.0, the last that identifies a set by its name alone.
@@ -16,7 +16,7 @@ BY_NAME = "b95273d28566c889f650affd6a6794c41aa51f04"
 
 @pytest.mark.thorough
 def test_two_applications_in_one_set_survive_the_upgrade_and_a_rollback(tmp_path: Path) -> None:
-    old = {"PYTHONPATH": str(unpack_previous(tmp_path / "previous", BY_NAME))}
+    old = {"PYTHONPATH": str(install_previous(tmp_path / "previous", BY_NAME))}
     place = ("--dir", str(tmp_path / "cluster"))
 
     def run(*words: str, status: int = 0, **version: str) -> str:

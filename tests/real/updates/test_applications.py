@@ -11,7 +11,7 @@ import pytest
 
 from fleet.version import VERSION
 
-from ...previous import FORMAT_0_2, PREVIOUS, unpack_previous, version_of
+from ...previous import FORMAT_0_2, PREVIOUS, install_previous, version_of
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, alive, port_offset, run_argosy, running, signal_process
 from ..membership.test_repair import host
@@ -73,7 +73,7 @@ def test_a_snapshot_restores_all_releases(cluster: Cluster, tmp_path: Path) -> N
 
 
 def test_hosts_of_earlier_versions_start_and_damage_nothing(cluster: Cluster) -> None:
-    previous, older = (unpack_previous(cluster.home / commit, commit) for commit in (PREVIOUS, FORMAT_0_2))
+    previous, older = (install_previous(cluster.home / commit, commit) for commit in (PREVIOUS, FORMAT_0_2))
     watcher = int((cluster.dir / "up.pid").read_text())  # only the test restarts the host
     signal_process(watcher, signal.SIGKILL)
     # `local boot` of the previous version takes a zombie for the watcher

@@ -13,7 +13,7 @@ import pytest
 from cli.session import ClientSession
 from fleet.version import VERSION
 
-from ...previous import FORMAT_0_1, FORMAT_0_2, LAST_OF_0_1, PREVIOUS, UNTYPED, unpack_previous, version_of
+from ...previous import FORMAT_0_1, FORMAT_0_2, LAST_OF_0_1, PREVIOUS, UNTYPED, install_previous, version_of
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, alive, port_offset, run_argosy, signal_process
 
@@ -45,7 +45,7 @@ class MixedCluster(Cluster):
 
     def __init__(self, folder: Path, offset: int, commit: str) -> None:
         super().__init__(folder, offset, machines=4)
-        self.previous = unpack_previous(folder / "previous", commit)
+        self.previous = install_previous(folder / "previous", commit)
         self.upgraded: set[str] = set()
 
     def by_previous(self, *words: str) -> str:

@@ -19,4 +19,3 @@ def test_only_survivors_of_a_slow_collection_are_frozen(seconds: float, is_visit
         assert any(found is survivor for found in gc.get_objects()) == is_visited
     finally:
         gc.callbacks.remove(freezer)
-        gc.unfreeze()

@@ -14,8 +14,6 @@ from ..stage import Stage
 from .shop import MIGRATE, Shop, files, service
 from .shop import WEB as WEB_FILE
 
-pytestmark = pytest.mark.thorough
-
 DB, WEB = "shop-db.service", "shop-web@.service"
 COMMANDS: dict[str, tuple[str, dict[str, Any]]] = {
     "rollback": ("unit.rollback", {"unit": WEB}),

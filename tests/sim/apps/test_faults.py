@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-
 import pytest
 
 from fleet.apps.records import APPS
@@ -12,11 +10,10 @@ from fleet.unitfile.dialect import unmarked
 from kernel.sim import World
 
 from ..fleet import _disturb, _heal, faults_of
+from ..seeds import few_of
 from ..stage import Stage
 from .shop import MIGRATE, Shop, arguments, container, service
 
-#: ``RELEASE_SEEDS=FIRST:END`` in the environment chooses other seeds.
-SEEDS = range(*map(int, os.environ.get("RELEASE_SEEDS", "1:16").split(":")))
 AFTER = "[Unit]\nRequires=shop-migrate.service\nAfter=shop-migrate.service shop-db.service\n"
 #: The files that may get a version that fails, in turn.
 BREAKS = ("", "migrate", "", "web@", "", "db", "", "cache")
@@ -55,7 +52,7 @@ def disturb(shop: Shop) -> None:
         leaders[0].host.system.find(world.random.choice(("releases", "rollouts", "scheduler"))).kill()
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in SEEDS)])
+@pytest.mark.parametrize("seed", few_of(range(16), 1))
 def test_a_release_is_all_or_nothing(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Faults last for as long as the release does, and so they also hit its return.  No client follows it."""
     with World(seed, faults_of(seed)) as world:

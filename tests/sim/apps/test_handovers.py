@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Iterator
 from random import Random
@@ -15,12 +14,11 @@ from brain import commands
 from fleet.records import MACHINES, MachineRecord, key_of
 from kernel.sim import Faults, World
 
+from ..seeds import few_of
 from ..stage import Stage
 from .shop import MIGRATE, Shop, arguments
 from .writers import KINDS, Service, Services, Writers
 
-#: ``HANDOVER_SEEDS=FIRST:END`` in the environment chooses other seeds.
-SEEDS = range(*map(int, os.environ.get("HANDOVER_SEEDS", "1:10").split(":")))
 #: A reversed dependency, a rollback that halted a rollout again and again, and a host that restarts during a stop.
 REGRESSIONS = (18, 21, 45)
 A, B = Service("a"), Service("b")
@@ -248,9 +246,7 @@ def edited(services: Services, draw: Random, version: str) -> dict[str, Service]
     return new | {one: new[one]._replace(version=version)}
 
 
-@pytest.mark.parametrize(
-    "seed", [0, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in sorted({*SEEDS, *REGRESSIONS}))]
-)
+@pytest.mark.parametrize("seed", few_of(range(10), 1, REGRESSIONS))
 def test_random_edits_never_add_a_writer_and_good_ones_go_live(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Releases fail, are canceled, and are repaired while they roll back; in odd seeds, hosts restart meanwhile."""
     with World(seed, Faults()) as world:

@@ -46,7 +46,6 @@ def deploy(yard: Yard, application: str, files: dict[str, str], *words: str) -> 
     return done.output if done.exit_code else ""
 
 
-@pytest.mark.thorough
 def test_an_operator_gets_no_instance_of_a_template_that_is_not_its_own(yard: Yard) -> None:
     """The next rollout of the template would give that instance the template's file, and so its secrets."""
     assert not deploy(yard, "shop", {"admin-web@.service": PROCESS + "Replicas=1\n"})
@@ -76,7 +75,6 @@ def test_an_operator_changes_no_secret_that_root_or_another_unit_reads(yard: Yar
     assert not deploy(yard, "shop", files | {"secrets/own": "two"})
 
 
-@pytest.mark.thorough
 def test_an_operator_changes_neither_the_tag_nor_the_volume_of_a_privileged_container(yard: Yard) -> None:
     yard.push("localhost/shop/probe", noise(1, 100))
     files = {"probe.container": CONTAINER.format("localhost/shop/probe") + "Privileged=yes\nVolume=scripts:/bin\n"}
@@ -91,7 +89,6 @@ def test_an_operator_changes_neither_the_tag_nor_the_volume_of_a_privileged_cont
     assert not deploy(yard, "shop", files | {"web.container": reader})
 
 
-@pytest.mark.thorough
 def test_no_line_of_an_operator_entitles_it_to_the_images_of_another_application(yard: Yard) -> None:
     digest = yard.push("localhost/blog/web", noise(1, 100))["digest"]
     yard.store_unit("web", "web:1")

@@ -17,8 +17,6 @@ from ..ingress.edge import SimProxy, add_proxies
 from ..stage import Stage
 from .shop import MIGRATE, Shop, arguments, container, service
 
-pytestmark = pytest.mark.thorough
-
 #: A service that is restarted for ever, as those of Compose files are.
 LOOPS = "[Unit]\nStartLimitIntervalSec=0\n"
 GLOBAL = "[X-Fleet]\nGlobal=yes\n"

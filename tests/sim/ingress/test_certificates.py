@@ -22,6 +22,7 @@ from kernel.sim import Faults, World
 from ... import pki
 from ..acme import add_issuers
 from ..fleet import Fleet, FleetMachine
+from ..seeds import few_of
 from ..stage import Stage
 from .edge import add_proxies
 
@@ -242,7 +243,7 @@ def test_the_next_leader_finishes_an_order(method: str, count: int, is_cut_off: 
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", few_of(range(12), 0))
 def test_no_certificate_is_issued_twice_whenever_leaders_are_lost(seed: int) -> None:
     with scene(size=3, seed=seed) as s:
         hosts = [f"shop{number}.test" for number in range(30)]

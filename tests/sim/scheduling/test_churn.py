@@ -31,9 +31,9 @@ def _equip(fleet: Fleet) -> None:
 @pytest.fixture(autouse=True)
 def _without_collector() -> Iterator[None]:
     gc.disable()
+    gc.collect()
     gc.freeze()
     yield
-    gc.unfreeze()
     gc.enable()
 
 

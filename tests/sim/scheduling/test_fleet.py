@@ -29,7 +29,7 @@ FOUND = {
 }
 
 
-@pytest.mark.parametrize("seed", few_of(sorted({*FOUND, *range(2, 24)}), 2))
+@pytest.mark.parametrize("seed", few_of(range(24), 2, FOUND))
 def test_no_unit_ever_has_two_copies_and_all_run_in_the_end(seed: int) -> None:
     """Three machines under crashes, pauses, partitions and operators; see ``fleet.play``."""
     outcome = play(seed)

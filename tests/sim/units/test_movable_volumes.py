@@ -14,6 +14,7 @@ from kernel.sim import Faults, World
 
 from ..fleet import Fleet
 from ..notify.test_notifier import Scene
+from ..seeds import few_of
 from ..stage import Stage
 from .test_shutdown import shut_down
 from .test_volume_operations import fail_in
@@ -271,7 +272,7 @@ def test_without_an_engine_on_a_voter_an_agent_pulls_the_image() -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", few_of(range(12), 0))
 def test_drains_and_power_cuts_neither_delete_nor_revive_data(seed: int) -> None:
     """Each start finds the latest data or none, and in the end every row is in a listed volume."""
     with World(seed, Faults()) as world:

@@ -1,0 +1,52 @@
+"""The real tests that ``make test`` runs whatever they cost, and whatever their marks say.
+
+Tests are named from ``tests/``.  A name without parameters stands for all of them.
+"""
+
+from __future__ import annotations
+
+_PROJECTS = "real/apps/test_projects.py::test_"
+_COMPOSE = f"{_PROJECTS}services_wait_for_each_other_across_machines"
+_DEMO = "real/install/test_demo.py::test_the_demo_runs"
+
+#: The README's words, and their proof.
+CLAIMS = {
+    "runs a fleet of Linux machines as one": _DEMO,
+    "You deploy a Compose file": _COMPOSE,
+    "systemd unit files": "real/systemd/test_systemd_units.py::test_the_tests_of_this_file_pass_where_systemd_runs_units",
+    "it decides which machine runs each service": _COMPOSE,
+    "keeps it running": "real/faults/test_kill.py::test_units_outlive_their_host_process",
+    "moves it when a machine fails": "real/faults/test_power.py::test_power_cut[leader]",
+    "released and rolled back as a whole": f"{_PROJECTS}a_failed_service_takes_the_others_back_with_it",
+    "its images need no registry": f"{_PROJECTS}built_images_reach_the_machines_and_a_rollback_needs_no_client",
+    "find each other by name over a private network": _COMPOSE,
+    "the world reaches them by HTTPS": _COMPOSE,
+    "a replicated key-value store": "real/faults/test_kill.py::test_leader_is_killed_while_a_client_writes",
+    "etcd's v2": "conformance/test_recorded_requests.py::test_recorded_requests_are_answered_alike",
+    "v3 APIs": "conformance/test_etcdctl3.py::test_etcdctl3_cannot_tell_us_from_etcd[put and get]",
+    "machines can update themselves, one reboot at a time": (
+        "real/install/test_demo.py::test_machines_update_themselves_and_roll_back_a_broken_version"
+    ),
+    "shows a service that survives failures": _DEMO,
+    "argosy machine add --bootstrap": (
+        "real/install/test_debian_package.py::test_three_commands_lead_from_fresh_machines_to_a_service"
+    ),
+    "shows what is wrong, why, and what fixes it": "real/console/test_incidents.py::test_a_release_whose_migration_fails",
+}
+#: What the rest of the manual promises.
+GUARANTEES = {
+    "no unit runs twice in a partition": (
+        "real/faults/test_partitions.py::test_units_move_and_none_runs_twice[the leader, cut off]"
+    ),
+    "the previous release is upgraded while it runs": (
+        "real/updates/test_upgrade.py::test_a_cluster_of_an_earlier_version_is_upgraded_machine_by_machine[previous]"
+    ),
+    "acknowledged writes survive a crash of all hosts": "real/faults/test_faults.py::test_all_are_killed_at_once_under_load",
+    "a snapshot restores the cluster": "real/membership/test_repair.py::test_a_snapshot_is_saved_and_restored_elsewhere",
+    "a backup restores a volume": "real/units/test_volumes.py::test_a_volume_is_backed_up_and_restored",
+    "secrets are encrypted on disk": "real/security/test_secrets.py::test_no_file_of_a_machine_holds_a_secret_in_plain_text",
+    "etcd can keep the log": "real/external_store/test_external_store.py::test_units_outlive_a_loss_of_etcd",
+    "the tour works": "real/install/test_docs.py::test_every_command_of_a_page_works[tour.md]",
+    "actors are Pykka actors": "kernel/test_pykka_suite.py::test_pykkas_suite_passes_on_both_runtimes",
+}
+PROOFS = frozenset(f"tests/{name}" for name in (*CLAIMS.values(), *GUARANTEES.values()))

@@ -1,0 +1,87 @@
+"""The record of a run, and what is decided from it."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from .. import again
+from .results import COMPLETE, Result, read
+
+TESTS = """
+import pathlib, subprocess, sys, pytest
+from tests.waiting import wait_until
+
+def late():
+    wait_until("the file", pathlib.Path("mended").exists, 0)
+
+@pytest.fixture
+def leaks():
+    yield
+    assert pathlib.Path("mended").exists()
+
+def test_works():
+    pathlib.Path("once").touch(exist_ok=False)
+    subprocess.run([sys.executable, "-c", "import time\\nwhile time.process_time() < 0.2: pass"])
+
+def test_late():
+    late()
+
+def test_late_and_leaks(leaks):
+    late()
+
+def test_wrong_and_late():
+    try:
+        assert pathlib.Path("mended").exists(), "two copies"
+    finally:
+        late()
+"""
+FILE = "tests/real/test_it.py"
+
+
+@pytest.fixture(autouse=True)
+def _project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path(FILE).parent.mkdir(parents=True)
+    Path(FILE).write_text(TESTS)
+    monkeypatch.setenv("PYTHONPATH", str(again.ROOT))
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    monkeypatch.setenv("PYTEST_ADDOPTS", "-p tests.conftest -p xdist.plugin --rootdir=.")
+
+
+def run(status: int, *words: str) -> dict[str, Result]:
+    command = [sys.executable, "-P", "-m", "pytest", "--results=run.jsonl", *words]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == status, done.stdout + done.stderr
+    return {name.removeprefix(f"{FILE}::test_"): result for name, result in read(Path("run.jsonl")).items()}
+
+
+def test_a_run_records_outcomes_failures_and_the_cpu_time_of_children() -> None:
+    found = run(1, "-n1")
+    assert {name: result.outcome for name, result in found.items()} == {
+        "works": "passed",
+        "late": "timeout",
+        "late_and_leaks": "failed",
+        "wrong_and_late": "failed",
+        COMPLETE: "passed",
+    }
+    assert min(found["works"].cpu_s, found["works"].wall_s) > 0.15
+    assert "two copies" in found["wrong_and_late"].failure
+
+
+@pytest.mark.thorough
+def test_an_interrupted_run_goes_on_with_the_tests_that_have_not_passed() -> None:
+    assert list(run(1, "--exitfirst")) == ["works", "late"]
+    Path("mended").touch()
+    for _ in range(2):
+        assert [result.outcome for result in run(0, "--resume", "-n1").values()] == ["passed"] * 5
+
+
+def test_a_timeout_is_repeated_and_named(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    run(1, f"{FILE}::test_late")
+    Path("mended").touch()
+    assert again.main(tmp_path / "run.jsonl", tmp_path) == 0
+    assert capfd.readouterr().out.endswith(f"fix next:\n  {FILE}::test_late\n")

@@ -1,0 +1,62 @@
+"""``make test`` proves the README, and measurements decide what else it runs."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from ..again import ROOT
+from ..sim.seeds import few_of
+from . import durations
+from .promises import CLAIMS, PROOFS
+from .results import Result
+from .selection import REAL, is_in_area, is_slow, names_of
+
+
+def test_every_clause_of_the_introduction_has_a_real_test() -> None:
+    readme = (ROOT / "README.md").read_text()
+    introduction = " ".join(readme.partition("\n## ")[0].split())
+    clauses = re.split(r"[.;] |, and ", introduction)
+    assert [clause for clause in clauses if not any(claim in clause for claim in CLAIMS)] == []
+    assert [claim for claim in CLAIMS if claim not in " ".join(readme.split())] == []
+    assert [name for name in CLAIMS.values() if not f"tests/{name}".startswith(REAL)] == []
+
+
+def test_make_test_runs_the_proof_of_every_promise() -> None:
+    (marks,) = re.findall(r"^MERGE_CHECK := (.*)", (ROOT / "Makefile").read_text(), re.MULTILINE)
+    files = {name.partition("::")[0] for name in PROOFS}
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-m", marks, *sorted(files)]
+    chosen = subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
+    assert PROOFS.difference(*map(names_of, chosen)) == set()
+
+
+def test_a_test_is_slow_by_its_own_cpu_time_in_a_run_that_it_passed(tmp_path: Path) -> None:
+    found = [
+        Result("tests/test_fuzz.py::computes", "passed", 9, 9),
+        Result("tests/test_fuzz.py::waits", "passed", 60, 1),
+        Result("tests/test_fuzz.py::starts_the_cluster", "passed", 9, 9, shared_cpu_s=8),
+        Result("tests/test_fuzz.py::hangs", "timeout", 150, 9),
+        Result("tests/test_tidy.py::reads_all_files", "passed", 9, 9),
+    ]
+    record, table = tmp_path / "record", tmp_path / "table"
+    record.write_bytes(msgspec.json.Encoder().encode_lines(found) + b'{"test": "cut sh')
+    table.touch()
+    durations.update([record], table)
+    assert [one for one in found if is_slow(one.test, durations.read(table))] == found[:1]
+
+
+def test_an_area_is_a_folder_or_a_word_in_the_name_of_a_file() -> None:
+    assert is_in_area("tests/runners/volumes/test_copy.py::test_it", "volumes")
+    assert is_in_area("tests/sim/units/test_volume_operations.py::test_it", "volumes")
+    assert not is_in_area("tests/sim/units/test_timers.py::test_it[a/volumes/b]", "volumes")
+
+
+def test_seeds_that_found_a_bug_stay_and_a_soak_takes_new_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert [one.values[0] for one in few_of(range(16), 1, found=[2, 99])] == [0, 1, 2, 3, 99]
+    monkeypatch.setenv("SOAK_FIRST_SEED", "500")
+    assert [one.values[0] for one in few_of(range(16), 1)] == list(range(500, 516))
