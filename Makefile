@@ -1,7 +1,7 @@
 # `make demo` shows what Argosy does, `make test` proves it.  CONTRIBUTING.md explains the other targets.
 
 PYTHON ?= python3
-PACKAGES := actors brain cli fleet gateway host kernel metrics runners transport
+PACKAGES := actors argosy brain cli fleet gateway host kernel metrics runners transport
 VENV := .venv
 BIN := $(CURDIR)/$(VENV)/bin
 INSTALLED := $(VENV)/.installed

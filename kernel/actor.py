@@ -15,10 +15,10 @@ from typing import Any, ClassVar, TypeVar
 
 import pykka
 from pykka import messages
-from pykka.messages import _ActorStop as ActorStop
 
 from metrics.sample import Sample
 
+from ._pykka import ActorStop
 from .dispatch import default_dispatcher
 from .future import Future
 from .mailbox import Killed, Mailbox, MailboxFullError, Promise

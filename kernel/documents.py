@@ -7,14 +7,14 @@ from __future__ import annotations
 
 import re
 import tomllib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, TypeAlias
 
 #: What a document consists of.
 Value: TypeAlias = "bool | str | Sequence[Value] | Mapping[str, Value]"
 
-#: Keys that need no quotes in TOML and YAML; YAML would read some words as booleans or null.
-_BARE_KEY = re.compile(r"(?!(?i:y|n|yes|no|on|off|true|false|null)$)[A-Za-z][A-Za-z0-9_-]*")
+#: Keys that need no quotes in TOML.
+_BARE_KEY = re.compile(r"[A-Za-z][A-Za-z0-9_-]*")
 
 
 def load_toml(text: str) -> dict[str, Any]:
@@ -39,29 +39,28 @@ def dump_toml(document: Mapping[str, Value]) -> str:
 
 
 def dump_yaml(document: Mapping[str, Value]) -> str:
-    """A YAML document, in block style; lists within lists take one line each."""
-    return "".join(f"{line}\n" for line in _yaml_lines(document))
+    """A YAML document in block style, with lines of text as they are."""
+    import yaml  # slow to import, and every command reads TOML
+
+    class Dumper(yaml.SafeDumper):
+        def represent_text(self, text: str) -> object:
+            return self.represent_scalar("tag:yaml.org,2002:str", text, "|" if _is_block(text) else None)
+
+    Dumper.add_representer(str, Dumper.represent_text)
+    Dumper.add_multi_representer(object, lambda dumper, value: dumper.represent_data(_builtin(value)))
+    return str(yaml.dump(document, Dumper=Dumper, sort_keys=False, width=float("inf")))
+
+
+def _builtin(value: Sequence[Value] | Mapping[str, Value]) -> Value:
+    if isinstance(value, str):
+        return str(value)
+    return dict(value) if isinstance(value, Mapping) else list(value)
 
 
 def _toml_pair(key: str, value: Value) -> str:
     if isinstance(value, str) and _is_block(value) and '"' not in value and "\\" not in value:
         return f'{_key(key)} = """\n{value}"""'
-    return f"{_key(key)} = {_inline(value, ' = ')}"
-
-
-def _yaml_lines(mapping: Mapping[str, Value]) -> Iterator[str]:
-    for key, value in mapping.items():
-        if isinstance(value, str) and _is_block(value):
-            yield f"{_key(key)}: |"
-            yield from (f"  {line}" if line else "" for line in value.splitlines())
-        elif isinstance(value, Sequence) and not isinstance(value, str) and value:
-            yield f"{_key(key)}:"
-            for item in value:
-                first, *rest = _yaml_lines(item) if isinstance(item, Mapping) and item else [_inline(item, ": ")]
-                yield f"- {first}"
-                yield from (f"  {line}" if line else "" for line in rest)
-        else:
-            yield f"{_key(key)}: {_inline(value, ': ')}"
+    return f"{_key(key)} = {_inline(value)}"
 
 
 def _is_block(text: str) -> bool:
@@ -70,16 +69,16 @@ def _is_block(text: str) -> bool:
     return has_plain_ends and text.replace("\n", "").isprintable()
 
 
-def _inline(value: Value, separator: str) -> str:
-    """A value on one line.  TOML and YAML differ only in the ``separator`` between a key and its value."""
+def _inline(value: Value) -> str:
+    """A value of TOML on one line."""
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, str):
         return '"' + "".join(c if c.isprintable() and c not in '"\\' else f"\\U{ord(c):08x}" for c in value) + '"'
     if isinstance(value, Mapping):
-        return "{" + ", ".join(_key(key) + separator + _inline(item, separator) for key, item in value.items()) + "}"
-    return "[" + ", ".join(_inline(item, separator) for item in value) + "]"
+        return "{" + ", ".join(_key(key) + " = " + _inline(item) for key, item in value.items()) + "}"
+    return "[" + ", ".join(_inline(item) for item in value) + "]"
 
 
 def _key(key: str) -> str:
-    return key if _BARE_KEY.fullmatch(key) else _inline(key, "")
+    return key if _BARE_KEY.fullmatch(key) else _inline(key)

@@ -15,12 +15,12 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 import pykka
-from pykka._future import _Unset  # pyright: ignore[reportPrivateUsage]
 
+from ._pykka import _Unset
 from .current import current, forbid_blocking
 
 if TYPE_CHECKING:
-    from pykka._types import OptExcInfo
+    from ._pykka import OptExcInfo
 
 T = TypeVar("T")
 

@@ -13,9 +13,8 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from pykka import ActorDeadError
-from pykka._envelope import Envelope
-from pykka.messages import _ActorStop
 
+from ._pykka import ActorStop, Envelope
 from .dispatch import Dispatcher, Turn
 from .task import Asked
 
@@ -43,7 +42,7 @@ lock = threading.Lock()
 
 
 def _is_stop(item: Any) -> bool:
-    return isinstance(item.message if type(item) is Envelope else item, _ActorStop)
+    return isinstance(item.message if type(item) is Envelope else item, ActorStop)
 
 
 class Inbox:
@@ -206,7 +205,7 @@ class Inbox:
     def _bury(self, item: Any, why: str) -> None:
         asker = self.asker(item)
         if asker is not None:
-            if isinstance(item.message, _ActorStop):
+            if isinstance(item.message, ActorStop):
                 asker.set(None)
                 return
             error: Exception = ActorDeadError(f"{self.ref or self.path} stopped before handling the message")

@@ -12,10 +12,10 @@ from collections.abc import Coroutine
 from typing import Any, Final, Protocol
 
 from pykka import ActorDeadError, ActorRegistry
-from pykka._envelope import Envelope
 
 from kernel.errors import ArgosyError
 
+from ._pykka import Envelope
 from .dispatch import Turn
 from .inbox import Inbox, MailboxFullError, lock
 from .messages import Terminated

@@ -6,8 +6,8 @@ from typing import Any
 
 import pykka
 from pykka import ActorDeadError
-from pykka._envelope import Envelope
 
+from ._pykka import Envelope
 from .address import Address
 from .future import Future
 from .mailbox import Killed, Mailbox

@@ -201,7 +201,8 @@ class Launcher:
             environment["PYTHONPYCACHEPREFIX"] = str(self.folder / "pycache" / slot)  # an image stays as it was signed
             environment["ARGOSY_RELEASE"] = record.image(slot).version
         began = time.monotonic()
-        self._child = subprocess.Popen([sys.executable, "-m", "cli.main", *self.arguments], env=environment, cwd="/")
+        program = "cli.main" if slot else "argosy"  # an image before 0.4.0 has only the former
+        self._child = subprocess.Popen([sys.executable, "-P", "-m", program, *self.arguments], env=environment, cwd="/")
         while True:
             try:
                 return self._child.wait(1.0)

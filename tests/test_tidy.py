@@ -27,6 +27,7 @@ PACKAGES: dict[str, set[str]] = {
     "actors": {"brain", "fleet", "runners", "transport", "kernel", "metrics"},
     "gateway": {"actors", "brain", "fleet", "runners", "transport", "kernel", "metrics"},
     "host": {"gateway", "actors", "brain", "fleet", "runners", "transport", "kernel", "metrics"},
+    "argosy": {"cli", "actors", "runners", "transport", "kernel"},
     "cli": {"host", "gateway", "actors", "brain", "fleet", "runners", "transport", "kernel", "metrics"},
 }
 OUTSIDE = {"time", "random", "socket", "os", "threading", "asyncio", "subprocess", "secrets", "uuid"}

@@ -6,7 +6,6 @@ import os
 import re
 import shutil
 import subprocess
-import textwrap
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -22,6 +21,7 @@ from fleet.compose.translation import translate
 from fleet.deploy.pruning import digest
 from fleet.unitfile.names import FILE_SUFFIXES
 
+from .compose_yaml import to_json
 from .disk import LocalDisk
 
 #: The files that Compose looks for in a folder, in its order.
@@ -62,7 +62,6 @@ class _Document(msgspec.Struct):
     services: dict[str, _Service] = {}
     secrets: dict[str, _Content] = {}
     configs: dict[str, _Content] = {}
-    written: _Document | None = msgspec.field(default=None, name="x-written")
 
 
 def compose_file(path: Path) -> Path | None:
@@ -163,18 +162,20 @@ def _active_profiles(config: bytes) -> set[str]:
 def _left_out(program: _Program, config: bytes, written: bytes) -> tuple[dict[str, _Service], dict[str, str]]:
     """What Compose's JSON lacks: the services as they are written, and the variables of secrets and configs.
 
-    Its YAML has the extensions of services.  It prints a project's own extensions in both formats, so it converts
-    that YAML as one; and it gives a variable without a value the one from the environment or ``.env``.
+    Its YAML has the extensions of services.  It gives a variable without a value the one from the environment or
+    ``.env``.
     """
     document = program.decode(config)
     names = {one.environment for one in (*document.secrets.values(), *document.configs.values())} - {""}
+    as_written = program.decode(written, is_yaml=True).services
+    if not names:
+        return as_written, {}
     services = msgspec.json.encode({"values": {"image": "none", "environment": sorted(names)}}).decode()
-    nested = textwrap.indent(written.decode(), "  ", lambda _: True)
-    question = f"name: values\nservices: {services}\nx-written:\n{nested}".encode()
+    question = f"name: values\nservices: {services}\n".encode()
     options = ["--file", "-", "--project-directory", str(program.directory)]
     answer = program.decode(program.config(options, ["--format", "json"], question)[0])
     values = answer.services["values"].environment
-    return (answer.written or _Document()).services, {key: value for key, value in values.items() if value is not None}
+    return as_written, {key: value for key, value in values.items() if value is not None}
 
 
 def find_program() -> list[str]:
@@ -235,11 +236,11 @@ class _Program:
             raise ProjectError(f"{self._file}: Docker Compose refuses it: {reason}{remedy}")
         return done.stdout, sorted(said)
 
-    def decode(self, output: bytes) -> _Document:
-        """Read its output in JSON."""
+    def decode(self, output: bytes, is_yaml: bool = False) -> _Document:
+        """Read its output."""
         try:
-            return msgspec.json.decode(unescaped(output), type=_Document)
-        except msgspec.DecodeError as error:
+            return msgspec.json.decode(unescaped(to_json(output) if is_yaml else output), type=_Document)
+        except (msgspec.DecodeError, ValueError) as error:
             raise ProjectError(f"{self._file}: the output of 'docker compose config' is unexpected: {error}") from None
 
 

@@ -24,7 +24,7 @@ from .stage import MACHINES, STEP_S, DemoFailed, Stage, play
 from .traffic import Traffic
 
 #: What an image of this program holds.
-PACKAGES = ("actors", "brain", "cli", "fleet", "gateway", "host", "kernel", "metrics", "runners", "transport")
+PACKAGES = ("actors", "argosy", "brain", "cli", "fleet", "gateway", "host", "kernel", "metrics", "runners", "transport")
 #: The versions that are rolled out; they must differ from the installed one.
 NEW, BROKEN = "demo-1", "demo-2-broken"
 #: Below the cluster's folder: their images and files, and the key that signs them.
@@ -79,7 +79,7 @@ def _play(stage: Stage, session: ClientSession, folder: Path) -> None:
 
 def _argosy(folder: Path, *arguments: str) -> str:
     done = subprocess.run(
-        [sys.executable, "-P", "-m", "cli.main", "--context", str(folder / "context.toml"), "release", *arguments],
+        [sys.executable, "-P", "-m", "argosy", "--context", str(folder / "context.toml"), "release", *arguments],
         capture_output=True,
         text=True,
         env=local_cluster._clean_environment(),

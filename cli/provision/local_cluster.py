@@ -175,7 +175,7 @@ def host_pid(home: Path) -> int:
 def launch(home: Path) -> subprocess.Popen[bytes]:
     """Start a host process; it logs to ``host.log``.  One with slots is started by their launcher."""
     start = ["start", "--config", str(home / "host.toml")]
-    program, more = ["-m", "cli.main"], {}
+    program, more = ["-P", "-m", "cli.main"], {}
     if (home / "slots").is_dir():
         program, more = [launcher.__file__, str(home)], {DIRECTORY_VARIABLE: str(home)}
     with open(home / "host.log", "ab") as log:
@@ -337,7 +337,7 @@ def _signal(pid: int, number: int) -> None:
 def detach_watcher(cluster_dir: Path) -> None:
     """Start the supervisor of a local cluster in the background."""
     subprocess.Popen(
-        [sys.executable, "-m", "cli.main", "local", "watch", "--dir", str(cluster_dir)],
+        [sys.executable, "-P", "-m", "cli.main", "local", "watch", "--dir", str(cluster_dir)],
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         start_new_session=True,

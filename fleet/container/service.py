@@ -17,7 +17,7 @@ from .section import PIDS_DEFAULT, ContainerSpec
 from .values import MEMORY_BYTES_MIN
 from .words import Findings
 
-_REFUSED = {
+REFUSED_KEYS = {
     "User": "would make Podman rootless, and the Docker Engine runs as root; User= in [Container] sets the user inside",
     "Group": "would make Podman rootless, and the Docker Engine runs as root; Group= in [Container] sets it inside",
 }
@@ -53,8 +53,8 @@ def check(inner: ContainerSpec, spec: UnitSpec, settings: list[Setting], finding
             findings.warn(setting, "calls Podman, which does not know the Docker Engine's containers and images")
     has_commands = bool(machine_commands(spec))
     for key, setting in _last(settings).items():
-        if key in _REFUSED:
-            findings.refuse(setting, _REFUSED[key])
+        if key in REFUSED_KEYS:
+            findings.refuse(setting, REFUSED_KEYS[key])
         elif key in _FOR_COMMANDS and has_commands:
             findings.note(setting, f"applies only to the commands of [Service]: {WITHOUT_EFFECT[key]}")
         elif key in WITHOUT_EFFECT or key in native.KEYS:

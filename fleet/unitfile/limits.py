@@ -46,8 +46,8 @@ def of_command(files: int, size: int) -> str:
     return ""
 
 
-def of_file(file: str, settings: list[Setting]) -> Problem | None:
-    """The first assignment that exceeds a limit, if there is one."""
+def of_file(file: str, settings: list[Setting], uncounted: str = "") -> Problem | None:
+    """The first assignment that exceeds a limit, if any; ``uncounted``: a key with any number of entries."""
     entries = Counter[tuple[str, str]]()
     words = specifiers = 0
     for setting in settings:
@@ -55,7 +55,7 @@ def of_file(file: str, settings: list[Setting]) -> Problem | None:
         count = len(value.split()) or 1
         words += count
         specifiers += value.replace("%%", "").count("%")
-        if not _is_foreign(setting):
+        if key != uncounted and not _is_foreign(setting):
             entries[setting.section, key] += 1 if key.startswith(_TEXT) else count + _alternatives(value)
         if entries[setting.section, key] > ENTRIES_MAX:
             excess = f"entries_max: a key has at most {ENTRIES_MAX} entries in all its lines"

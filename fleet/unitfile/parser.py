@@ -17,7 +17,8 @@ from typing import Any
 from ..container import companions, reading
 from ..container import legacy as legacy_container
 from ..container import section as container
-from . import command_lines, dropins, instances, limits, names, native, resets, rules, secrets, syntax, timer
+from ..container.service import REFUSED_KEYS
+from . import additions, command_lines, dropins, instances, limits, names, native, resets, rules, secrets, syntax, timer
 from .dialect import Dialect, dialect_of, unmarked
 from .draft import ANY_INSTANCE, LOCAL_SPECIFIERS, OTHER_MACHINE, Draft, MachineSpecifiers
 from .dropins import Origins
@@ -37,6 +38,7 @@ WARNINGS_MAX = 200
 #: The most characters of a section's name that are compared and shown.
 _SECTION_CHARS_MAX = 100
 #: Why a key that begins with X- has no effect.
+_NOT_LOCAL = "must not depend on"
 _FOREIGN = "it is not Argosy's"
 #: Warnings about keys that only systemd implements.
 _NATIVE = 'accepted, and without effect: only systemd sets it up (supervisor = "systemd" on its machine)'
@@ -148,11 +150,45 @@ def _read_submitted(
     readers = [_read(one, text, Dialect.CURRENT, None, file, origins, has_systemd) for one in units]
     for reader in readers:
         reader.problems += _local_rights(reader, text)
+    if warnings := _legacy_warnings(readers[0], text):
+        return [], warnings, []
     return (
         list(dict.fromkeys(problem for reader in readers for problem in reader.problems)),
         limits.shortened([warning for reader in readers for warning in reader.warnings], WARNINGS_MAX),
         limits.shortened([note for reader in readers for note in reader.draft.notes], WARNINGS_MAX),
     )
+
+
+def needs_legacy(unit: str, text: str) -> bool:
+    """Whether a submitted file is accepted only because 0.2.0 accepted it, and must be stored in that dialect."""
+    reader = _read(unit, text, Dialect.CURRENT, None, "")
+    reader.problems += _local_rights(reader, text)
+    return bool(_legacy_warnings(reader, text))
+
+
+def _legacy_warnings(reader: _Reader, text: str) -> list[str]:
+    """The warnings of a file that 0.2.0 accepted, if all its problems are harmless in that dialect; otherwise none."""
+    draft, text = reader.draft, unmarked(text)
+    effects = [_legacy_effect(problem) for problem in reader.problems]
+    if not effects or not all(effects) or draft.specifiers & LOCAL_SPECIFIERS - {"a", "v"} or instances.own_texts(text):
+        return []
+    old = _read(draft.name.full, text, Dialect.LEGACY, None, draft.file)
+    if old.problems or additions.first(draft.name.full, syntax.read(draft.file, text, Dialect.LEGACY).settings):
+        return []
+    found = [
+        f"{problem}. Until that is changed, the whole file is read as in Argosy 0.2.0, where {effect}"
+        for problem, effect in zip(reader.problems, effects, strict=True)
+    ]
+    return limits.shortened(found + old.warnings, WARNINGS_MAX)
+
+
+def _legacy_effect(problem: Problem) -> str:
+    """What the legacy dialect makes of a refused assignment; empty if it stays refused."""
+    if problem.text == REFUSED_KEYS.get(problem.key):
+        return "this key is without effect"
+    if problem.key == "Environment" and problem.text.startswith("entries_max"):
+        return "this key has no limit"
+    return "%a is x86-64 and %v is 0 on every machine" if problem.text.startswith(_NOT_LOCAL) else ""
 
 
 def _local_rights(reader: _Reader, text: str) -> list[Problem]:
@@ -165,7 +201,7 @@ def _local_rights(reader: _Reader, text: str) -> list[Problem]:
     if other.problems:
         return []
     here, there = _rights(draft.spec), _rights(other.draft.spec)
-    reason = f"must not depend on {letters}: access is checked on other machines; write the value, or use %H or %i"
+    reason = f"{_NOT_LOCAL} {letters}: access is checked on other machines; write the value, or use %H or %i"
     return [Problem(draft.file, 0, key, reason) for key in here if here[key] != there[key]]
 
 
@@ -254,8 +290,10 @@ class _Reader:
         """Apply the assignments of a file, and complete the spec."""
         parsed = syntax.read(self.draft.file, text, self.draft.dialect)
         if not self.draft.is_legacy and (excess := limits.of_file(self.draft.file, parsed.settings)):
-            self.problems.append(self._origins.place(excess))
-            return
+            if other := limits.of_file(self.draft.file, parsed.settings, uncounted="Environment"):
+                self.problems.append(self._origins.place(other))
+                return
+            self.problems.append(excess)
         self.problems += parsed.problems
         self.warnings += [f"{self._position(line)}: {warning}" for line, warning in parsed.warnings]
         settings = parsed.settings if self.draft.is_legacy else resets.apply(parsed.settings, self._keys)

@@ -35,7 +35,14 @@ def to_store(unit: str, text: str, older: Sequence[str] = (), stored: str = "") 
     :class:`UnitFileError` if the file is invalid, or if those machines could not read it.
     """
     text = unmarked(text)
-    current = parser.load_as(unit, text, Dialect.CURRENT)
+    try:
+        current = parser.load_as(unit, text, Dialect.CURRENT)
+    except UnitFileError:
+        if parser.needs_legacy(unit, text):
+            return text, []
+        raise
+    if ("%a" in text or "%v" in text) and parser.needs_legacy(unit, text):
+        return text, []
     if stored == marked(text):
         return stored, []
     if instances.own_texts(text):

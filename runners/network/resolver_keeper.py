@@ -167,7 +167,7 @@ class ResolverKeeper:
         try:
             make_folder(self._folder)
             done = subprocess.run(
-                [sys.executable, "-m", "runners.resolver", *arguments],
+                [sys.executable, "-P", "-m", "runners.resolver", *arguments],
                 env={"PYTHONPATH": search_path, DIRECTORY_VARIABLE: str(self._base)},
                 cwd="/",
                 stdin=subprocess.DEVNULL,

@@ -45,7 +45,7 @@ class HostSender(Sender):
 def _run(request: Request) -> Outcome:
     try:
         process = subprocess.run(
-            [sys.executable, "-m", "runners.notify"],
+            [sys.executable, "-P", "-m", "runners.notify"],
             input=msgspec.json.encode(request),
             env=_environment(),
             cwd="/",

@@ -12,7 +12,7 @@ from pathlib import Path
 #: Where Argosy's virtual environment is in the image.
 HOME = "usr/lib/argosy"
 #: Argosy's packages, for an installation that refers to a source tree.
-PACKAGES = ("actors", "brain", "cli", "fleet", "gateway", "host", "kernel", "metrics", "runners", "transport")
+PACKAGES = ("actors", "argosy", "brain", "cli", "fleet", "gateway", "host", "kernel", "metrics", "runners", "transport")
 #: Files of an installed package that only make sense where it is installed.
 _LEFT_OUT = {"..", "__pycache__", ".pth", "direct_url.json", "RECORD", "REQUESTED"}
 #: Of these packages Argosy needs only the files that match, and not what they require.

@@ -2,64 +2,48 @@
 
 from __future__ import annotations
 
-import select
 import ssl
-import threading
 from collections.abc import Callable
-from http.client import HTTPConnection, HTTPSConnection
+from http.client import HTTPException
+
+#: The idle connections that are kept for each server.
+_IDLE_MAX = 32
 
 
 class HttpPool:
     """``make_tls`` is called for each new connection, so that renewed certificates take effect; None: plain HTTP."""
 
     def __init__(self, connect_s: float, read_s: float, make_tls: Callable[[], ssl.SSLContext] | None) -> None:
-        self._connect_s = connect_s
-        self._read_s = read_s
-        self._make_tls = make_tls
-        self._lock = threading.Lock()
-        self._idle: dict[str, list[HTTPConnection]] = {}  # by endpoint
-        self._is_closed = False
+        import urllib3  # slow to import, and only hosts with an external etcd need it
+
+        class Connection(urllib3.connection.HTTPSConnection):
+            def connect(self) -> None:
+                self.ssl_context = make_tls() if make_tls else None
+                super().connect()
+
+        class TlsPool(urllib3.HTTPSConnectionPool):
+            ConnectionCls = Connection
+
+        kind = TlsPool if make_tls else urllib3.HTTPConnectionPool
+        timeout = urllib3.Timeout(connect=connect_s, read=read_s)
+        self._new = lambda host, port: kind(host, port, timeout=timeout, maxsize=_IDLE_MAX, retries=False)
+        self._pools: dict[str, urllib3.HTTPConnectionPool] = {}  # by endpoint
 
     def post(self, endpoint: str, path: str, body: bytes, headers: dict[str, str]) -> tuple[int, bytes]:
         """Status and body of the response of ``HOST:PORT``; raises ``OSError`` or ``HTTPException``."""
-        connection = self._take_idle(endpoint) or self._new(endpoint)
+        import urllib3
+
         try:
-            if connection.sock is None:
-                connection.connect()
-            connection.sock.settimeout(self._read_s)
-            connection.request("POST", path, body, headers)
-            with connection.getresponse() as response:
-                data = response.read()
-        except BaseException:
-            connection.close()
-            raise
-        with self._lock:
-            if self._is_closed or response.will_close:
-                connection.close()
-            else:
-                self._idle.setdefault(endpoint, []).append(connection)
-        return response.status, data
+            if (pool := self._pools.get(endpoint)) is None:
+                url = urllib3.util.parse_url(f"//{endpoint}")
+                pool = self._pools.setdefault(endpoint, self._new(url.host, url.port))
+            response = pool.urlopen("POST", path, body, headers, redirect=False)
+        except urllib3.exceptions.HTTPError as error:
+            causes = (cause for cause in (error.__cause__, *error.args) if isinstance(cause, OSError))
+            raise next(causes, HTTPException(str(error))) from None
+        return response.status, response.data
 
     def close(self) -> None:
         """Close the idle connections now, and the others after their response."""
-        with self._lock:
-            self._is_closed = True
-            while self._idle:
-                for connection in self._idle.popitem()[1]:
-                    connection.close()
-
-    def _new(self, endpoint: str) -> HTTPConnection:
-        if self._make_tls is None:
-            return HTTPConnection(endpoint, timeout=self._connect_s)
-        return HTTPSConnection(endpoint, timeout=self._connect_s, context=self._make_tls())
-
-    def _take_idle(self, endpoint: str) -> HTTPConnection | None:
-        with self._lock:
-            while self._idle.get(endpoint):
-                connection = self._idle[endpoint].pop()
-                poll = select.poll()  # select(2) fails for descriptors above 1,023
-                poll.register(connection.sock, select.POLLIN)
-                if not poll.poll(0):
-                    return connection
-                connection.close()  # an idle connection is readable only if the server has closed it
-        return None
+        while self._pools:
+            self._pools.popitem()[1].close()

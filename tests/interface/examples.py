@@ -24,7 +24,7 @@ class Example(NamedTuple):
 
     @property
     def needs_cluster(self) -> bool:
-        return "from transport" in self.source
+        return "from transport" in self.source or "argosy.connect" in self.source
 
     def run(self, folder: Path, *arguments: str) -> str:
         """Run it beside the other examples, as a reader would; returns what it prints."""

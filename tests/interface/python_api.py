@@ -19,7 +19,7 @@ from .signatures import default_of, parameters_of, render
 
 #: Every module of these packages is public.
 PUBLIC_PACKAGES = ("kernel", "metrics", "transport")
-MODULES = ("actors.lock_manager", "actors.machine", "actors.raft_peer", "actors.unit_manager")
+MODULES = ("actors.lock_manager", "actors.machine", "actors.raft_peer", "actors.unit_manager", "argosy")
 #: Public names of other modules: the entry points, and what a client needs beside ``transport``.
 NAMES = (
     "actors.operator.command:Command",

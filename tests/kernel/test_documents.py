@@ -29,7 +29,7 @@ def test_a_document_is_read_as_it_was_written(document: dict[str, Value]) -> Non
 
 def test_lines_of_text_stay_readable() -> None:
     assert dump_toml({"t": {"a": True}, "pem": "A\nB\n"}) == 'pem = """\nA\nB\n"""\n\n[t]\na = true\n'
-    assert dump_yaml({"files": [{"path": "/a", "text": "A\n"}]}) == 'files:\n- path: "/a"\n  text: |\n    A\n'
+    assert dump_yaml({"files": [{"path": "/a", "text": "A\n"}]}) == "files:\n- path: /a\n  text: |\n    A\n"
 
 
 @pytest.mark.parametrize("line", ['b =\xa0"x"', "b = \u201cx\u201d", "b\u3000= 1"])

@@ -107,4 +107,4 @@ def _argosy(**variables: str) -> list[str]:
     programs = {name: os.environ[name] for name in ("PATH", "ARGOSY_COMPOSE") if name in os.environ}
     settings = {"DOCKER_HOST": "unix:///run/docker.sock", "BUILDX_BUILDER": "default", **programs, **variables}
     unset = (f"--unset={name}" for name in foreign)
-    return ["env", *unset, *map("=".join, settings.items()), sys.executable, "-P", "-m", "cli.main"]
+    return ["env", *unset, *map("=".join, settings.items()), sys.executable, "-P", "-m", "argosy"]

@@ -188,7 +188,8 @@ def test_ten_times_the_entries_cost_ten_times_the_work(section: str, list_keys: 
 @pytest.mark.thorough
 def test_every_list_has_a_limit(list_keys: ListKeys) -> None:
     for one in list_keys:
-        [problem] = parser.verify(one.unit, one.text(limits.ENTRIES_MAX + 1))[0]
+        newer = "[Unit]\nCollectMode=inactive\n" * (one.key == "Environment")  # files of 0.2.0 may have more
+        [problem] = parser.verify(one.unit, one.text(limits.ENTRIES_MAX + 1) + newer)[0]
         assert (problem.key, problem.text.partition(":")[0]) == (one.key, "entries_max")
 
 

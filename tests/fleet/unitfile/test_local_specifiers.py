@@ -23,6 +23,7 @@ ARM = parser.MachineSpecifiers(kernel="6.1", architecture="arm64")
     ],
 )
 def test_no_right_depends_on_them(key: str, text: str, letter: str) -> None:
+    text += "[Unit]\nCollectMode=inactive\n"  # in a file of 0.2.0, %a and %v are constants
     with pytest.raises(UnitFileError, match=f"{key}: must not depend on .*%{letter}"):
         parser.check("a.service", text.replace("%X", f"%{letter}"))
 

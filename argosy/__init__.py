@@ -1,0 +1,49 @@
+"""Operate an Argosy cluster from Python; start with :func:`connect`.
+
+Names are loaded on first use, because the installed commands also start in this package.
+"""
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from ._answers import App, AppStatus, Deployment, Key, Machine, Release, Unit
+    from ._cluster import Apps, Cluster, Keys, Machines, Units, connect
+    from ._errors import Error, Forbidden, Invalid, NotFound, Timeout, Unavailable
+else:
+
+    def __getattr__(name: str) -> object:
+        if name not in __all__:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from ._packages import refuse_shadows
+
+        refuse_shadows()
+        from . import _answers, _cluster, _errors
+
+        defined = vars(_cluster) | vars(_answers) | vars(_errors)
+        globals().update({export: defined[export] for export in __all__})
+        return defined[name]
+
+    def __dir__() -> list[str]:
+        return __all__
+
+
+__all__ = [
+    "App",
+    "AppStatus",
+    "Apps",
+    "Cluster",
+    "Deployment",
+    "Error",
+    "Forbidden",
+    "Invalid",
+    "Key",
+    "Keys",
+    "Machine",
+    "Machines",
+    "NotFound",
+    "Release",
+    "Timeout",
+    "Unavailable",
+    "Unit",
+    "Units",
+    "connect",
+]

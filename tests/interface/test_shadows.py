@@ -1,0 +1,42 @@
+"""A user's modules may have the names of Argosy's packages."""
+
+import os
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from argosy._packages import PACKAGES
+from cli.demo import update
+from runners.os_image import payload
+
+from ..test_tidy import ROOT
+
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
+
+
+def run_beside(names: tuple[str, ...], folder: Path, program: str) -> str:
+    for name in names:
+        (folder / f"{name}.py").write_text("raise SystemExit('the wrong module')")
+    command, variables = [sys.executable, "-c", program, "--help"], {**os.environ, "PYTHONPATH": str(folder)}
+    done = subprocess.run(command, cwd=folder, env=variables, capture_output=True, text=True, check=False)
+    return done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("target", PROJECT["project"]["scripts"].values())
+def test_commands_ignore_them(target: str, tmp_path: Path) -> None:
+    printed = run_beside(PACKAGES, tmp_path, f"import pkgutil; pkgutil.resolve_name({target!r})()")
+    assert "usage" in printed.lower()
+
+
+@pytest.mark.parametrize("name", ["cli", "host", "metrics"])
+def test_a_program_is_told_the_file(name: str, tmp_path: Path) -> None:
+    assert f"{tmp_path}/{name}.py hides" in run_beside((name,), tmp_path, "from argosy import connect")
+
+
+def test_every_package_is_shipped_and_checked() -> None:
+    wheel, mypy = PROJECT["tool"]["hatch"]["build"]["targets"]["wheel"], PROJECT["tool"]["mypy"]
+    for listed in (wheel["packages"], mypy["packages"], payload.PACKAGES, update.PACKAGES):
+        assert {*listed} == {"argosy", *PACKAGES}
