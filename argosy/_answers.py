@@ -10,10 +10,10 @@ class Unit(Struct, frozen=True):
 
     unit: str
     desired: str
-    machine: str | None
+    machine: str
     active: str
     sub: str
-    health: str | None = None
+    health: str = ""
     restarts: int = 0
     ports: dict[str, int] = {}
 

@@ -9,13 +9,17 @@ PACKAGES = ("actors", "brain", "cli", "fleet", "gateway", "host", "kernel", "met
 
 
 class _Finder:
+    def __init__(self, root: str) -> None:
+        self._root = root
+
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
-        return PathFinder.find_spec(name, [ROOT]) if name in PACKAGES else None
+        return PathFinder.find_spec(name, [self._root]) if name in PACKAGES else None
 
 
 def prefer_own() -> None:
-    """Import the packages from this installation, whatever precedes it in ``sys.path``."""
-    sys.meta_path.insert(0, _Finder())
+    """Import the packages from the first whole copy of Argosy in ``sys.path``, which may be that of a slot."""
+    copies = (folder for folder in sys.path if os.path.isfile(os.path.join(folder, "actors", "raft_peer.py")))
+    sys.meta_path.insert(0, _Finder(next(copies, ROOT)))
 
 
 def refuse_shadows() -> None:

@@ -153,6 +153,8 @@ NAMES = {
     "actors.leader.electorate:Electorate": "actors.leader.voter_manager:VoterManager",
     "actors.leader.electorate:LOOK_S": "actors.leader.voter_manager:POLL_S",
     "actors.leader.releases:TROUBLE_S": "fleet.deploy.health:TROUBLE_S",
+    "actors.leader.rollouts:FETCHES_MAX": "actors.leader.fetches:FETCHES_MAX",
+    "actors.leader.rollouts:FETCH_S": "actors.leader.fetches:FETCH_S",
     "actors.leader.rollouts:LOOK_S": "actors.leader.rollouts:POLL_S",
     "actors.leader.timers:LOOK_S_MAX": "actors.leader.timers:POLL_S_MAX",
     "actors.leader.view:AVOIDED_LOOK_S": "actors.leader.view:AVOIDED_POLL_S",

@@ -1,12 +1,14 @@
 """Keeps the module paths and names of earlier releases working, as ``_alias_table.py`` lists them.
 
 Shims and fences run without ``site-packages`` and import this module, so it needs only the standard library, and
-loads nothing until an old name is used.
+loads that table only when an old name is used.
 """
 
 from __future__ import annotations
 
 import sys
+
+from ._old_members import add_members, add_parameters
 
 TYPE_CHECKING = False  # importing ``typing`` would cost every shim memory
 if TYPE_CHECKING:
@@ -16,11 +18,12 @@ if TYPE_CHECKING:
 
 
 def keep_old_names(namespace: dict[str, object]) -> None:
-    """Let a module answer to the names that it has lost; call it with the module's ``globals()``.
+    """Let a module answer to the names that it has lost; call it last, with the module's ``globals()``.
 
     A ``__getattr__`` written out in the module would make the type checker accept any name from it.
     """
     namespace["__getattr__"] = _resolver(str(namespace["__name__"]))
+    add_members(namespace)
 
 
 def _resolver(module: str) -> Callable[[str], object]:
@@ -75,6 +78,7 @@ class _Finder:
         assert module.__spec__ is not None
         moved = sys.modules[module.__name__] = import_module(module.__spec__.loader_state)
         keep_old_names(vars(moved))
+        add_parameters(module.__name__, moved)
 
 
 sys.meta_path.append(_Finder())

@@ -14,6 +14,7 @@ from typing import Any, ClassVar
 from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item, StoreError
+from kernel._aliases import keep_old_names
 from kernel.actor import handles
 
 from ..ports import Ports
@@ -160,3 +161,6 @@ class LeaderActor(StoreClient):
                 return
             except Exception:  # the disks of a quorum are still slow or full
                 await self.sleep(RETRY_S)
+
+
+keep_old_names(globals())

@@ -44,7 +44,7 @@ def offered(packages):
         if any(part.startswith("_") for part in parts):
             continue
         module = import_module(".".join(parts))
-        for name in assigned(ast.parse(file.read_text()).body):
+        for name in {*assigned(ast.parse(file.read_text()).body), *getattr(module, "__all__", ())}:
             if not hasattr(module, name):
                 continue
             thing = getattr(module, name)

@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import ast
 import json
+import re
 import subprocess
 import sys
+import tomllib
 from importlib import import_module
 from operator import attrgetter
 from pathlib import Path
+from pkgutil import resolve_name
 
 import pytest
 
 from kernel import _alias_table
+from kernel._old_members import OldMember
 
 from ..previous import FORMAT_0_2, unpack_previous
 from ..test_tidy import ROOT
@@ -23,6 +27,12 @@ from .signatures import accepts
 pytestmark = pytest.mark.xdist_group("interface")
 MODULES = inventory.read(Path(__file__).with_name("modules-0.2.0.txt"))
 PACKAGES = "actors brain cli fleet gateway host kernel metrics runners transport".split()
+#: The classes of the attributes to which old members have moved.
+PARTS = {
+    "backend": "gateway.backend:Backend",
+    "fence": "runners.systemd.fence_service:FenceService",
+    "notifications": "runners.systemd.notifications:Notifications",
+}
 #: These are run, not imported.
 PROGRAMS = [module for module in MODULES if module.endswith(".__main__")]
 
@@ -61,9 +71,14 @@ def broken(name: str, old: str) -> str:
             if home.__name__.split(".")[0] in PACKAGES
         ):
             return ""  # compiled code does not tell its parameters
-        new = members.signature(attrgetter(path)(import_module(module)))
+        thing = attrgetter(path)(import_module(module))
     except (ImportError, AttributeError):
         return f"{name} is gone"
+    if isinstance(thing, OldMember):
+        thing = getattr(resolve_name(PARTS[thing.part]), thing.name)
+    if renamed := getattr(thing.__init__ if isinstance(thing, type) else thing, "renamed", None):
+        old = re.sub(rf"\b{renamed[0]}\b", renamed[1], old) if isinstance(renamed, tuple) else old
+    new = members.signature(thing)
     if new == old or not old:
         return ""
     is_kept = new[:1] == old[:1] and accepts(new.removeprefix("async "), old.removeprefix("async "))
@@ -91,6 +106,26 @@ def test_every_member_and_parameter_of_the_previous_release_is_kept(tmp_path: Pa
 )
 def test_a_lost_member_or_parameter_is_noticed(name: str, old: str) -> None:
     assert broken(name, old)
+
+
+@pytest.mark.thorough
+def test_every_member_and_parameter_of_0_2_is_kept_or_listed_with_a_reason(tmp_path: Path) -> None:
+    command = [sys.executable, members.__file__, *PACKAGES]
+    released = json.loads(subprocess.check_output(command, cwd=unpack_previous(tmp_path, FORMAT_0_2)))
+    groups = tomllib.loads(Path(__file__).with_name("lost-0.2.0.toml").read_text())["lost"]
+    listed = {name for group in groups if group["reason"] for name in group["names"]}
+    assert listed <= released.keys()
+    assert [found for name, old in released.items() if name not in listed and (found := broken(name, old))] == []
+
+
+def test_old_members_and_keywords_reach_the_new_ones() -> None:
+    assert import_module("cli.inviting").labels_of(words=["a=b"]) == {"a": "b"}
+
+    class Supervisor(import_module("cli.local").Watcher):
+        def poll(self) -> str:
+            return "polled"
+
+    assert object.__new__(Supervisor).look() == "polled"
 
 
 def test_every_alias_is_the_same_object_as_its_target() -> None:

@@ -12,6 +12,7 @@ from argosy._packages import PACKAGES
 from cli.demo import update
 from runners.os_image import payload
 
+from ..previous import unpack_previous, version_of
 from ..test_tidy import ROOT
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
@@ -40,3 +41,10 @@ def test_every_package_is_shipped_and_checked() -> None:
     wheel, mypy = PROJECT["tool"]["hatch"]["build"]["targets"]["wheel"], PROJECT["tool"]["mypy"]
     for listed in (wheel["packages"], mypy["packages"], payload.PACKAGES, update.PACKAGES):
         assert {*listed} == {"argosy", *PACKAGES}
+
+
+def test_a_whole_release_in_the_path_is_run(tmp_path: Path) -> None:
+    """Tests of upgrades rely on this."""
+    variables = {**os.environ, "PYTHONPATH": str(unpack_previous(tmp_path))}
+    printed = subprocess.check_output([sys.executable, "-P", "-m", "argosy", "--version"], env=variables, text=True)
+    assert version_of(tmp_path) in printed

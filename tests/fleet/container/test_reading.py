@@ -221,8 +221,11 @@ def test_a_session_keeps_the_variables_of_the_container() -> None:
     assert set(driver_of(spec).session_command("s", ("sh",), context_of(spec)).environment) == {"PORT", "PORT_P"}
 
 
-def test_the_user_of_the_service_is_refused() -> None:
-    assert [key for key, _ in problems("User=1", "[Service]\nUser=nobody\nGroup=nogroup")] == ["User", "Group"]
+def test_the_user_of_commands_on_the_machine_is_refused() -> None:
+    assert [key for key, _ in problems("User=1", "[Service]\nUser=nobody\nGroup=nogroup\nExecStartPre=/bin/true")] == [
+        "User",
+        "Group",
+    ]
 
 
 @pytest.mark.parametrize(
