@@ -174,6 +174,7 @@ def test_every_module_says_what_it_is_for(package: str) -> None:
 def test_no_file_is_unused() -> None:
     """Each module is imported by another one, or is an entry point."""
     entry_points = {
+        "argosy.__main__",
         "cli.main",
         "cli.etcd",
         "cli.apps.backups.__main__",
