@@ -65,15 +65,16 @@ from fleet.records import (
     names_in,
     names_in_endpoint_key,
 )
+from fleet.storage.cluster import STORAGE
 from fleet.unitfile import names, parser, secrets
 from transport.handshake import AGENT
 
 from ..leader.inventory import orders
 from ..store_client import to_json
-from . import ingress_rights
+from . import ingress_rights, storage_keys
 from .errors import NotAllowed
 
-#: Ranges that every agent may read: leases of machines, endpoints, releases, the reboot lock, and the network.
+#: Ranges that every agent may read: leases of machines, endpoints, releases, the reboot lock, storage, the network.
 _SHARED = (
     ALIVE,
     ENDPOINTS,
@@ -84,6 +85,7 @@ _SHARED = (
     UPDATE_POLICY,
     LOCKS,
     locks.SEMAPHORES,
+    STORAGE,
     NETWORK,
 )
 #: Placements whose unit files are kept parsed, of all agents that ask here.
@@ -182,7 +184,7 @@ def _claims(unit: str, placement: bytes, machine: parser.MachineSpecifiers) -> _
 
 def uses_secret(store: Store, agent: str, name: str) -> bool:
     """Whether the file of a unit that is placed on a machine names a secret, or an image of a login's registry."""
-    if ingress_rights.uses_secret(store, agent, name):
+    if ingress_rights.uses_secret(store, agent, name) or storage_keys.serves_with(store, agent, name):
         return True
     prefix, machine = key_of(PLACES, agent) + b"/", _machine(store, agent)
     placed = {key[len(prefix) :].decode(): item.value for key, item in store.range(prefix, prefix_end(prefix))}

@@ -1,0 +1,1 @@
+"""The actors of replicated storage; they are idle until it is enabled."""

@@ -1,0 +1,1 @@
+"""Replicated storage: its records, and the decisions about its servers and volumes."""

@@ -1,0 +1,49 @@
+"""What the leader has last seen of the storage's servers."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from ..records import Record
+from .cluster import STORAGE
+
+#: :class:`StorageStatus`, which the leader writes when it changes.  Without the key, nothing has been seen.
+STATUS = STORAGE + b"status"
+
+
+class Health(StrEnum):
+    """The state of the data that is worst off."""
+
+    HEALTHY = "healthy"  # all copies are current
+    REPAIRING = "repairing"  # all servers run, and copies are being brought up to date
+    DEGRADED = "degraded"  # a server is missing; writes go on
+    BLOCKED = "blocked"  # writes wait: too few copies, or a full disk
+    UNKNOWN = "unknown"  # the monitors do not answer
+
+
+class MemberStatus(Record, frozen=True):
+    """The servers of one machine."""
+
+    machine: str  # its id
+    name: str
+    is_up: bool = False  # its disk serves
+    size: int = 0
+    used: int = 0  # bytes, to a hundredth of the size
+    problem: str = ""
+
+
+class StorageStatus(Record, frozen=True):
+    """Copies, repair and room."""
+
+    health: Health = Health.UNKNOWN
+    reason: str = "the storage has not been examined yet"  # empty while it is healthy
+    copies: int = 0  # the fewest current copies that any data has
+    repaired_percent: int = 0  # the share of the data that has all its copies
+    size: int = 0  # bytes of the fullest disk
+    used: int = 0
+    members: tuple[MemberStatus, ...] = ()
+
+    @property
+    def survives_a_loss(self) -> bool:
+        """Whether writes go on when any one machine fails."""
+        return self.health is Health.HEALTHY
