@@ -45,7 +45,7 @@ ADAPTERS = {
     "kernel/sim.py",
     "kernel/unix_http.py",
 }
-PURE_KERNEL = {"_aliases", "backups", "findings", "cbor", "documents", "errors", "host_port", "text"}
+PURE_KERNEL = {"_aliases", "backups", "findings", "cbor", "documents", "errors", "host_port", "replicated", "text"}
 LINES_MAX = 1000
 FUNCTION_LINES_MAX = 90
 TEST_LINES_MAX = 800
@@ -188,6 +188,7 @@ def test_no_file_is_unused() -> None:
         "runners.container_guard",
         "runners.sim.network",
         "runners.sim.processes",
+        "runners.sim.replicated",
         "runners.sim.volumes",
         "kernel.sim",
     }

@@ -1,0 +1,223 @@
+"""Replicated volumes in the simulator: each is a few bytes, and the storage notices a second writer."""
+
+from __future__ import annotations
+
+import errno
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+from kernel.replicated import (
+    NAME_PATTERN,
+    Attachment,
+    Connection,
+    Replicated,
+    StorageError,
+    StorageTimeout,
+    Stored,
+    StoredSnapshot,
+    Usage,
+)
+from kernel.sim import SimMachine
+
+T = TypeVar("T")
+#: Seconds of one call, and of one that gets no answer.
+STEP_S, TIMEOUT_S = 0.05, 5.0
+
+
+@dataclass(slots=True)
+class SimVolume:
+    """A volume in the storage."""
+
+    size: int
+    data: bytes = b""
+    snapshots: dict[str, bytes] = field(default_factory=dict)
+    writers: set[str] = field(default_factory=set)  # clients that mounted it, and did not detach cleanly
+
+
+@dataclass(slots=True)
+class SimClient:
+    """A volume's client on one machine."""
+
+    address: str
+    known_fences: frozenset[str]
+    is_mounted: bool = False
+    sync: bool = True
+    problem: str = ""
+
+
+@dataclass(slots=True)
+class SimStorage:
+    """The storage of a cluster.  Tests inject faults through its fields, and require that ``violations`` stays empty."""
+
+    volumes: dict[str, SimVolume] = field(default_factory=dict)
+    clients: dict[str, dict[Stored, SimClient]] = field(default_factory=dict)  # by machine
+    fenced: set[str] = field(default_factory=set)
+    violations: list[str] = field(default_factory=list)
+    is_down: bool = False
+    cut_off: set[str] = field(default_factory=set)  # machines that get no answer
+    lacking: dict[str, str] = field(default_factory=dict)  # what machines lack to mount
+    clients_made: int = 0
+
+    def answers(self, machine: str) -> bool:
+        """Whether a machine reaches the storage."""
+        return not self.is_down and machine not in self.cut_off
+
+    def power_off(self, machine: str) -> None:
+        """A machine loses its attachments.  The storage cannot tell, so they still count as writers."""
+        self.clients.get(machine, {}).clear()
+
+    def write(self, machine: str, volume: Stored, data: bytes) -> bool:
+        """Replace a volume's data as a unit on that machine would; returns whether the write was acknowledged."""
+        client = self.clients.get(machine, {}).get(volume)
+        if client is None or not client.is_mounted or client.problem or client.address in self.fenced:
+            return False
+        if volume.snapshot or not self.answers(machine) or len(data) > self.volumes[volume.name].size:
+            return False
+        self.volumes[volume.name].data = data
+        return True
+
+
+class SimReplicated(Replicated):
+    """The port of one host process."""
+
+    def __init__(self, machine: SimMachine, storage: SimStorage) -> None:
+        self._machine = machine
+        self._storage = storage
+        self._clients = storage.clients.setdefault(machine.name, {})
+        self._connection: Connection | None = None
+
+    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+        """The host may end before the work, or between the work and its answer."""
+
+        def run() -> None:
+            value, failure = None, None
+            try:
+                value = work()
+            except Exception as error:
+                failure = error
+            delay = TIMEOUT_S if isinstance(failure, StorageTimeout) else STEP_S / 2
+            self._machine.later(delay, lambda: done(value, failure))
+
+        self._machine.later(STEP_S / 2, run)
+
+    def configure(self, connection: Connection | None) -> None:
+        self._connection = connection
+
+    def path(self, volume: Stored) -> str:
+        return f"/replicated/{volume.label}/data"
+
+    def missing(self) -> str:
+        return self._storage.lacking.get(self._machine.name, "")
+
+    def create(self, volume: Stored, size: int) -> None:
+        _check_name(volume.name)
+        self._reach().setdefault(volume.name, SimVolume(size))
+
+    def delete(self, volume: Stored) -> None:
+        found = self._reach().get(volume.name)
+        if found and found.writers - self._storage.fenced:
+            raise StorageError(f"volume {volume.name} is still attached", errno.EBUSY)
+        self._storage.volumes.pop(volume.name, None)
+
+    def grow(self, volume: Stored, size: int) -> None:
+        found = self._find(volume)
+        found.size = max(found.size, size)
+
+    def fence(self, clients: Sequence[str]) -> None:
+        if clients:
+            self._reach()
+            self._storage.fenced.update(clients)
+
+    def attach(self, volume: Stored) -> str:
+        if self.missing():
+            raise StorageError(self.missing())
+        client = self._clients.get(volume)
+        if client is None or not client.is_mounted or self._problem(client):
+            self._find(volume)
+            self._storage.clients_made += 1
+            address = f"{self._machine.name}:0/{self._storage.clients_made}"
+            client = self._clients[volume] = SimClient(address, frozenset(self._storage.fenced))
+        return client.address
+
+    def mount(self, volume: Stored, sync: bool = True) -> str:
+        found, client = self._find(volume), self._working(volume)
+        if not volume.snapshot:
+            others = found.writers - client.known_fences - {client.address}
+            if others and volume.kind == "block":
+                self._storage.violations.append(
+                    f"{client.address} mounted {volume.name}, but {sorted(others)} were not fenced before it attached"
+                )
+            found.writers.add(client.address)
+        client.is_mounted, client.sync = True, sync
+        return self.path(volume)
+
+    def detach(self, volume: Stored, force: bool = False) -> None:
+        client = self._clients.get(volume)
+        if client and client.is_mounted and not force and not volume.snapshot:
+            self._find(volume).writers.discard(self._working(volume).address)
+        self._clients.pop(volume, None)
+
+    def attachments(self) -> list[Attachment]:
+        return [
+            Attachment(volume, client.address, client.is_mounted, self._problem(client))
+            for volume, client in sorted(self._clients.items())
+        ]
+
+    def usage(self, volume: Stored) -> Usage:
+        found = self._mounted(volume)
+        return Usage(found.size, len(found.data))
+
+    def trim(self, volume: Stored) -> None:
+        self._mounted(volume)
+
+    def take_snapshot(self, volume: Stored, name: str) -> None:
+        _check_name(name)
+        found = self._find(volume)
+        found.snapshots.setdefault(name, found.data)
+
+    def snapshots(self, volume: Stored) -> list[StoredSnapshot]:
+        return [StoredSnapshot(name, len(data)) for name, data in sorted(self._find(volume).snapshots.items())]
+
+    def delete_snapshot(self, volume: Stored, name: str) -> None:
+        if found := self._reach().get(volume.name):
+            found.snapshots.pop(name, None)
+
+    def roll_back(self, volume: Stored, name: str) -> None:
+        self._mounted(volume).data = self._find(volume._replace(snapshot=name)).snapshots[name]
+
+    def _reach(self) -> dict[str, SimVolume]:
+        if self._connection is None:
+            raise StorageError("replicated storage is not enabled")
+        if not self._storage.answers(self._machine.name):
+            raise StorageTimeout(f"the storage did not answer within {TIMEOUT_S:g} s")
+        return self._storage.volumes
+
+    def _find(self, volume: Stored) -> SimVolume:
+        found = self._reach().get(volume.name)
+        if found is None or (volume.snapshot and volume.snapshot not in found.snapshots):
+            raise StorageError(f"the storage has no volume {volume.label}", errno.ENOENT)
+        return found
+
+    def _problem(self, client: SimClient) -> str:
+        is_refused = client.address in self._storage.fenced and self._storage.answers(self._machine.name)
+        return "the storage has fenced its client" if is_refused else client.problem
+
+    def _working(self, volume: Stored) -> SimClient:
+        client = self._clients.get(volume)
+        if client is None:
+            raise StorageError(f"volume {volume.label} is not attached to this machine")
+        if problem := self._problem(client):
+            raise StorageError(f"volume {volume.label}: {problem}")
+        return client
+
+    def _mounted(self, volume: Stored) -> SimVolume:
+        if not self._working(volume).is_mounted:
+            raise StorageError(f"volume {volume.label} is not mounted on this machine")
+        return self._find(volume)
+
+
+def _check_name(name: str) -> None:
+    if not re.fullmatch(NAME_PATTERN, name):
+        raise StorageError(f"{name!r} is not a valid name in the storage", errno.EINVAL)
