@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable
+from functools import partial
 from http.client import HTTPException
 
 #: The idle connections that are kept for each server.
@@ -26,7 +27,7 @@ class HttpPool:
 
         kind = TlsPool if make_tls else urllib3.HTTPConnectionPool
         timeout = urllib3.Timeout(connect=connect_s, read=read_s)
-        self._new = lambda host, port: kind(host, port, timeout=timeout, maxsize=_IDLE_MAX, retries=False)
+        self._new = partial(kind, timeout=timeout, maxsize=_IDLE_MAX, retries=False)
         self._pools: dict[str, urllib3.HTTPConnectionPool] = {}  # by endpoint
 
     def post(self, endpoint: str, path: str, body: bytes, headers: dict[str, str]) -> tuple[int, bytes]:
@@ -36,7 +37,7 @@ class HttpPool:
         try:
             if (pool := self._pools.get(endpoint)) is None:
                 url = urllib3.util.parse_url(f"//{endpoint}")
-                pool = self._pools.setdefault(endpoint, self._new(url.host, url.port))
+                pool = self._pools.setdefault(endpoint, self._new(url.host or "", url.port))
             response = pool.urlopen("POST", path, body, headers, redirect=False)
         except urllib3.exceptions.HTTPError as error:
             causes = (cause for cause in (error.__cause__, *error.args) if isinstance(cause, OSError))

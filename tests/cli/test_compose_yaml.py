@@ -1,0 +1,9 @@
+"""Compose's YAML means to Argosy what it means to Compose."""
+
+import json
+
+from cli.apps.compose_yaml import to_json
+
+
+def test_scalars_have_the_types_that_compose_gives_them() -> None:
+    assert json.loads(to_json(b'[=, <<, 2026-01-01, 1e+06, "no", 3]')) == ["=", "<<", "2026-01-01", 1e6, "no", 3]
