@@ -8,8 +8,8 @@ from brain.store import Item
 from fleet.records import PLACES, STATES, UNITS, name_in
 from kernel.turns import Turns
 
-from .leader.stored_units import StoredUnits
 from .record_index import RecordIndex
+from .stored_units import StoredUnits
 
 #: Keys of each kind that are indexed in one turn.
 TURN_KEYS = 500

@@ -21,7 +21,6 @@ from kernel.system import System
 from transport.router import Router
 
 from .agent.agent import Agent, Voters
-from .agent.control import AgentControl
 from .agent.server import AgentServer
 from .events.messages import RECORDER
 from .events.recorder import EventRecorder
@@ -50,6 +49,7 @@ from .network.overlay import NETWORK_ACTOR, NetworkManager
 from .network.service_names import ServiceNames
 from .network.service_records import ServiceRecords
 from .network.subnets import SubnetAllocator
+from .operator.agent_control import AgentControl
 from .operator.call import Authority
 from .operator.control import Control
 from .operator.table import COMMANDS

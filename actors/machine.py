@@ -17,6 +17,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from brain.store import Item
+from fleet.cluster.leases import LEASE_S
 from fleet.files.records import piece_key
 from fleet.network.attachments import readiness
 from fleet.network.port import NetworkState
@@ -30,7 +31,7 @@ from metrics.sample import Sample
 
 from .local.confirmations import Confirmations
 from .local.identity import Identity
-from .local.lease import LEASE_S, MachineLease
+from .local.lease import MachineLease
 from .local.pod_withdrawals import PodWithdrawals
 from .local.predecessors import Predecessors
 from .local.record import RecordWriter

@@ -35,13 +35,13 @@ import actors.local.lease
 import host.process
 from actors.agent.server import LEASE_MS_LONGEST, LEASE_MS_PER_AGENT
 from actors.host_actors import Environment, boot_agent
-from actors.local.lease import KEEP_ALIVE_SHARE, LEASE_S
 from actors.machine import Identity
 from actors.ports import Ports
 from actors.replica.messages import LeaderChanged
 from actors.store_client import StoreClient
 from brain.store import Item
 from cli.output.terminal import log_to_stderr
+from fleet.cluster.leases import KEEP_ALIVE_SHARE, LEASE_S
 from fleet.figures.board import interval_s
 from fleet.figures.port import Measurement, Target
 from fleet.figures.series import Grid, Part, Subject

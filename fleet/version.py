@@ -1,56 +1,102 @@
 """The version of Argosy, and which hosts have an earlier one while a cluster is upgraded.
 
-Hosts of two versions work side by side.  Features that the earlier one does not support stay off until no machine that
-may vote has it: see :func:`older_voters`.
+Hosts of two versions work side by side.  A feature stays off until the machines in its scope have its version:
+commands call :func:`require`, and what can wait asks :func:`lacking`.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Sequence
+from enum import Enum
+from typing import TYPE_CHECKING
+
+from kernel.errors import Failed
+
+if TYPE_CHECKING:
+    from .records import MachineRecord
 
 #: The package's version, stored in each machine's record.  Operators name system releases independently.
 VERSION = "0.4.0"
 #: The version of machines whose records have none.
 UNNAMED = "0.1.0"
-#: The first version that can decrypt secrets.
-DECRYPTS_SECRETS = "0.2.0"
-#: The first version in which a certificate may allow less than everything.
-KNOWS_ROLES = "0.2.0"
-#: The first version that adopts a change of locksmith's record when it is applied.
-HEEDS_LOCKSMITH = "0.2.0"
-#: The first version whose scheduler keeps units with their volumes.
-KEEPS_VOLUMES = "0.2.0"
-#: The first version that follows a leader elected by an external store.
-KNOWS_EXTERNAL_STORE = "0.2.0"
-#: The first version whose store can raise the TTL of a lease.
-EXTENDS_LEASES = "0.2.0"
-#: The first version that carries out moves and restores of volumes by itself.
-OPERATES_VOLUMES = "0.3.0"
-#: The first version that reads the marker of a unit file's dialect.
-KNOWS_DIALECTS = "0.3.0"
-#: The first version that can run the ingress.
-HAS_INGRESS = "0.3.0"
-#: The first version that keeps pushed images, and gives them to its engine.
-KEEPS_IMAGES = "0.3.0"
-#: The first version with a private network.
-HAS_NETWORK = "0.3.0"
-#: The first version that takes a unit out of the traffic when its placement says so.
-WITHDRAWS = "0.3.0"
-#: The first version that ships files with units, and keeps versions of secrets.
-SHIPS_FILES = "0.3.0"
-#: The first version whose leader carries out rolling restarts.
-RESTARTS_IN_STEPS = "0.3.0"
-#: The first version whose leader carries out releases of applications, and makes rollouts wait for jobs.
-HAS_APPLICATIONS = "0.3.0"
-#: The first version whose leader sends notifications.
-NOTIFIES = "0.3.0"
-#: The first version whose store applies transactions of more than 128 operations.
-APPLIES_LONG_TXNS = "0.3.0"
-#: The first version that hands volumes over, adopts data, keeps the volumes of images, and backs up one instant.
-GUARDS_DATA = "0.4.0"
-#: The first version with dependencies that only order starts, and with releases that replace a rollback.
-REPAIRS_RELEASES = "0.4.0"
+#: The most machines that a refusal names.
+NAMED_MAX = 10
+
+
+class Scope(Enum):
+    """The machines that must have a feature's version, even if they are off."""
+
+    ALL = "every machine"
+    VOTERS = "every machine that may vote"
+    CONCERNED = "the machines concerned"
+    VOTERS_AND_CONCERNED = "every machine that may vote, and those concerned"
+
+
+class Feature(str):
+    """Something that earlier versions lack.  As a string, it is the first version that has it."""
+
+    scope: Scope
+    what: str  # the subject of "... needs Argosy 0.4.0"
+
+    def __new__(cls, since: str, scope: Scope = Scope.ALL, what: str = "") -> Feature:
+        """A row of the table."""
+        feature = super().__new__(cls, since)
+        feature.scope, feature.what = scope, what
+        return feature
+
+
+DECRYPTS_SECRETS = Feature("0.2.0", Scope.VOTERS, "encrypting secrets")
+KNOWS_ROLES = Feature("0.2.0", Scope.VOTERS, "granting a role")
+HEEDS_LOCKSMITH = Feature("0.2.0", Scope.VOTERS, "applying locksmithctl's changes at once")
+KEEPS_VOLUMES = Feature("0.2.0", Scope.VOTERS, "keeping units with their volumes")
+KNOWS_EXTERNAL_STORE = Feature("0.2.0", Scope.VOTERS, "moving to another store")
+EXTENDS_LEASES = Feature("0.2.0", Scope.VOTERS, "extending the leases of distant machines")
+OPERATES_VOLUMES = Feature("0.3.0", Scope.VOTERS_AND_CONCERNED, "moving, restoring or importing a volume")
+KNOWS_DIALECTS = Feature("0.3.0", Scope.ALL, "reading unit files as systemd does")
+HAS_INGRESS = Feature("0.3.0", Scope.ALL, "the ingress")
+KEEPS_IMAGES = Feature("0.3.0", Scope.ALL, "pushing an image")
+HAS_NETWORK = Feature("0.3.0", Scope.ALL, "the private network")
+WITHDRAWS = Feature("0.3.0", Scope.CONCERNED, "withdrawing a unit from traffic before it stops")
+FINDS_LOGS = Feature("0.3.0", Scope.CONCERNED, "searching logs")
+LISTS_BACKUPS = Feature("0.3.0", Scope.CONCERNED, "listing backups")
+SHIPS_FILES = Feature("0.3.0", Scope.ALL, "shipping files or versions of secrets")
+RESTARTS_IN_STEPS = Feature("0.3.0", Scope.ALL, "a rolling restart")
+HAS_APPLICATIONS = Feature("0.3.0", Scope.ALL, "an application")
+AWAITS_JOBS = Feature("0.3.0", Scope.ALL, "a rollout that waits for jobs")
+NOTIFIES = Feature("0.3.0", Scope.VOTERS, "sending notifications")
+APPLIES_LONG_TXNS = Feature("0.3.0", Scope.VOTERS, "a transaction of more than 128 operations")
+GUARDS_DATA = Feature("0.4.0", Scope.ALL, "adopting, copying or handing over a volume")
+KNOWS_NEW_KEYS = Feature("0.4.0", Scope.ALL, "a unit file with the new keys of this version")
+BACKS_UP_APPLICATIONS = Feature("0.4.0", Scope.ALL, "a backup of an application, or of one instant")
+READS_DUMPS = Feature("0.4.0", Scope.CONCERNED, "reading a dump")
+REPAIRS_RELEASES = Feature("0.4.0", Scope.ALL, "a deployment during a rollback")
+REPLICATES_STORAGE = Feature("0.4.0", Scope.ALL, "replicated storage")
+#: The table above; ``docs/reference/features.md`` is generated from it.
+FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
+
+
+def lacking(feature: Feature, machines: Iterable[MachineRecord], concerned: Collection[str] = ()) -> list[str]:
+    """The names of the machines that keep a feature off.  ``concerned``: the names of those that would do the work."""
+    needs_voters = feature.scope in (Scope.VOTERS, Scope.VOTERS_AND_CONCERNED)
+    return sorted(
+        machine.name
+        for machine in machines
+        if feature.scope is Scope.ALL or machine.name in concerned or (needs_voters and machine.role != "agent")
+        if is_older(machine.argosy, feature)
+    )
+
+
+def require(feature: Feature, machines: Iterable[MachineRecord], concerned: Collection[str] = ()) -> None:
+    """Raise :class:`Failed` while a feature is off."""
+    if older := lacking(feature, machines, concerned):
+        raise Failed(refusal(feature, older))
+
+
+def refusal(feature: Feature, older: Sequence[str]) -> str:
+    """Why a feature is off, and what to upgrade."""
+    names = ", ".join(older[:NAMED_MAX]) + (f" and {len(older) - NAMED_MAX} more" if len(older) > NAMED_MAX else "")
+    return f"{feature.what} needs Argosy {feature} on {feature.scope.value}; upgrade {names}"
 
 
 def is_older(version: str, than: str) -> bool:

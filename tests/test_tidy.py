@@ -30,6 +30,19 @@ PACKAGES: dict[str, set[str]] = {
     "argosy": {"cli", "actors", "runners", "transport", "kernel"},
     "cli": {"host", "gateway", "actors", "brain", "fleet", "runners", "transport", "kernel", "metrics"},
 }
+#: What actors say to each other.  All of ``actors/`` may import these modules, which import only each other.
+PROTOCOL = re.compile(r"actors\.((?!agent)\w+\.messages|blobs\.pieces|operator\.(command|arguments|verb|verbs\.\w+))")
+#: The folders and modules of ``actors/``, from the bottom.  Each may import those before it.
+FLOORS = """
+    protocol ports pace unit_keys
+    replica raft_peer store_client
+    record_index stored_units stored_versions fleet_indexes
+    secret_keys repositories notify_urls lock_manager events blobs volume_worker agent images local
+    leader network ingress storage
+    unit unit_manager machine figures update
+    operator
+    host_actors stand_in
+""".split()
 OUTSIDE = {"time", "random", "socket", "os", "threading", "asyncio", "subprocess", "secrets", "uuid"}
 #: Packages without a clock, a socket or a random source; time comes through ports.
 PURE = {"brain": set[str](), "fleet": set[str](), "actors": set[str]()}
@@ -88,6 +101,19 @@ def imported_modules(path: Path, tree: ast.Module) -> Iterator[str]:
             yield from (f"{module}.{alias.name}" for alias in node.names)
         elif isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
+
+
+def test_the_folders_of_actors_import_only_from_lower_floors() -> None:
+    files = {".".join(file[0].relative_to(ROOT).with_suffix("").parts): file for file in modules("actors")}
+    del files["actors.__init__"]
+    floor = {name: FLOORS.index("protocol" if PROTOCOL.fullmatch(name) else name.split(".")[1]) for name in files}
+    upward = [
+        f"{name} imports {used}"
+        for name, file in files.items()
+        for used in imported_modules(*file)
+        if floor.get(used, 0) > floor[name]
+    ]
+    assert not upward, "\n".join(upward)
 
 
 def test_no_modules_import_each_other() -> None:

@@ -16,13 +16,13 @@ from msgspec import ValidationError, convert
 from msgspec.structs import replace
 
 from brain.store import Change, Event, Item, StoreError
+from fleet.cluster.leases import LEASE_S, RENEW_SHARE
 from kernel._aliases import keep_old_names
 from kernel.actor import Actor, handles
 from metrics.sample import Sample
 from transport.errors import LinkLostError, RemoteError
 from transport.router import Router
 
-from ..local.lease import LEASE_S, RENEW_SHARE
 from ..ports import Ports
 from ..replica.membership import RemovedError
 from ..replica.messages import (

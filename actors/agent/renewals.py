@@ -9,9 +9,9 @@ from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple
 
 from brain.store import Store
+from fleet.cluster.leases import LEASE_S
 from kernel.mailbox import Promise
 
-from ..local.lease import LEASE_S
 from ..replica.messages import NO_LEADER, KeepAlive, Query, ReplicaError
 from ..store_client import StoreClient
 from . import rights

@@ -69,7 +69,6 @@ from fleet.storage.cluster import STORAGE
 from fleet.unitfile import names, parser, secrets
 from transport.handshake import AGENT
 
-from ..leader.inventory import orders
 from ..store_client import to_json
 from . import ingress_rights, storage_keys
 from .errors import NotAllowed
@@ -344,7 +343,7 @@ def _with_stored_fields(store: Store, write: Operation) -> Operation:
         if item is not None:
             record["metadata"] = json.loads(item.value)["metadata"]
     else:
-        known = orders(item)
+        known = Orders.load(item.value) if item is not None else Orders()
         record["metadata"] = known.metadata
         if known.drain is not None and known.drain.by != BY_UPDATER:
             record["drain"] = to_builtins(known.drain)

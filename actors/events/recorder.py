@@ -22,11 +22,11 @@ from kernel.actor import handles
 from kernel.ports import Clock
 from transport.router import Router
 
-from ..operator import history
 from ..operator.verbs import cluster as cluster_verbs
 from ..replica.messages import OVERLOADED, ReplicaError, Watch, WatchProgress
 from ..replica.state import Replica
 from ..store_client import StoreClient
+from . import history
 from .allowance import Allowance
 from .backlog import Backlog, joined
 from .messages import Copy, Find

@@ -27,7 +27,7 @@ from fleet.records import (
 )
 from kernel.turns import Turns
 
-from ..operator.pace import Pace
+from ..pace import Pace
 from ..replica.messages import ReplicaStatus
 from ..replica.parts import Read, in_parts
 

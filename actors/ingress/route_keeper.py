@@ -20,10 +20,10 @@ from kernel.actor import Ref
 
 from ..fleet_indexes import TURN_KEYS
 from ..leader.leader_actor import LeaderActor, NotWritten
-from ..leader.stored_units import unit_record
-from ..operator.pace import Pace
+from ..pace import Pace
 from ..ports import Ports
 from ..replica.window import scan_items
+from ..stored_units import unit_record
 
 #: Seconds before a failed write is repeated.
 RETRY_S = 0.5

@@ -30,9 +30,9 @@ from fleet.records import (
 from fleet.unitfile import names
 from fleet.volumes.writes import written_by
 
-from ..operator.commands.versions import StoredVersions, begin, halt, with_version
+from ..stored_units import StoredUnits, new_record, skip
+from ..stored_versions import StoredVersions, begin, halt, with_version
 from .leader_actor import Transaction
-from .stored_units import StoredUnits, new_record, skip
 
 
 @dataclass(frozen=True, slots=True)

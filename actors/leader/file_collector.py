@@ -14,7 +14,7 @@ from fleet.files.records import ARCHIVES, GRACE_S, PIECES, SECRET_VERSIONS, Offe
 from fleet.records import PLACES, SECRETS, UNITS, VERSIONS, key_of, name_in
 from fleet.unitfile.files import FILE_VERSION_KEY, SECRET_VERSION_KEY
 
-from ..operator.pace import Pace
+from ..pace import Pace
 from ..replica.messages import Query
 from .leader_actor import WRITE_S, LeaderActor
 

@@ -14,8 +14,8 @@ from fleet.records import PLACES, STATES, UNITS, Desired, PlaceRecord, StateReco
 from fleet.scheduling.members import Members, keep
 from fleet.volumes import writes
 
+from ..stored_units import unit_record
 from .inventory import Items
-from .stored_units import unit_record
 
 _FIELD = b'"writes":'
 _ANYWHERE = ""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from abc import abstractmethod
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -11,8 +10,8 @@ from fleet.records import key_of
 
 from ..fleet_indexes import FleetIndexes
 from ..ports import Ports
+from ..stored_units import StoredUnits
 from .leader_actor import LeaderActor
-from .stored_units import StoredUnits
 
 
 class IndexedActor(LeaderActor):
@@ -50,9 +49,9 @@ class IndexedActor(LeaderActor):
         self._indexes.update(key, item, before)
         self.on_indexed(key, item)
 
-    @abstractmethod
     def on_indexed(self, key: bytes, item: Item | None) -> None:
         """A mirrored key changed."""
+        self.wake()
 
     def units_with(self, prefix: bytes) -> Iterator[str]:
         """The units that have a placement, or a state."""

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from sys import intern
 
 from brain.store import Item
+from fleet.cluster.leases import LEASE_S
 from fleet.records import (
     ALIVE,
     MACHINES,
@@ -29,8 +30,6 @@ from fleet.records import (
 from fleet.scheduling.members import keep
 from fleet.scheduling.placement import Candidate, Placements
 from fleet.unitfile.spec import UnitSpec
-
-from ..local.lease import LEASE_S
 
 #: Why units left machines, where that matters for later decisions.
 LOST, FAILED_THERE = "its machine was lost", "it failed there"

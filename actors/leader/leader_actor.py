@@ -2,25 +2,33 @@
 
 While its host leads it mirrors the keys that it decides from; one that stands by does so on every voter.  It decides
 again only when its last decision is written, which the store refuses once the host's term is over.
+
+The control loop: a change calls ``wake``, which schedules a round.  ``reconcile`` returns the round's transactions and
+when the next is due.  Rounds never overlap, and one that has written, or failed to, is followed by another.
 """
 
 from __future__ import annotations
 
-from abc import abstractmethod
-from collections.abc import Mapping
+import logging
+import math
+from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Any, ClassVar
+from typing import Any, ClassVar, NamedTuple
 
 from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item, StoreError
 from kernel._aliases import keep_old_names
-from kernel.actor import handles
+from kernel.actor import Timer, handles
 
 from ..ports import Ports
 from ..replica.messages import LeaderChanged, Propose, Query
 from ..store_client import RETRY_S, Mirror, ReplicaMirror, StoreClient
 
+logger = logging.getLogger("argosy.leader")
+
+#: Seconds before a round is repeated that could not decide, or whose transactions were not written.
+REPEAT_S = 0.5
 #: Seconds to wait for a transaction.
 WRITE_S = 5.0
 #: Seconds between two looks at mirrors that are still starting when the host is elected.
@@ -33,13 +41,26 @@ class NotWritten(Exception):
     """The store did not answer a transaction, or the host is no longer the leader."""
 
 
+class Round(NamedTuple):
+    """What one round of the control loop has decided."""
+
+    transactions: Sequence[Transaction] = ()  # each succeeds or fails by itself
+    again_s: float = math.inf  # the next round is due after so many seconds, even if nothing changes
+
+
 class LeaderActor(StoreClient):
-    """The base of actors that act only on the leader.  A subclass lists the prefixes to mirror, and gets callbacks."""
+    """The base of actors that act only on the leader.  A subclass lists the prefixes to mirror, and reconciles."""
 
     #: prefixes that are mirrored while the host leads
     PREFIXES: ClassVar[tuple[bytes, ...]] = ()
     #: whether they are also mirrored while it does not, so that a new leader need not read them
     STANDS_BY: ClassVar[bool] = False
+    #: further prefixes, which are mirrored only while :attr:`is_busy`
+    WHILE_BUSY: ClassVar[tuple[bytes, ...]] = ()
+    #: seconds between two calls of :meth:`observe` while :attr:`is_busy`; 0 for none
+    OBSERVE_S: ClassVar[float] = 0.0
+    #: seconds for which changes are collected before a round
+    gather_s = 0.0
     is_dismantled = True
 
     def __init__(self, ports: Ports, raft_ref: Any) -> None:
@@ -50,6 +71,9 @@ class LeaderActor(StoreClient):
         self._pictures: dict[bytes, Mirror | ReplicaMirror] = {}
         self._writing = False
         self._is_current = False  # the mirrors have, or will be read with, all that earlier leaders have committed
+        self._round_timer: Timer | None = None
+        self._round_at = math.inf
+        self._is_reconciling = self._is_observing = False
 
     def on_start(self) -> None:
         """Wait for leadership."""
@@ -104,14 +128,81 @@ class LeaderActor(StoreClient):
 
     def on_current(self) -> None:
         """The host leads, and the mirrors that were kept on standby have caught up."""
+        self.wake()
 
-    @abstractmethod
     def on_mirror_ready(self) -> None:
         """A mirror has read its whole range, for the first time or again."""
+        self.wake()
 
-    @abstractmethod
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """A mirrored key changed."""
+        self.wake()
+
+    # -- the control loop --------------------------------------------------------------------------
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether :attr:`WHILE_BUSY` and :meth:`observe` are needed; asked before each round."""
+        return True
+
+    async def reconcile(self) -> Round:
+        """Decide from the mirrors; called only while :attr:`may_decide`."""
+        return Round()
+
+    async def observe(self) -> None:
+        """Ask for facts that are not in the store.  Rounds do not wait for the answer."""
+
+    def on_not_written(self) -> None:
+        """A transaction of the last round was refused, or its outcome is unknown."""
+
+    def wake(self, seconds: float = 0.0) -> None:
+        """Have a round after this delay, or after :attr:`gather_s` if that is longer.  An earlier one replaces it."""
+        at = self.now() + max(seconds, self.gather_s)
+        if at < self._round_at:
+            self._round_at = at
+            self._set_round_timer()
+
+    def _set_round_timer(self) -> None:
+        if self._round_timer is not None:
+            self._round_timer.cancel()
+        if not self._is_reconciling and self._round_at < math.inf:
+            self._round_timer = self.after(max(self._round_at - self.now(), 0.0), self._run_round)
+
+    async def _run_round(self) -> None:
+        self._round_at, self._is_reconciling = math.inf, True
+        is_busy = bool(self._pictures) and self.is_busy
+        for prefix in self.WHILE_BUSY:
+            self.follow(prefix, is_busy)
+        if is_busy and self.OBSERVE_S and not self._is_observing:
+            self._is_observing = True
+            self.start_task(self._keep_observing())
+        if self.active:
+            self.wake(await self._reconcile_and_write() if self.may_decide else REPEAT_S)
+        self._is_reconciling = False
+        self._set_round_timer()
+
+    async def _reconcile_and_write(self) -> float:
+        """Returns the seconds until the next round."""
+        term = self.term
+        try:
+            transactions, again_s = await self.reconcile()
+            if not transactions:
+                return again_s
+            if self.active and self.term == term and await self.decide_all(list(transactions)):
+                return 0.0
+        except NotWritten as error:
+            logger.info("%s: a decision was not written: %s", type(self).__name__, error)
+        self.on_not_written()
+        return REPEAT_S
+
+    async def _keep_observing(self) -> None:
+        await self.sleep(self.OBSERVE_S)
+        while self.active and self.is_busy:
+            await self.observe()
+            await self.sleep(self.OBSERVE_S)
+        self._is_observing = False
+
+    # -- reading and writing -----------------------------------------------------------------------
 
     @property
     def is_mirrored(self) -> bool:

@@ -6,10 +6,10 @@ import logging
 import math
 from collections.abc import Set as AbstractSet
 
+from fleet.cluster.leases import LEASE_S
 from fleet.records import MACHINES, MachineRecord
 from fleet.scheduling import placement
 
-from ..machine import LEASE_S
 from .view import View
 
 logger = logging.getLogger("argosy.scheduler")

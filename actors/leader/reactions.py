@@ -14,9 +14,9 @@ from fleet.scheduling.dependencies import Phase
 from fleet.unitfile import syntax
 from fleet.unitfile.spec import UnitSpec
 
+from ..stored_units import start
 from .decisions import Pass
 from .relations import phase_of
-from .stored_units import start
 from .view import BESIDE_UNITS
 
 logger = logging.getLogger("argosy.scheduler")

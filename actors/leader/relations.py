@@ -11,8 +11,8 @@ from fleet.scheduling.dependencies import START_ORDER, Hold, Phase
 from fleet.scheduling.start_order import Instance
 from fleet.volumes.writes import beyond, written, written_by
 
+from ..stored_units import dumped
 from . import sidecars
-from .stored_units import dumped
 from .view import View
 
 

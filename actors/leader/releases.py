@@ -35,8 +35,8 @@ from fleet.records import (
 from kernel._aliases import keep_old_names
 from transport.router import Router
 
-from ..operator.commands.versions import StoredVersions
 from ..ports import Ports
+from ..stored_versions import StoredVersions
 from .app_units import UnitStates, transaction
 from .fetches import Fetch, Fetches
 from .indexed import IndexedActor

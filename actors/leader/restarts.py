@@ -17,8 +17,8 @@ from fleet.records import Desired, key_of
 from fleet.scheduling import dependencies
 from fleet.unitfile import names
 
+from ..stored_units import StoredUnits
 from .leader_actor import Transaction
-from .stored_units import StoredUnits
 
 
 def advance(

@@ -50,13 +50,13 @@ from kernel._aliases import keep_old_names
 from transport.router import Router
 
 from ..ports import Ports
+from ..stored_units import StoredUnits, dumped, new_record, skip, template_of
 from . import restarts
 from .fetches import Fetch, Fetches
 from .indexed import IndexedActor
 from .leader_actor import NotWritten, Transaction
 from .rollout_targets import TURN_TARGETS, RolloutTargets
 from .scheduler import Unplaced
-from .stored_units import StoredUnits, dumped, new_record, skip, template_of
 
 logger = logging.getLogger("argosy.rollouts")
 

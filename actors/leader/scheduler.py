@@ -20,6 +20,7 @@ from itertools import chain
 from typing import Any, ClassVar, get_args
 
 from brain.store import Item
+from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S
 from fleet.records import (
     ALIVE,
     DONE,
@@ -44,7 +45,6 @@ from kernel.actor import Timer, handles
 from kernel.stats import Histogram
 from metrics.sample import Sample
 
-from ..local.lease import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S
 from ..ports import Ports
 from ..replica.messages import Silent
 from .decisions import Pass, Reason

@@ -22,9 +22,9 @@ from kernel._aliases import keep_old_names
 from kernel.actor import Timer
 
 from ..ports import Ports
+from ..stored_units import start
 from .indexed import IndexedActor
 from .leader_actor import NotWritten
-from .stored_units import start
 
 logger = logging.getLogger("argosy.timers")
 

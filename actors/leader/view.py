@@ -50,9 +50,9 @@ from fleet.volumes.writes import writes_to_memory
 from kernel._aliases import keep_old_names
 
 from ..replica.window import scan
+from ..stored_units import StoredUnits, template_of, unit_record
 from .handovers import Handovers
 from .inventory import FAILED_THERE, Items, Setbacks, candidate, moves_of, orders, placements, volume_operations
-from .stored_units import StoredUnits, template_of, unit_record
 
 #: Prefixes of the further records of a unit.
 BESIDE_UNITS = (REACTED, MOVES, DONE)

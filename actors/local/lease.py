@@ -13,6 +13,7 @@ from contextlib import suppress
 
 from brain import commands
 from brain.kv import TXN_OPERATIONS_MAX
+from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S, RENEW_SHARE
 from fleet.records import ALIVE, MACHINES, AliveRecord, MachineRecord, key_of
 from kernel.mutex import mutex
 from kernel.turns import Turns
@@ -23,15 +24,8 @@ from .store import StoreAccess, put
 
 logger = logging.getLogger("argosy.machine")
 
-#: Seconds that the lease lasts unless it is renewed; voters grant agents longer ones in a large fleet.
-LEASE_S = 4.0
 #: Seconds that it lasts during a planned restart of the host process.
 RESTART_S = 60.0
-#: Seconds between renewals; in general this share of the lease.
-KEEP_ALIVE_S = 0.5
-KEEP_ALIVE_SHARE = KEEP_ALIVE_S / LEASE_S
-#: Share of the lease that a renewal may take.
-RENEW_SHARE = 0.5
 #: Renewals that may be in flight: one may wait for a leader that has failed.
 KEEP_ALIVES_MAX = 4
 #: Shares of the lease after which shims stop, then kill, fenced units; the rest allows for clock drift.

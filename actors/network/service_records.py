@@ -36,9 +36,9 @@ from kernel.actor import Ref
 
 from ..fleet_indexes import TURN_KEYS
 from ..leader.leader_actor import LeaderActor, NotWritten
-from ..leader.stored_units import unit_record
 from ..ports import Ports
 from ..replica.window import scan_items
+from ..stored_units import unit_record
 
 #: Files that are read in one turn, and names that are written in one transaction.
 BATCH_MAX = 32

@@ -17,13 +17,13 @@ from fleet.records import UNITS, key_of, name_in
 from fleet.unitfile import names, parser
 from fleet.unitfile.spec import UnitSpec
 
-from ..leader.stored_units import unit_record
+from ..pace import Pace
 from ..replica.window import scan_items
+from ..stored_units import unit_record
 from . import rights
 from .access import Forbidden
 from .arguments import UnitFile
 from .call import Call
-from .pace import Pace
 
 
 async def check_release(call: Call, application: str, new: Contents, changed: list[str]) -> None:

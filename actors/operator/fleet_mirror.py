@@ -10,6 +10,7 @@ from typing import Any, Protocol, TypeVar, cast
 from brain.keyspace import count_between
 from brain.store import Item, prefix_end
 from fleet.apps.records import APPS, RELEASES
+from fleet.cluster.leases import LEASE_S
 from fleet.deploy.restart import RESTARTS
 from fleet.figures.board import Board
 from fleet.records import (
@@ -39,7 +40,7 @@ from fleet.records import (
 )
 from fleet.scheduling.placement import Placements
 from fleet.unitfile import names
-from fleet.version import is_older
+from fleet.version import Feature, is_older, lacking, require
 from kernel.errors import BadRequest, Missing
 from kernel.mailbox import Promise
 from kernel.ports import Clock
@@ -47,11 +48,10 @@ from kernel.ports import Clock
 from ..figures.collector import COLLECTOR
 from ..fleet_indexes import FleetIndexes
 from ..leader.inventory import orders, placements
-from ..leader.stored_units import StoredUnits, template_of, unit_record
-from ..machine import LEASE_S
 from ..replica.messages import NO_LEADER, TIMED_OUT, ReplicaError
 from ..replica.window import Window, scan
 from ..store_client import PER_UNIT, Mirror, ReplicaMirror, StoreClient
+from ..stored_units import StoredUnits, template_of, unit_record
 
 #: What a voter mirrors.
 MIRRORED = (
@@ -373,6 +373,14 @@ class FleetMirror:
     def has_systemd(self) -> bool:
         """Whether systemd runs the units on all machines."""
         return all(machine.supervisor == "systemd" for machine in self.machines().values())
+
+    def require(self, feature: Feature, *concerned: str) -> None:
+        """Refuse a command while a feature is off.  ``concerned``: the ids of the machines that would do the work."""
+        require(feature, self.machines().values(), [self.machine_name(machine) for machine in concerned])
+
+    def lacking(self, feature: Feature) -> list[str]:
+        """The names of the machines that keep a feature off."""
+        return lacking(feature, self.machines().values())
 
     def older_machines(self, than: str) -> list[str]:
         """The names of the machines that have an earlier version, including agents and those that are off."""

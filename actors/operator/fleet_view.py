@@ -17,12 +17,12 @@ from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
 
 from ..leader import inventory
-from ..leader.stored_units import template_of, unit_record
+from ..pace import Pace, emptying
 from ..replica.messages import OVERLOADED, ReplicaError
 from ..replica.window import scan, scan_items
+from ..stored_units import template_of, unit_record
 from .call import Call
 from .fleet_mirror import FleetMirror
-from .pace import Pace, emptying
 
 #: With more units than this, commands take turns with their views; and the seconds for which one waits.
 LARGE_UNITS, WAIT_S, POLL_S = 10_000, 60.0, 0.05

@@ -10,7 +10,7 @@ from fleet.container import companions, podman_args, words
 from fleet.unitfile import names, parser, syntax
 from fleet.unitfile.dialect import dialect_of, unmarked
 
-from ..leader.stored_units import StoredUnits
+from ..stored_units import StoredUnits
 
 _IDENTITY_KEYS = frozenset(
     (

@@ -19,7 +19,7 @@ from fleet.unitfile.dialect import Dialect, dialect_of, marked, unmarked
 from fleet.unitfile.files import FILE_VERSION_KEY, SECRET_VERSION_KEY
 from fleet.unitfile.spec import UnitSpec
 
-from ..leader.stored_units import StoredUnits
+from ..stored_units import StoredUnits
 from .access import Forbidden, matches
 from .arguments import Arguments, FilesArguments, UnitFile
 from .call import Right

@@ -14,9 +14,9 @@ from sortedcontainers import SortedList
 from fleet.records import DONE, PLACES, STATES, TIMERS, UNITS, name_in, names_in
 from fleet.severity import UNIT_STATES
 
+from ..pace import emptying
 from ..replica.window import scan
 from .fleet_mirror import FleetMirror
-from .pace import emptying
 
 #: Seconds for which the index follows changes after its last use.
 KEPT_S = 900.0

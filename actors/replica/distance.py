@@ -7,10 +7,9 @@ the failure of a leader would stop exclusive units on healthy machines.
 from __future__ import annotations
 
 from brain.store import Item, Store, prefix_end
+from fleet.cluster.leases import LEASE_S
 from fleet.records import ALIVE, MACHINES
 from fleet.version import EXTENDS_LEASES, older_voters
-
-from ..local.lease import LEASE_S
 
 #: The election timeout in round trips, which covers TCP's retransmissions, and its limit in seconds.
 ELECTION_ROUND_TRIPS, ELECTION_S_MAX = 10, 1.5

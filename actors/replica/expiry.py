@@ -12,8 +12,8 @@ from brain import commands
 from brain.commands import Command
 from brain.leases import PAUSE_S, LeaseKeeper
 from brain.store import StoreError
+from fleet.cluster.leases import KEEP_ALIVE_SHARE
 
-from ..local.lease import KEEP_ALIVE_SHARE
 from .distance import machine_leases
 from .messages import NO_LEADER, Propose, ReplicaError, StateHash
 from .proposals import Proposals

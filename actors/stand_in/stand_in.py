@@ -15,13 +15,14 @@ from functools import partial
 from brain.leases import LeaseKeeper
 from brain.protocol import EXTERNAL
 from brain.raft import Kind, Message
+from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE
 from transport.router import agent_sender
 
 from ..agent import rights
 from ..agent.agent import Voters
 from ..agent.server import is_known
 from ..host_actors import HostActors
-from ..local.lease import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, MachineLease
+from ..local.lease import MachineLease
 from ..replica.handover import ALL_RECEIVED
 from ..replica.state import Replica
 from . import frames

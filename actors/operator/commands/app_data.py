@@ -19,9 +19,9 @@ from kernel.errors import BadRequest, Failed
 from kernel.findings import Findings, Question
 
 from ...leader.inventory import placements
+from ...pace import Pace
 from ..access import Forbidden
 from ..call import Call
-from ..pace import Pace
 from ..verbs import volume as volume_verbs
 from ..verbs.volume import SearchArguments
 from .edits import MESSAGES_MAX, is_timer

@@ -25,11 +25,11 @@ from kernel.findings import Findings, Question
 from ...blobs.kinds import LAYER
 from ...blobs.pieces import Piece
 from ...images.messages import UNAVAILABLE
+from ...pace import Pace
 from ...secret_keys import Decrypt
 from ..access import Forbidden
 from ..call import Call
 from ..fleet_mirror import FleetMirror
-from ..pace import Pace
 from ..verbs import blob
 from ..verbs import volume as volume_verbs
 from ..verbs.app import AppArguments

@@ -41,11 +41,11 @@ from fleet.volumes.writes import second_writers
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader.inventory import placements
-from ...leader.stored_units import StoredUnits
+from ...pace import Pace
+from ...stored_units import StoredUnits
 from ..app_rights import check_release
 from ..call import Call
 from ..fleet_mirror import FleetMirror
-from ..pace import Pace
 from ..verbs.app import DeployArguments, RollbackArguments
 from . import handovers
 from .app_data import homes_transaction, plan_data

@@ -20,12 +20,12 @@ from fleet.volumes import operations
 from kernel.errors import ArgosyError, Failed, Missing
 
 from ...leader import inventory
+from ...pace import batches
 from ...replica.messages import OVERLOADED, ReplicaError
 from ...secret_keys import Encrypt
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
-from ..pace import batches
 from ..verbs import deploy as deploy_verbs
 from ..verbs.app import AppArguments
 from ..verbs.app_backup import (

@@ -10,7 +10,7 @@ from fleet.records import UNITS, Desired, key_of
 from fleet.unitfile import parser
 from kernel.errors import Failed
 
-from ...leader.stored_units import new_record
+from ...stored_units import new_record
 from ..arguments import FilesArguments, UnitArguments, UnitFile
 from ..call import Call
 from ..fleet_mirror import FleetMirror

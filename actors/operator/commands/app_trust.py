@@ -15,8 +15,8 @@ from fleet.images import names as image_names
 from fleet.unitfile import parser, secrets
 from fleet.unitfile.spec import UnitSpec
 
+from ...pace import Pace
 from ..call import Call
-from ..pace import Pace
 from .app_records import contents
 from .image_pins import find_pushed
 

@@ -13,12 +13,12 @@ from fleet.volumes import movable
 from kernel.errors import BadRequest, Failed
 
 from ...leader import inventory
+from ...pace import Pace
 from ...replica.messages import TIMED_OUT, ReplicaError
 from ..arguments import MachineArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
-from ..pace import Pace
 from ..verbs.machine import DRAIN_DEADLINE_S, DrainArguments
 from .machines import change_orders
 

@@ -18,12 +18,12 @@ from fleet.unitfile.timer import TimerSpec
 from fleet.version import GUARDS_DATA, KNOWS_DIALECTS
 from kernel.errors import BadRequest, Failed, Missing
 
-from ...leader.stored_units import StoredUnits
+from ...pace import Pace, batches
 from ...replica.messages import NO_LEADER, ReplicaError
+from ...stored_units import StoredUnits
 from ..arguments import FilesArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
-from ..pace import Pace, batches
 from .image_pins import pin_pushed
 from .route_claims import CLAIM_TRIES, Reservation, about_ingress, reserve_edits
 from .shipped import check_versions

@@ -19,8 +19,8 @@ from fleet.unitfile import names, syntax
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Missing
 
+from ...events import history
 from ...events.messages import RECORDER, Copy, Find
-from .. import history
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs.cluster import CopyEventsArguments, EventsArguments

@@ -15,10 +15,10 @@ from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import operations
 from fleet.volumes.movable import patience
 
+from ...pace import Pace
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
-from ..pace import Pace
 from ..verbs.unit import ExplainArguments
 from .edits import finished_run, is_timer
 from .snapshots import take_part

@@ -10,9 +10,9 @@ from fleet.unitfile import names, parser
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import HAS_APPLICATIONS
 
+from ...stored_versions import NO_GATE, Gate
 from ..fleet_mirror import FleetMirror
 from .edits import CheckedFiles, finished_run, numbered
-from .versions import NO_GATE, Gate
 
 
 def gates_of(

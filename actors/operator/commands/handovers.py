@@ -17,12 +17,13 @@ from fleet.version import GUARDS_DATA
 from fleet.volumes.writes import beyond, common, written_by
 from kernel.errors import Failed
 
-from ...leader.stored_units import StoredUnits, template_of, unit_record
+from ...pace import Pace
 from ...replica.window import scan_items
+from ...stored_units import StoredUnits, template_of, unit_record
+from ...stored_versions import AT_ONCE_MAX, PlannedChange, StoredVersions, replace_files
 from ..call import Call
 from ..fleet_mirror import FleetMirror
-from ..pace import Pace
-from .versions import AT_ONCE_MAX, PlannedChange, StoredVersions, replace_files, transact
+from .versions import transact
 
 
 class StorageChange:

@@ -14,10 +14,10 @@ from fleet.records import key_of
 from kernel.errors import BadRequest
 
 from ...images.pins import Named, named_images, with_pins
+from ...pace import Pace
 from ..access import Forbidden
 from ..arguments import UnitFile
 from ..call import Call
-from ..pace import Pace
 
 
 def find_pushed(store: Store, image: str) -> tuple[str, ImageRecord] | None:

@@ -17,8 +17,8 @@ from fleet.unitfile import parser, readings
 from fleet.version import HAS_INGRESS
 from kernel.errors import BadRequest, Failed
 
-from ...leader.stored_units import new_record, unit_record
 from ...replica.messages import TIMED_OUT, ReplicaError
+from ...stored_units import new_record, unit_record
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs.ingress import DisableArguments, EnableArguments

@@ -17,13 +17,13 @@ from fleet.unitfile.dialect import unmarked
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Missing
 
+from ...pace import Pace
 from ...replica.messages import ReplicaError
 from ...replica.window import scan
 from ..arguments import Arguments, UnitArguments
 from ..call import Call
 from ..completion import Completion
 from ..fleet_mirror import FleetMirror
-from ..pace import Pace
 from ..verbs import unit as unit_verbs
 from ..verbs.unit import ExplainArguments, RecordsArguments
 from .edits import is_timer

@@ -18,11 +18,11 @@ from fleet.unitfile import names
 from fleet.version import is_older
 from kernel.errors import BadRequest, Missing
 
+from ...pace import TURN_RECORDS, Pace
 from ...replica.window import scan
 from ..call import Call
 from ..command import Command
 from ..fleet_mirror import FleetMirror
-from ..pace import TURN_RECORDS, Pace
 from ..verbs import unit as unit_verbs
 from ..verbs.unit import LogsArguments
 from .app_records import contents, find_app

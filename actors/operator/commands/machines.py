@@ -19,12 +19,12 @@ from kernel.errors import BadRequest, Failed, Missing
 from transport.ca import CERTIFICATE_DAYS
 
 from ...leader.inventory import orders
+from ...pace import Pace
 from ...replica.messages import ChangeConfig
 from ..arguments import Arguments, MachineArguments
 from ..call import Call
 from ..conditions import MachineCondition, conditions
 from ..fleet_mirror import FleetMirror
-from ..pace import Pace
 from ..verbs.machine import MetadataArguments, RemoveArguments
 from .snapshots import take_part
 

@@ -28,12 +28,13 @@ from fleet.volumes.writes import second_writers
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
-from ...leader.stored_units import StoredUnits, new_record, unit_record
+from ...pace import Pace
 from ...replica.window import scan_items
+from ...stored_units import StoredUnits, new_record, unit_record
+from ...stored_versions import NO_GATE, Begun, Gate, PlannedChange, StoredVersions, begin
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
-from ..pace import Pace
 from ..verbs.deploy import ApplyArguments, PlanArguments
 from . import handovers
 from .edits import (
@@ -55,7 +56,7 @@ from .edits import (
 from .gates import gates_of, in_order
 from .route_claims import reserve
 from .scaling import surplus
-from .versions import NO_GATE, Begun, Gate, PlannedChange, StoredVersions, begin, read_stored, transact
+from .versions import read_stored, transact
 
 #: The most lines of a diff that a plan shows for one unit.
 DIFF_LINES_MAX = 200

@@ -9,9 +9,9 @@ from fleet.records import REBALANCE, PlannedMove, RebalancePlan
 from fleet.scheduling import placement
 from kernel.errors import BadRequest
 
+from ...pace import Pace
 from ..call import Call
 from ..fleet_view import view_of
-from ..pace import Pace
 from ..verbs.cluster import PER_MINUTE, RebalanceArguments
 
 #: The highest rate of a rebalance, in moves per minute.

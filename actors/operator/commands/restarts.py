@@ -12,8 +12,8 @@ from fleet.unitfile import names
 from fleet.version import RESTARTS_IN_STEPS
 from kernel.errors import BadRequest, Failed, Missing
 
-from ...leader.stored_units import StoredUnits
 from ...replica.messages import TIMED_OUT, ReplicaError
+from ...stored_units import StoredUnits
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs.unit import ChangeArguments

@@ -17,6 +17,7 @@ from fleet.volumes.writes import second_writers
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 
+from ...stored_versions import Begun, PlannedChange, StoredVersions, begin
 from ..arguments import Arguments, UnitArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
@@ -26,7 +27,7 @@ from . import handovers
 from .edits import check_files, new_meanings, parse_related, refuse_cycles, refuse_many_instances, refuse_other_names
 from .route_claims import reserve
 from .shipped import require_stored
-from .versions import Begun, PlannedChange, StoredVersions, begin, read_stored, transact
+from .versions import read_stored, transact
 
 
 class Updated(Struct, frozen=True):

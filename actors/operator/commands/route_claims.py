@@ -21,10 +21,10 @@ from fleet.unitfile.spec import UnitSpec
 from kernel.errors import BadRequest
 
 from ...ingress.route_keeper import stored_claims
-from ...leader.stored_units import StoredUnits, unit_record
+from ...pace import Pace
 from ...replica.parts import in_parts
+from ...stored_units import StoredUnits, unit_record
 from ..call import Call
-from ..pace import Pace
 
 #: Attempts of a command whose claims other commands overtake; each failure means that one of those has succeeded.
 CLAIM_TRIES = 200

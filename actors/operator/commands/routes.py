@@ -17,11 +17,11 @@ from kernel.host_port import join_host_port
 from ...ingress.messages import INGRESS, OUTDATED, CountInstances
 from ...ingress.route_keeper import stored_claims
 from ...ingress.sources import routed_endpoint
+from ...pace import Pace
 from ...replica.window import PAGE_KEYS, scan_items
 from ..arguments import Arguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
-from ..pace import Pace
 from ..verbs import ingress as ingress_verbs
 from .ingress import ProxyRow, config_of, items_below, proxy_rows
 

@@ -10,7 +10,7 @@ from fleet.records import UNITS, Desired, key_of
 from fleet.unitfile import names
 from kernel.errors import BadRequest, Missing
 
-from ...leader.stored_units import StoredUnits
+from ...stored_units import StoredUnits
 from ..call import Call
 from ..verbs.deploy import ScaleArguments
 from .edits import UNITS_MAX, Edits, change_units, numbered

@@ -14,11 +14,11 @@ from fleet.records import UNITS, EndpointRecord, StateRecord, name_in
 from kernel.host_port import join_host_port
 
 from ...network.service_records import may_serve
+from ...pace import Pace
 from ...replica.window import scan_items
 from ..arguments import Arguments
 from ..call import Call
 from ..fleet_mirror import CHECK_S, FleetMirror
-from ..pace import Pace
 
 
 class EndpointRow(Struct):

@@ -27,9 +27,9 @@ from fleet.unitfile import files, names, pins
 from fleet.version import SHIPS_FILES
 from kernel.errors import BadRequest, Failed
 
+from ...pace import Pace
 from ..access import Forbidden
 from ..call import Call
-from ..pace import Pace
 from ..verbs.file import OfferArguments, PutArguments
 
 #: Attempts to store an offer while others are stored.

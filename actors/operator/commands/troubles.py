@@ -16,10 +16,10 @@ from kernel.errors import ArgosyError, BadRequest
 
 from ...leader.scheduler import Unplaced
 from ...lock_manager import GroupStatus, LockStatus
+from ...pace import Pace
 from ...replica.messages import ReplicaStatus
 from ..call import Call
 from ..conditions import conditions
-from ..pace import Pace
 from ..troubles.index import TroubleIndex
 from ..troubles.ingress import IngressTroubles
 from ..troubles.losses import with_lost_volumes

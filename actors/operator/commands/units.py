@@ -15,13 +15,13 @@ from fleet.unitfile.dialect import unmarked
 from kernel._aliases import keep_old_names
 from kernel.errors import Failed, Missing
 
-from ...leader.stored_units import StoredUnits, new_record
+from ...pace import Pace
 from ...replica.messages import TIMED_OUT, ReplicaError
+from ...stored_units import StoredUnits, new_record
 from ...unit.messages import Reload
 from ..arguments import UnitArguments, UnitsArguments
 from ..call import Call
 from ..fleet_mirror import CHECK_S, FleetMirror
-from ..pace import Pace
 from ..verbs import unit as unit_verbs
 from ..verbs.unit import ChangeArguments, SubmitArguments
 from .edits import (

@@ -11,11 +11,11 @@ from fleet.troubles import losses
 from fleet.troubles.report import Problem
 from fleet.troubles.trouble import Kind, Trouble
 
+from ...pace import Pace
 from ...replica.window import scan_items
 from ..access import FOUNDER
 from ..call import Call
 from ..commands.volume_backups import known_repository
-from ..pace import Pace
 from .examiner import app_of
 
 

@@ -18,13 +18,13 @@ from fleet.unitfile import parser
 from fleet.version import GUARDS_DATA
 from fleet.volumes import backups
 
-from ...leader.stored_units import unit_record
+from ...pace import Pace
 from ...replica.window import scan_items
+from ...stored_units import unit_record
 from ..call import Call
 from ..commands.app_exports import known_volumes, stored_specs
 from ..commands.edits import is_timer
 from ..fleet_mirror import FleetMirror
-from ..pace import Pace
 from .examiner import app_of
 
 #: Units that are passed over in one turn.

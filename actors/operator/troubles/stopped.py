@@ -8,10 +8,10 @@ from fleet.troubles.report import Check, Problem, some
 from fleet.troubles.trouble import argosy, deploy_again
 from fleet.troubles.units import NAMED_MAX
 
+from ...pace import Pace
 from ..call import Call
 from ..commands.app_records import contents
 from ..fleet_mirror import FleetMirror
-from ..pace import Pace
 
 
 async def stopped_services(call: Call) -> list[Problem]:

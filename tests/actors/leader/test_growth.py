@@ -13,8 +13,8 @@ from actors.leader.decisions import Pass
 from actors.leader.leaving import drain
 from actors.leader.losses import Losses
 from actors.leader.placing import place_missing
-from actors.leader.stored_units import new_record
 from actors.leader.view import View
+from actors.stored_units import new_record
 from fleet.records import ALIVE, MACHINES, UNITS, Desired, key_of
 from fleet.scheduling import dependencies
 from fleet.unitfile import parser

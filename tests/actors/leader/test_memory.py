@@ -10,9 +10,9 @@ from sys import intern
 from msgspec.structs import replace
 
 from actors.leader.inventory import LOST
-from actors.leader.stored_units import new_record
 from actors.leader.view import View, spec_of
 from actors.record_index import RecordIndex
+from actors.stored_units import new_record
 from brain.store import Item
 from fleet.records import ALIVE, MACHINES, MOVES, PLACES, STATES, UNITS, Desired, MachineRecord, Move, dump_list, key_of
 

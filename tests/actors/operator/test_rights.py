@@ -8,12 +8,12 @@ from contextlib import suppress
 import msgspec
 import pytest
 
-from actors.leader.stored_units import StoredUnits
 from actors.operator.arguments import Arguments, FilesArguments, UnitFile
 from actors.operator.command import Command
 from actors.operator.rights import Forbidden, check, check_change
 from actors.operator.table import COMMANDS
 from actors.store_client import to_json
+from actors.stored_units import StoredUnits
 from brain.store import Item
 from fleet.records import UNITS, Access, Role, key_of
 from fleet.unitfile import instances, parser, readings

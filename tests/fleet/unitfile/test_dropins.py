@@ -6,10 +6,10 @@ import json
 
 import pytest
 
-from actors.leader.stored_units import StoredUnits
 from actors.operator.arguments import FilesArguments, UnitFile
 from actors.operator.call import Right
 from actors.operator.rights import Forbidden, check, check_change
+from actors.stored_units import StoredUnits
 from brain.store import Item
 from fleet.records import UNITS, Access, Role, key_of
 from fleet.unitfile import dropins, parser, readings

@@ -15,8 +15,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from actors.leader.stored_units import StoredUnits
 from actors.operator.commands.edits import CheckedFiles, refuse_cycles, refuse_other_names
+from actors.stored_units import StoredUnits
 from fleet.container import keys as container_keys
 from fleet.scheduling import dependencies, placement
 from fleet.scheduling.placement import Candidate, Placements

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from actors.leader.rollouts import target_of
-from actors.leader.stored_units import new_record
+from actors.stored_units import new_record
 from fleet.records import Desired, StateRecord
 from fleet.scheduling import placement
 from fleet.scheduling.placement import Candidate, Placements

@@ -168,7 +168,7 @@ def test_long_listings_take_many_turns_and_show_the_same(monkeypatch: pytest.Mon
             return [[(row["unit"], row["desired"]) for row in stage.fleet.do(verb)] for verb in verbs]
 
         at_once, steps, rows_of = listed(), [], listings.rows_of
-        monkeypatch.setattr("actors.operator.pace.TURN_ROWS", 3)
+        monkeypatch.setattr("actors.pace.TURN_ROWS", 3)
         monkeypatch.setattr("actors.replica.window.PAGE_KEYS", 4)
         monkeypatch.setattr("actors.operator.control.TURN_ROWS", 5)
         monkeypatch.setattr(listings, "rows_of", lambda *given: steps.append(world.steps) or rows_of(*given))

@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from actors.leader.stored_units import StoredUnits
 from actors.operator import audit
 from actors.operator.access import FromToken, FromUser, UnknownCaller
 from actors.operator.command import Command
@@ -16,6 +15,7 @@ from actors.operator.rights import Forbidden, check, matches
 from actors.operator.table import COMMANDS
 from actors.replica.messages import Propose
 from actors.store_client import to_json
+from actors.stored_units import StoredUnits
 from brain.store import Item
 from fleet.records import MACHINES, UNITS, Access, Role, StateRecord, key_of
 from fleet.unitfile import instances

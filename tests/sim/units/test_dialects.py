@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from actors.leader.stored_units import new_record
 from actors.raft_peer import Propose
+from actors.stored_units import new_record
 from brain import commands
 from fleet.records import MACHINES, UNITS, Desired, key_of
 from fleet.unitfile.parser import content_hash

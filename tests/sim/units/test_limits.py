@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from actors.leader.stored_units import new_record
 from actors.operator import pace
 from actors.operator.command import Command
 from actors.operator.commands import edits
 from actors.replica.messages import Propose
+from actors.stored_units import new_record
 from brain import commands
 from fleet.records import UNITS, Desired, key_of
 from fleet.unitfile import limits, parser

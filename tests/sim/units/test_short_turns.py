@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from actors.leader.stored_units import StoredUnits
 from actors.operator import fleet_view, pace
 from actors.operator.command import Command
 from actors.operator.commands import edits, listings, log_sources, pages, units
@@ -16,6 +15,7 @@ from actors.replica import parts
 from actors.replica.proposals import COMMAND_BYTES_MAX
 from actors.replica.window import Window
 from actors.store_client import PER_UNIT
+from actors.stored_units import StoredUnits
 from kernel.sim import Faults, World
 
 from ..phantoms import ON_PHANTOMS, Phantoms

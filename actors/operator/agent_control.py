@@ -10,11 +10,11 @@ from kernel.actor import handles
 from kernel.errors import ArgosyError
 from transport.router import FromClient
 
-from ..operator.access import Principal
-from ..operator.audit import about
-from ..operator.command import Command
-from ..operator.control import Control
-from .agent import Voters
+from ..agent.agent import Voters
+from .access import Principal
+from .audit import about
+from .command import Command
+from .control import Control
 
 logger = logging.getLogger("argosy.control")
 

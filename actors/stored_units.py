@@ -21,7 +21,7 @@ from fleet.unitfile import names, parser
 from fleet.unitfile.keys import OLD_RELATIONS
 from fleet.unitfile.spec import UnitSpec
 
-from ..replica.window import Window, scan, scan_items
+from .replica.window import Window, scan, scan_items
 
 #: Keys that relate a unit to others; the files of most units have none.
 _RELATED = re.compile(

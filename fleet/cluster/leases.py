@@ -1,0 +1,9 @@
+"""The timing of a machine's lease, on which its holder, the replicas and the scheduler agree."""
+
+#: Seconds that the lease lasts unless it is renewed; voters grant agents longer ones in a large fleet.
+LEASE_S = 4.0
+#: Seconds between renewals; in general this share of the lease.
+KEEP_ALIVE_S = 0.5
+KEEP_ALIVE_SHARE = KEEP_ALIVE_S / LEASE_S
+#: Share of the lease that a renewal may take.
+RENEW_SHARE = 0.5
