@@ -9,12 +9,13 @@ import yaml
 
 
 class _Loader(yaml.SafeLoader):
-    pass
+    yaml_implicit_resolvers: dict[str | None, object] = {}
 
 
-for _tag in ("value", "merge", "timestamp"):
-    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _Loader.construct_yaml_str)
-_Loader.add_implicit_resolver("tag:yaml.org,2002:float", re.compile(r"-?\de[-+]\d+$"), "-0123456789")
+#: How Compose prints what is not text.  It quotes text of these forms.
+_FORMS = {"null": "null", "bool": "true|false", "int": r"-?\d{1,20}", "float": r"-?\d{1,21}(\.\d+)?(e[-+]\d\d)?"}
+for _tag, _form in _FORMS.items():
+    _Loader.add_implicit_resolver(f"tag:yaml.org,2002:{_tag}", re.compile(f"({_form})$", re.ASCII), None)
 
 
 def to_json(printed: bytes) -> bytes:
