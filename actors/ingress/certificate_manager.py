@@ -20,10 +20,9 @@ from fleet.ingress.certificate_plan import Inventory, Plan, make_plan
 from fleet.ingress.certificates import ACCOUNT, AUTHORITY, AUTHORITY_KEY, ORDERS, AuthorityRecord
 from fleet.ingress.records import CONFIG, INGRESS
 from fleet.records import key_of
-from kernel.actor import Timer
 from metrics.sample import Sample
 
-from ..leader.leader_actor import LeaderActor, NotWritten
+from ..leader.leader_actor import LeaderActor, NotWritten, Round
 from ..ports import Ports
 from . import acme_steps
 from .certificate_job import Job
@@ -55,8 +54,6 @@ class CertificateManager(LeaderActor):
         super().__init__(ports, raft_ref)
         self._inventory = Inventory()
         self._metrics: CertificateMetrics | None = None  # None after a change of the inventory
-        self._timer: Timer | None = None
-        self._timer_at = math.inf
         self._running: set[str] = set()  # names of jobs, also those of an earlier term
         self._paused: dict[str, float] = {}  # until when, by the name of a job
         self._failures: dict[str, str] = {}  # the last error of each job that fails
@@ -84,7 +81,8 @@ class CertificateManager(LeaderActor):
             self._metrics = None
             if key.startswith(ORDERS) or key == CONFIG:  # a command may have ended a back-off
                 self._end_pauses(key)
-            self._plan_in(0.0)
+            self.gather_s = SETTLE_S + SETTLE_S_PER_ROUTE * len(self._inventory.routes)
+            self.wake()
 
     def _end_pauses(self, key: bytes) -> None:
         if key == CONFIG:
@@ -92,24 +90,14 @@ class CertificateManager(LeaderActor):
         else:
             self._paused.pop(_order_job(key.removeprefix(ORDERS).decode()), None)
 
-    def _plan_in(self, seconds: float) -> None:
-        seconds = max(seconds, SETTLE_S + SETTLE_S_PER_ROUTE * len(self._inventory.routes))
-        if self.now() + seconds < self._timer_at:
-            if self._timer is not None:
-                self._timer.cancel()
-            self._timer, self._timer_at = self.after(seconds, self._plan), self.now() + seconds
-
-    def _plan(self) -> None:
-        self._timer, self._timer_at = None, math.inf
-        if not self.may_decide:
-            return
+    async def reconcile(self) -> Round:
+        """Start the jobs that are due."""
         plan = make_plan(self._inventory, self._ports.clock.wall())
         self._paused = {name: until for name, until in self._paused.items() if until > self.now()}
         self._start_local_jobs(plan)
         self._start_acme_jobs(plan)
         waits = [plan.wake_at - plan.now, *(until - self.now() for until in self._paused.values())]
-        if min(waits) < math.inf:
-            self._plan_in(min(*waits, PLAN_S_MAX))
+        return Round(again_s=min(*waits, PLAN_S_MAX)) if min(waits) < math.inf else Round()
 
     def _start_local_jobs(self, plan: Plan) -> None:
         updates, removals, forgotten = plan.updates[:BATCH], plan.removals[:BATCH], plan.forgotten[:BATCH]
@@ -167,7 +155,7 @@ class CertificateManager(LeaderActor):
         self._running.discard(name)
         if pause:
             self._paused[name] = self.now() + pause
-        self._plan_in(0.0)
+        self.wake()
 
 
 def _order_job(host: str) -> str:

@@ -16,17 +16,15 @@ from fleet.apps.records import APPS, AppRecord, owner_of
 from fleet.ingress.claims import MARK, Claim, claims_of, record_of
 from fleet.ingress.records import CONFIG, ROUTES, RouteRecord
 from fleet.records import UNITS, Desired, key_of, name_in
+from kernel._aliases import keep_old_names
 from kernel.actor import Ref
 
 from ..fleet_indexes import TURN_KEYS
-from ..leader.leader_actor import LeaderActor, NotWritten
+from ..leader.leader_actor import LeaderActor, Round
 from ..pace import Pace
 from ..ports import Ports
 from ..replica.window import scan_items
 from ..stored_units import unit_record
-
-#: Seconds before a failed write is repeated.
-RETRY_S = 0.5
 
 
 def stored_claims(unit: str, item: Item | None) -> list[Claim]:
@@ -46,10 +44,11 @@ class RouteKeeper(LeaderActor):
     """Commands check the claims before they store a unit; this actor publishes the result for the machines."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (CONFIG, ROUTES, APPS)
+    WHILE_BUSY: ClassVar[tuple[bytes, ...]] = (UNITS,)
 
     def __init__(self, ports: Ports, raft_ref: Ref) -> None:
         super().__init__(ports, raft_ref)
-        self._is_working = False
+        self._batch: list[str] = []  # the routes of the last transaction
         self.on_lead()
 
     def on_lead(self) -> None:
@@ -69,7 +68,7 @@ class RouteKeeper(LeaderActor):
     def on_mirror_ready(self) -> None:
         """Compare everything."""
         self._is_stale = True
-        self._wake()
+        self.wake()
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """Note the units whose routes may have changed."""
@@ -80,35 +79,37 @@ class RouteKeeper(LeaderActor):
             self._routes |= self._unclaimed.pop(app, set())
             idle = (unit for unit, owner in self._idle.items() if owner == app)
             self._routes.update(claim.route for unit in idle for claim in self._by_unit[unit])
-            self._wake()
+            self.wake()
         elif key.startswith(UNITS) and any(one is not None and MARK.encode() in one.value for one in (item, before)):
             self._units.add(name_in(UNITS, key))
-            self._wake()
+            self.wake()
 
-    def _wake(self) -> None:
-        if not self._is_working:
-            self._is_working = True
-            self.start_task(self._work())
+    @property
+    def is_busy(self) -> bool:
+        """Whether the ingress is enabled."""
+        return CONFIG in self.items(CONFIG)
 
-    async def _work(self) -> None:
-        await self.sleep(0.0)  # the other changes of the same transaction
-        pace = Pace(self)
-        while self.active:
-            self.follow(UNITS, CONFIG in self.items(CONFIG))
-            if not self.may_decide:
-                break
-            if self._is_stale:
-                self._note_all()
-            elif self._unread is not None:
-                self._search(self._unread)
-                await self.sleep(0.0)
-            elif self._units:
+    async def reconcile(self) -> Round:
+        """Search or read some units; when all are read, write some routes."""
+        if self._is_stale:
+            self._note_all()
+        elif self._unread is not None:
+            self._search(self._unread)
+        elif self._units:
+            pace = Pace(self)
+            while self._units and self.may_decide:
                 await pace.spend(self._read(self._units.pop()))
-            elif self._routes:
-                await self._write([self._routes.pop() for _ in range(min(len(self._routes), TXN_OPERATIONS_MAX))])
-            else:
-                break
-        self._is_working = False
+        elif self._routes:
+            self._batch = sorted(self._routes.pop() for _ in range(min(len(self._routes), TXN_OPERATIONS_MAX)))
+            if steps := [step for route in self._batch if (step := self._step(route)) is not None]:
+                return Round([([], steps)])
+        else:
+            return Round()
+        return Round(again_s=0.0)
+
+    def on_not_written(self) -> None:
+        """Check those routes again."""
+        self._routes.update(self._batch)
 
     def _note_all(self) -> None:
         self._is_stale, self._unread = False, scan_items(self.items(UNITS))
@@ -157,11 +158,5 @@ class RouteKeeper(LeaderActor):
         record = replace(record_of(claims, current, self._created), is_stopped=is_stopped)
         return commands.put(key, record.dump()) if record != current else None
 
-    async def _write(self, routes: list[str]) -> None:
-        steps = [step for route in sorted(routes) if (step := self._step(route)) is not None]
-        try:
-            if steps:
-                await self.decide([], steps)
-        except NotWritten:
-            self._routes.update(routes)
-            await self.sleep(RETRY_S)
+
+keep_old_names(globals())

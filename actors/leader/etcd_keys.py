@@ -13,7 +13,7 @@ from brain.store import Item, prefix_end
 from kernel.ports import Etcd, EtcdChange, EtcdError, EtcdRange
 
 from ..ports import Ports
-from .leader_actor import LeaderActor
+from .leader_actor import LeaderActor, Round
 
 logger = logging.getLogger("argosy.raft")
 
@@ -38,46 +38,40 @@ class EtcdKeys(LeaderActor):
         self._writer = f"{prefix}/copied-by".encode()  # holds the term of the leader that writes the copies
         self._etcd = etcd
         self._changed: dict[bytes, None] = {}  # keys whose copies are out of date
-        self._round = 0
-        self._is_copying = False
+        self._reading = 0  # counts the terms, and the times that the store was read
+        self._compared = 0  # the reading with which all copies were compared
 
     def on_lead(self) -> None:
         """Reset the state of the previous term."""
-        self._round += 1
+        self._reading += 1
         self._changed = {}
-        self._is_copying = False
 
     def on_mirror_ready(self) -> None:
         """Compare all copies."""
-        self._round += 1
-        self._is_copying = True
-        self.start_task(self._keep_copies(self._round))
+        self._reading += 1
+        self.wake()
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """Copy a key."""
         self._changed[key] = None
-        if not self._is_copying and self.active:
-            self._is_copying = True
-            self.start_task(self._keep_copies(self._round, compares=False))
+        self.wake()
 
-    async def _keep_copies(self, now: int, compares: bool = True) -> None:
-        """Write the changed keys; with ``compares``, first find them by comparing all copies."""
-        while now == self._round:
-            try:
-                revision = await self._take_over()
-                if compares and revision:
-                    await self._compare(now)
-                    compares = False
-                while revision and self._changed and now == self._round:
-                    await self.sleep(GATHER_S)
-                    revision = await self._copy(revision)
-            except EtcdError as error:
-                logger.info("keys are copied to etcd later: %s", error)
-                await self.sleep(AGAIN_S)
-                continue
-            if now == self._round:
-                self._is_copying = False
-            return
+    async def reconcile(self) -> Round:
+        """Write the changed keys; after the store was read, first find them by comparing all copies."""
+        reading = self._reading
+        try:
+            revision = await self._take_over() if self._changed or self._compared != reading else 0
+            if revision and self._compared != reading:
+                await self._compare(reading)
+                self._compared = reading
+            while revision and self._changed and reading == self._reading:
+                await self.sleep(GATHER_S)
+                revision = await self._copy(revision)
+        except EtcdError as error:
+            logger.info("keys are copied to etcd later: %s", error)
+            await self.sleep(AGAIN_S)  # however many keys change meanwhile
+            self.wake()
+        return Round()
 
     async def _take_over(self) -> int:
         """The revision at which this leader began to write copies; 0 if a later leader has taken over."""
@@ -92,11 +86,11 @@ class EtcdKeys(LeaderActor):
         revision: int = await self.outcome(lambda done: self._etcd.change(change, done))
         return revision
 
-    async def _compare(self, now: int) -> None:
+    async def _compare(self, reading: int) -> None:
         """Find the copies that differ from the store."""
         start, end = self._prefix, prefix_end(self._prefix)
         missing = set(self.items(b""))
-        while now == self._round:
+        while reading == self._reading:
             page = EtcdRange(start, end, PAGE_KEYS)
             [found] = await self.outcome(lambda done, page=page: self._etcd.read([page], done))  # type: ignore[misc]
             for copy in found:

@@ -8,7 +8,7 @@ from typing import ClassVar
 
 from brain import commands
 from brain.commands import Operation
-from brain.store import Item, Store, prefix_end
+from brain.store import Store, prefix_end
 from fleet.apps.records import RELEASES
 from fleet.files.records import ARCHIVES, GRACE_S, PIECES, SECRET_VERSIONS, Offer
 from fleet.records import PLACES, SECRETS, UNITS, VERSIONS, key_of, name_in
@@ -16,7 +16,7 @@ from fleet.unitfile.files import FILE_VERSION_KEY, SECRET_VERSION_KEY
 
 from ..pace import Pace
 from ..replica.messages import Query
-from .leader_actor import WRITE_S, LeaderActor
+from .leader_actor import WRITE_S, LeaderActor, Round
 
 logger = logging.getLogger("argosy.files")
 
@@ -35,32 +35,22 @@ class FileCollector(LeaderActor):
     """It reads no unit while nothing is stored, and writes only to delete."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (ARCHIVES, SECRET_VERSIONS)
+    gather_s = COLLECT_S
 
-    def on_start(self) -> None:
-        """Wait for leadership."""
-        super().on_start()
-        self.start_task(self._run())
-
-    def on_mirror_ready(self) -> None:
-        """The next search is soon enough."""
-
-    def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
-        """The next search is soon enough."""
-
-    async def _run(self) -> None:
-        while True:
-            await self.sleep(COLLECT_S)
-            try:
-                await self._collect()
-            except Exception as error:  # for example, there is no quorum
-                logger.info("unused files and secrets are removed later: %s", error)
+    async def reconcile(self) -> Round:
+        """Search once a minute."""
+        try:
+            await self._collect()
+        except Exception as error:  # for example, there is no quorum
+            logger.info("unused files and secrets are removed later: %s", error)
+        return Round(again_s=self.gather_s)
 
     async def _collect(self) -> None:
         """A client offers a version before it names it, so one whose offer is still old gets no new user."""
         now = self._ports.clock.wall()
         offers = {key: item for prefix in self.PREFIXES for key, item in self.items(prefix).items()}
         old = {key: item for key, item in offers.items() if now - Offer.load(item.value).offered > GRACE_S}
-        if not old or not self.may_decide:
+        if not old:
             return
         named, pace = set[bytes](), Pace(self)
         for value in await self.ask(self.raft_ref, Query(_records_with_versions, True), WRITE_S):

@@ -41,7 +41,7 @@ from metrics.sample import Sample
 from ..notify_urls import read_url
 from ..operator.verbs import trouble as trouble_verbs
 from ..ports import Ports
-from .leader_actor import LeaderActor
+from .leader_actor import LeaderActor, Round
 
 logger = logging.getLogger("argosy.notify")
 
@@ -62,7 +62,6 @@ class Notifier(LeaderActor):
         self._cluster = cluster
         self._sender = sender
         self._damper = Damper()
-        self._is_polling = False
         self._sending: set[str] = set()  # names of targets, also from an earlier term
         self._waiting: dict[str, tuple[int, float]] = {}  # for another's attempt: the target's revision, and until when
 
@@ -79,30 +78,27 @@ class Notifier(LeaderActor):
         """What was seen in an earlier term may have changed unseen."""
         self._damper, self._waiting = Damper(), {}
 
-    def on_mirror_ready(self) -> None:
-        """Start to poll if there is a target."""
-        if self._has_targets and not self._is_polling:
-            self._is_polling = True
-            self.start_task(self._poll())
-
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """The first target may have been added."""
-        self.on_mirror_ready()
+        if key == REPORTED and before is None:
+            self.wake()
 
     @property
     def _has_targets(self) -> bool:
         return self.may_decide and REPORTED in self.items(NOTIFY)
 
-    async def _poll(self) -> None:
-        while self._has_targets:
-            try:
-                await self._report()
-            except Exception as error:  # no quorum, or the control actor is starting
-                logger.debug("problems are not reported now: %s", error)
-            if self._has_targets:
-                self._deliver()
-            await self.sleep(POLL_S)
-        self._is_polling, self._damper = False, Damper()
+    async def reconcile(self) -> Round:
+        """Report and deliver, for as long as there is a target."""
+        if not self._has_targets:
+            self._damper = Damper()
+            return Round()
+        try:
+            await self._report()
+        except Exception as error:  # no quorum, or the control actor is starting
+            logger.debug("problems are not reported now: %s", error)
+        if self._has_targets:
+            self._deliver()
+        return Round(again_s=POLL_S)
 
     async def _report(self) -> None:
         term = self.term

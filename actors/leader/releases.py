@@ -40,15 +40,13 @@ from ..stored_versions import StoredVersions
 from .app_units import UnitStates, transaction
 from .fetches import Fetch, Fetches
 from .indexed import IndexedActor
-from .leader_actor import NotWritten, Transaction
+from .leader_actor import Round, Transaction
 from .scheduler import Stranded, Unplaced
 
 logger = logging.getLogger("argosy.releases")
 
 #: Seconds between polls while a release is deployed, and for which changes are collected before one.
 POLL_S, DEBOUNCE_S = 0.25, 0.02
-#: What is mirrored only while a release is deployed.
-_WHILE_BUSY = (RELEASES, UNITS, ROLLOUTS, VERSIONS, STATES, PLACES, DONE, ALIVE)
 
 _contents = lru_cache(16)(Contents.load)
 
@@ -57,12 +55,14 @@ class Releases(IndexedActor):
     """Advances the deployments of all applications, one step at a time, while this host leads."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (APPS,)
+    WHILE_BUSY: ClassVar[tuple[bytes, ...]] = (RELEASES, UNITS, ROLLOUTS, VERSIONS, STATES, PLACES, DONE, ALIVE)
+    OBSERVE_S: ClassVar[float] = POLL_S
+    gather_s = DEBOUNCE_S
 
     def __init__(self, machine: str, ports: Ports, raft_ref: Any, router: Router) -> None:
         super().__init__(ports, raft_ref)
         self._machine = machine
         self._router = router
-        self._armed = self._is_ticking = False
         self.on_lead()
 
     def on_lead(self) -> None:
@@ -78,7 +78,7 @@ class Releases(IndexedActor):
         """Find the applications that have a deployment."""
         records = {name_in(APPS, key): AppRecord.load(item.value) for key, item in self.items(APPS).items()}
         self._busy = {name: record for name, record in records.items() if record.deployment is not None}
-        self._arm()
+        self.wake()
 
     def on_indexed(self, key: bytes, item: Item | None) -> None:
         """Note which applications have a deployment, and poll soon."""
@@ -87,52 +87,33 @@ class Releases(IndexedActor):
             self._busy.pop(name, None)
             if record is not None and record.deployment is not None:
                 self._busy[name] = record
-        self._arm()
+        self.wake()
 
-    def _arm(self) -> None:
-        if not self._armed:
-            self._armed = True
-            self.after(DEBOUNCE_S, self._poll)
+    @property
+    def is_busy(self) -> bool:
+        """Whether an application has a deployment."""
+        return bool(self._busy)
 
-    async def _tick(self) -> None:
-        """While there is work, ask the scheduler why units have no machine, and poll because time has passed."""
-        self._is_ticking = True
-        while self._busy:
-            await self.sleep(POLL_S)
-            try:
-                scheduler, prefixes = self.system.find("scheduler"), tuple(f"{name}-" for name in self._busy)
-                self._unplaced = await self.ask(scheduler, Unplaced(), 1.0)
-                own = tuple(unit for unit in self._unplaced if unit.startswith(prefixes))
-                self._stranded = await self.ask(scheduler, Stranded(own), 1.0) if own else set()
-            except Exception:  # it is busy or restarting
-                self._unplaced = {}
-            self._arm()
-        self._is_ticking, self._unplaced = False, {}
+    async def observe(self) -> None:
+        """Ask the scheduler why units have no machine."""
+        try:
+            scheduler, prefixes = self.system.find("scheduler"), tuple(f"{name}-" for name in self._busy)
+            self._unplaced = await self.ask(scheduler, Unplaced(), 1.0)
+            own = tuple(unit for unit in self._unplaced if unit.startswith(prefixes))
+            self._stranded = await self.ask(scheduler, Stranded(own), 1.0) if own else set()
+        except Exception:  # it is busy or restarting
+            self._unplaced = {}
+        self.wake()
 
-    async def _poll(self) -> None:
+    async def reconcile(self) -> Round:
         """Advance each deployment by a step."""
-        self._armed = False
-        if not self.active or not self._pictures:
-            return
-        for prefix in _WHILE_BUSY:
-            self.follow(prefix, bool(self._busy))
         self._fetches = {key: one for key, one in self._fetches.items() if key[0] in self._busy}
         self._troubled = {name: units for name, units in self._troubled.items() if name in self._busy}
         if not self._busy:
-            return
-        if not self._is_ticking:
-            self.start_task(self._tick())
-        if not self.may_decide:
-            return
+            self._unplaced = {}
+            return Round()
         units = self._units()
-        steps = [step for name in sorted(self._busy) if (step := self._advance(name, units)) is not None]
-        if steps:
-            try:
-                await self.decide_all(steps)
-            except NotWritten as error:
-                logger.info("a step of a release was not written: %s", error)  # the next poll retries
-            else:
-                self._arm()
+        return Round([step for name in sorted(self._busy) if (step := self._advance(name, units)) is not None])
 
     def _units(self) -> UnitStates:
         return UnitStates(
@@ -208,7 +189,7 @@ class Releases(IndexedActor):
         newest, found = record.releases[-1], dict[str, str | None]()
         assert record.deployment is not None
         if (name, newest.began) not in self._fetches:
-            self._fetches[name, newest.began] = Fetches(self, self._machine, self._router, self._arm)
+            self._fetches[name, newest.began] = Fetches(self, self._machine, self._router, self.wake)
         fetches = self._fetches[name, newest.began]
         for part_name, change in newest.changes.items():
             part = new.parts.get(part_name)

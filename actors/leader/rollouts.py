@@ -54,7 +54,7 @@ from ..stored_units import StoredUnits, dumped, new_record, skip, template_of
 from . import restarts
 from .fetches import Fetch, Fetches
 from .indexed import IndexedActor
-from .leader_actor import NotWritten, Transaction
+from .leader_actor import Round, Transaction
 from .rollout_targets import TURN_TARGETS, RolloutTargets
 from .scheduler import Unplaced
 
@@ -78,6 +78,9 @@ class Rollouts(IndexedActor):
     """Advances the stored rollouts, one step at a time, while this host leads."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (ROLLOUTS, RESTARTS, UNITS, VERSIONS, ALIVE)
+    WHILE_BUSY: ClassVar[tuple[bytes, ...]] = (STATES, PLACES, DONE)
+    OBSERVE_S: ClassVar[float] = POLL_S
+    gather_s = DEBOUNCE_S
 
     def __init__(self, machine: str, ports: Ports, raft_ref: Any, router: Router) -> None:
         super().__init__(ports, raft_ref)
@@ -86,15 +89,8 @@ class Rollouts(IndexedActor):
         self._under_way: dict[str, RolloutRecord] = {}  # the rollouts that are not over, by unit or template
         self._targets: dict[str, RolloutTargets] = {}  # of those that have been examined
         self._may_have_orphans = True  # a unit may have been destroyed that has versions or a rollout
-        self._pause = DEBOUNCE_S
         self._unplaced: dict[str, str] = {}  # why units had no machine when the scheduler was last asked
-        self._armed = False
         self._last = ""  # the rollout that was examined last: the others come first next time
-
-    def on_start(self) -> None:
-        """Wait for leadership; poll while a rollout is in progress."""
-        super().on_start()
-        self.every(POLL_S, self._poll_again)
 
     def on_lead(self) -> None:
         """Forget what another term has observed."""
@@ -106,7 +102,7 @@ class Rollouts(IndexedActor):
         self._under_way, self._targets, self._may_have_orphans = {}, {}, True
         for key, item in self.items(ROLLOUTS).items():
             self._note_rollout(name_in(ROLLOUTS, key), item)
-        self._arm()
+        self.wake()
 
     def on_indexed(self, key: bytes, item: Item | None) -> None:
         """Poll soon if a rollout is in progress, or if a unit was destroyed."""
@@ -118,8 +114,8 @@ class Rollouts(IndexedActor):
         elif self._targets and key.startswith((UNITS, DONE)):
             self._touch(name_in(UNITS if key.startswith(UNITS) else DONE, key))
         self._may_have_orphans |= key.startswith(VERSIONS) or (item is None and key.startswith(UNITS))
-        if self._may_have_orphans or self._is_busy():
-            self._arm()
+        if self._may_have_orphans or self.is_busy:
+            self.wake()
 
     def _note_rollout(self, name: str, item: Item | None) -> None:
         before, record = self._under_way.pop(name, None), RolloutRecord.load(item.value) if item is not None else None
@@ -141,10 +137,8 @@ class Rollouts(IndexedActor):
         if (targets := self._targets.get(template_of(unit))) is not None:
             targets.touch(unit)
 
-    async def _poll_again(self) -> None:
-        if not self._is_busy():
-            self._unplaced = {}
-            return
+    async def observe(self) -> None:
+        """Ask the scheduler why units have no machine."""
         try:
             unplaced: dict[str, str] = await self.ask(self.system.find("scheduler"), Unplaced(), POLL_S)
         except Exception:  # it is busy or restarting; the rollout only lacks newer reasons
@@ -152,41 +146,26 @@ class Rollouts(IndexedActor):
         for unit, _ in sorted(unplaced.items() ^ self._unplaced.items()):
             self._touch(unit)
         self._unplaced = unplaced
-        self._arm()
+        self.wake()
 
     def _restarts(self) -> dict[str, Item]:
         """The rolling restarts that have not failed."""
         items = sorted(self.items(RESTARTS).items())
         return {name_in(RESTARTS, key): item for key, item in items if not _restart_record(item.value).failure}
 
-    def _is_busy(self) -> bool:
+    @property
+    def is_busy(self) -> bool:
+        """Whether a rollout or a rolling restart is in progress."""
         return bool(self._under_way or (self.items(RESTARTS) and self._restarts()))
 
-    def _arm(self) -> None:
-        if not self._armed:
-            self._armed = True
-            self.after(self._pause, self._poll)
-
-    async def _poll(self) -> None:
+    async def reconcile(self) -> Round:
         """Advance the rollouts by a step."""
-        self._armed = False
-        if self.active and self._pictures:
-            for prefix in (STATES, PLACES, DONE):  # there are many of them
-                self.follow(prefix, self._is_busy())
-        if not self.may_decide:
-            return
+        if not self.is_busy:
+            self._unplaced = {}
         forgotten = self._forget_destroyed() if self._may_have_orphans else None
-        self._may_have_orphans, self._pause = forgotten is not None, DEBOUNCE_S
+        self._may_have_orphans, self.gather_s = forgotten is not None, DEBOUNCE_S
         first = forgotten or self._advance_restarts()
-        transactions = [first] if first is not None else self._advance_rollouts()
-        if not transactions:
-            return
-        try:
-            await self.decide_all(transactions)
-        except NotWritten as error:
-            logger.info("a step of a rollout was not written: %s", error)  # the next poll retries
-        else:
-            self._arm()
+        return Round([first] if first is not None else self._advance_rollouts())
 
     def _advance_rollouts(self) -> list[Transaction]:
         """The next steps of as many rollouts as fit into a turn."""
@@ -201,12 +180,12 @@ class Rollouts(IndexedActor):
             else:
                 left -= self._targets_of(name, record).refresh(partial(self._target, name, record.kind), now, left)
                 if not left:
-                    self._pause = 0.0
-                    self._arm()
+                    self.gather_s = 0.0
+                    self.wake()
                     break
                 steps = self._advance(name, record)
             transactions += steps
-            self._pause = min(self._pause + TARGET_S * (len(record.changed) + len(record.failed)), POLL_S)
+            self.gather_s = min(self.gather_s + TARGET_S * (len(record.changed) + len(record.failed)), POLL_S)
             left -= CHANGES_MAX * len(steps)
             if left <= 0:
                 break
@@ -267,7 +246,7 @@ class Rollouts(IndexedActor):
             elif record.kind is RolloutKind.TEMPLATE:
                 found = self.stored.scan_instances(name)
             is_fetching = record.fetch and record.phase is not RolloutPhase.ROLLING_BACK
-            fetches = Fetches(self, self._machine, self._router, self._arm) if is_fetching else None
+            fetches = Fetches(self, self._machine, self._router, self.wake) if is_fetching else None
             self._targets[name] = RolloutTargets(record.goal, found, fetches)
         return self._targets[name]
 
@@ -290,7 +269,7 @@ class Rollouts(IndexedActor):
             images = targets.images(partial(self._image, targets.fetches, name, record, contents[record.new]))
         step = rollout.step(record, targets.census, now, beside, images)
         if (seconds := rollout.monitored_for(record, targets.census, now)) is not None and seconds < POLL_S:
-            self.after(seconds, self._arm)
+            self.after(seconds, self.wake)
         key = key_of(ROLLOUTS, name)
         batches = _batches([*self._target_edits(step, contents, now), *self._own_edits(name, step, contents)])
         if step.record == record and not batches[0][1]:

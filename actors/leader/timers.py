@@ -19,63 +19,47 @@ from fleet.records import STATES, TIMERS, UNITS, Desired, StateRecord, TimerReco
 from fleet.unitfile import parser, timer
 from fleet.unitfile.timer import Target, TimerSpec
 from kernel._aliases import keep_old_names
-from kernel.actor import Timer
 
 from ..ports import Ports
 from ..stored_units import start
 from .indexed import IndexedActor
-from .leader_actor import NotWritten
+from .leader_actor import Round
 
 logger = logging.getLogger("argosy.timers")
 
 #: The longest time between two polls, in seconds: the wall clock may be set.
 POLL_S_MAX = 30.0
-#: Seconds before a failed write is tried again.
-RETRY_S = 0.5
 
 
 class Timers(IndexedActor):
     """Starts the service of each timer that elapses, while this host leads."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (UNITS, TIMERS)
+    WHILE_BUSY: ClassVar[tuple[bytes, ...]] = (STATES,)
     STANDS_BY: ClassVar[bool] = True
 
     def __init__(self, ports: Ports, raft_ref: Any) -> None:
         super().__init__(ports, raft_ref)
         self._specs: dict[str, tuple[str, TimerSpec | None]] = {}  # by timer: the hash of its file, and that parsed
-        self._next: Timer | None = None
         self._targets: set[str] = set()  # units that started timers start
         self.fired = 0
-
-    def on_mirror_ready(self) -> None:
-        """A timer may be due."""
-        self._arm(0.0)
-
-    def on_current(self) -> None:
-        """A timer may be due."""
-        self._arm(0.0)
 
     def on_indexed(self, key: bytes, item: Item | None) -> None:
         """A timer may be due, if the change concerns one."""
         if key.endswith(b".timer"):
             if item is None and key.startswith(UNITS):
                 self._specs.pop(name_in(UNITS, key), None)
-            self._arm(0.0)
+            self.wake()
         elif self.active and self._targets and key.rpartition(b"/")[2].decode() in self._targets:
-            self._arm(0.0)
+            self.wake()
 
-    def _arm(self, seconds: float) -> None:
-        if self._next is not None:
-            self._next.cancel()
-        self._next = self.after(seconds, self._poll)
+    @property
+    def is_busy(self) -> bool:
+        """Whether there are timers; unchanged while the units are read."""
+        return bool(self.stored.timers) if self.is_mirrored else STATES in self._pictures
 
-    async def _poll(self) -> None:
+    async def reconcile(self) -> Round:
         """Act on the first timer that is due, if any; then wait for the next."""
-        self._next = None
-        if self.is_mirrored:
-            self.follow(STATES, bool(self.stored.timers))  # there are many of them
-        if not self.may_decide:
-            return
         now = self._ports.clock.wall()
         wanted = self._wanted()
         wait = POLL_S_MAX
@@ -83,21 +67,17 @@ class Timers(IndexedActor):
             item = self.items(TIMERS).get(key_of(TIMERS, name))
             record = TimerRecord.load(item.value) if item is not None else None
             if record is None or record.hash != unit.hash:
-                await self._store(name, TimerRecord(unit.hash, now), [], [])
-                return
+                return self._store(name, TimerRecord(unit.hash, now), [], [])
             elapse = timer.next_elapse(spec, record, self._target(spec.unit), now)
             if elapse is not None and elapse <= now:
                 late = max(elapse, now) if spec.persistent else elapse
-                await self._store(name, replace(record, last=late, fired=now), *self._start(name, spec.unit))
-                return
+                return self._store(name, replace(record, last=late, fired=now), *self._start(name, spec.unit))
             if elapse is not None:
                 wait = min(wait, elapse - now)
         for key, item in self.items(TIMERS).items():
             if name_in(TIMERS, key) not in wanted:  # its record is created again when it is restarted
-                await self._write([commands.modified_at(key, item.mod)], [commands.delete(key)])
-                return
-        if self.items(TIMERS):
-            self._arm(wait)
+                return Round([([commands.modified_at(key, item.mod)], [commands.delete(key)])])
+        return Round(again_s=wait) if wanted else Round()
 
     def _wanted(self) -> dict[str, tuple[UnitRecord, TimerSpec]]:
         found = {}
@@ -139,19 +119,12 @@ class Timers(IndexedActor):
             logger.warning("%s elapsed, but the unit %s does not exist", name, unit)
         return start(stored, unit, lambda other: other == unit or any(state.is_over for state in self._states(other)))
 
-    async def _store(self, name: str, record: TimerRecord, compares: list[Compare], changes: list[Operation]) -> None:
+    def _store(self, name: str, record: TimerRecord, compares: list[Compare], changes: list[Operation]) -> Round:
         key = key_of(TIMERS, name)
         item = self.items(TIMERS).get(key)
         guard = commands.modified_at(key, item.mod if item is not None else 0)
         self.fired += bool(changes)
-        await self._write([guard, *compares], [commands.put(key, record.dump()), *changes])
-
-    async def _write(self, compares: list[Compare], changes: list[Operation]) -> None:
-        try:
-            is_written = await self.decide(compares, changes)
-        except NotWritten:
-            is_written = False
-        self._arm(0.0 if is_written else RETRY_S)
+        return Round([([guard, *compares], [commands.put(key, record.dump()), *changes])])
 
 
 keep_old_names(globals())

@@ -30,7 +30,7 @@ from ..repositories import open_repository
 from ..volume_worker import Workers
 from . import volume_records
 from .inventory import volume_operations as stored_operations
-from .leader_actor import WRITE_S, LeaderActor, NotWritten
+from .leader_actor import WRITE_S, LeaderActor, NotWritten, Round
 from .old_copies import OldCopies
 from .volume_records import Stored
 from .volume_work import VolumeWork
@@ -53,6 +53,7 @@ class VolumeOperations(LeaderActor):
     """Has one task for each operation that is not finished."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (VOLUME_OPERATIONS, VOLUMES, ALIVE)
+    OBSERVE_S: ClassVar[float] = RETRY_S
 
     def __init__(self, machine: str, ports: Ports, raft_ref: Ref, router: Router) -> None:
         super().__init__(ports, raft_ref)
@@ -60,11 +61,9 @@ class VolumeOperations(LeaderActor):
         self._runs: dict[str, _Run] = {}
         self._old_copies = OldCopies(self, self.workers)
 
-    def on_start(self) -> None:
-        """Wait for leadership."""
-        super().on_start()
-        self.every(FORGET_S, self._resume)
-        self.every(RETRY_S, self._old_copies.poll)
+    async def observe(self) -> None:
+        """Have the machines deal with their old copies."""
+        self._old_copies.poll()
 
     def on_lead(self) -> None:
         """The tasks of another term end by themselves."""
@@ -74,9 +73,9 @@ class VolumeOperations(LeaderActor):
         """Continue the work of the previous leader."""
         for key, item in self.items(VOLUMES).items():
             self._old_copies.note(key, item)
-        self._resume()
+        self.wake()
 
-    def _resume(self) -> None:
+    async def reconcile(self) -> Round:
         """Resume unfinished operations, and delete expired ones."""
         finished = []
         for operation in stored_operations(self.items):
@@ -91,13 +90,14 @@ class VolumeOperations(LeaderActor):
             is_old = number >= KEPT_MAX or self.wall() - operation.since > KEPT_S
             if is_old and not (is_awaited(operation) and newest[operation.volume].id == operation.id):
                 self.propose(commands.delete(key_of(VOLUME_OPERATIONS, operation.id)), term=self.term)
+        return Round(again_s=FORGET_S)
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """An operation may have begun or ended."""
         if key.startswith(VOLUMES):
             self._old_copies.note(key, item)
         elif item is not None and key.startswith(VOLUME_OPERATIONS):
-            self._resume()
+            self.wake()
         elif item is None and key.startswith(ALIVE):
             self._abandon_copies(name_in(ALIVE, key))
 
@@ -110,7 +110,7 @@ class VolumeOperations(LeaderActor):
                 and lost in (operation.source, operation.target)
             ):
                 self._runs.pop(operation.id, None)
-                self._resume()
+                self.wake()
 
     def is_current(self, run: _Run) -> bool:
         """Whether a task should continue."""

@@ -19,7 +19,7 @@ from fleet.records import ELECTORATE, MACHINES, MachineRecord, VoterCount, key_o
 from ..ports import Ports
 from ..replica.membership import CAUGHT_UP_ENTRIES
 from ..replica.messages import ChangeConfig, ReplicaStatus, Status
-from .leader_actor import LeaderActor
+from .leader_actor import LeaderActor, Round
 
 logger = logging.getLogger("argosy.electorate")
 
@@ -40,48 +40,28 @@ class VoterManager(LeaderActor):
 
     reported_as = "Electorate"
     PREFIXES: ClassVar[tuple[bytes, ...]] = (ELECTORATE, MACHINES)
+    gather_s = POLL_S
 
     def __init__(self, ports: Ports, raft_ref: Any) -> None:
         super().__init__(ports, raft_ref)
         self._silent_since: dict[str, float] = {}
-        self._looking = False
-        self._not_before = 0.0
         self.changes = Counter[str]()  # by verb
-
-    def on_start(self) -> None:
-        """Poll periodically: a member that falls silent changes no key."""
-        super().on_start()
-        self.every(POLL_S, self._poll)
 
     def on_lead(self) -> None:
         """Forget which members were silent in the previous term."""
         self._silent_since = {}
-        self._looking = False
 
-    def on_mirror_ready(self) -> None:
-        """Nothing to do: the next poll reads the mirrors."""
-
-    def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
-        """Nothing to do: the next poll reads the mirrors."""
-
-    async def _poll(self) -> None:
-        """Make the next change, if there is one."""
-        if not self.may_decide or self._looking or self.now() < self._not_before:
-            return
-        self._looking, term = True, self.term
-        status: ReplicaStatus | None = None
+    async def reconcile(self) -> Round:
+        """Make the next change, if there is one.  It polls: a member that falls silent changes no key."""
         try:
-            status = await self.ask(self.raft_ref, Status(), 3.0)
-        except Exception:  # the next poll asks again
-            pass
-        is_leader = status is not None and (status.role, status.term) == ("leader", term)
-        if status is not None and is_leader and self.may_decide and not status.external:
-            size = size_of(self.items(ELECTORATE))
-            change = voters.next_change(self._members(status), status.id, size)
+            status: ReplicaStatus = await self.ask(self.raft_ref, Status(), 3.0)
+        except Exception:  # the replica is busy or restarting
+            return Round(again_s=POLL_S)
+        if (status.role, status.term) == ("leader", self.term) and self.may_decide and not status.external:
+            change = voters.next_change(self._members(status), status.id, size_of(self.items(ELECTORATE)))
             if change is not None:
                 await self._make(change, status)
-        if term == self.term:
-            self._looking = False
+        return Round(again_s=POLL_S)
 
     async def _make(self, change: Change, status: ReplicaStatus) -> None:
         about = f"{change.verb} {status.name_of(change.member)}"
@@ -89,8 +69,8 @@ class VoterManager(LeaderActor):
         try:
             await self.ask(self.raft_ref, ChangeConfig(change.verb, change.member, (change.instead_of, "", "")), 10.0)
         except Exception as error:
-            self._not_before = self.now() + AGAIN_S
             logger.info("votes: %s failed: %s", about, error)
+            await self.sleep(AGAIN_S - POLL_S)
         else:
             self.changes[change.verb] += 1
             logger.info("votes: %s", about)

@@ -32,18 +32,17 @@ from fleet.network.services import (
 )
 from fleet.records import UNITS, key_of, name_in
 from fleet.unitfile import parser
+from kernel._aliases import keep_old_names
 from kernel.actor import Ref
 
 from ..fleet_indexes import TURN_KEYS
-from ..leader.leader_actor import LeaderActor, NotWritten
+from ..leader.leader_actor import LeaderActor, Round, Transaction
 from ..ports import Ports
 from ..replica.window import scan_items
 from ..stored_units import unit_record
 
 #: Files that are read in one turn, and names that are written in one transaction.
 BATCH_MAX = 32
-#: Seconds before a failed write is tried again.
-RETRY_S = 0.5
 _PROBLEM = "service-addresses"
 #: It differs from the placeholders of a file that is read for no machine.
 _OTHER_MACHINE = parser.MachineSpecifiers("1" * 32, "other", "1" * 32)
@@ -53,6 +52,7 @@ class ServiceRecords(LeaderActor):
     """Keeps the records of ``fleet/network/services.py`` equal to what the unit files ask for."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (CONFIG,)
+    WHILE_BUSY: ClassVar[tuple[bytes, ...]] = (UNITS, SERVICES, ADDRESSES, ALIASES)
 
     def __init__(self, ports: Ports, raft_ref: Ref) -> None:
         super().__init__(ports, raft_ref)
@@ -62,7 +62,7 @@ class ServiceRecords(LeaderActor):
         self._names: set[str] = set()  # whose records may be out of date
         self._aliases: set[Alias] = set()
         self._homeless: set[str] = set()  # names for which the range has no address
-        self._is_due = False
+        self._batch: tuple[list[str], list[Alias]] = [], []  # of the last transaction
 
     def on_lead(self) -> None:
         """Only the leader knows whether the range is full."""
@@ -71,13 +71,11 @@ class ServiceRecords(LeaderActor):
 
     def on_mirror_ready(self) -> None:
         """Check every record."""
-        for prefix in (UNITS, SERVICES, ADDRESSES, ALIASES):
-            self.follow(prefix, CONFIG in self.items(CONFIG))
         self._claims, self._homeless = Claims(), set()
         self._all, self._unread = scan_items(self.items(UNITS)), set()
         self._names = {name_in(SERVICES, key) for key in self.items(SERVICES)}
         self._aliases = {Alias(*name_in(ALIASES, key).rsplit("/", 1)) for key in self.items(ALIASES)}
-        self._schedule(0.0)
+        self.wake()
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """Check the records that depend on a unit; all of them if the range may have changed."""
@@ -85,22 +83,27 @@ class ServiceRecords(LeaderActor):
             self.on_mirror_ready()
         elif key.startswith(UNITS):
             self._unread.add(key)
-            self._schedule(0.0)
+            self.wake()
 
-    def _schedule(self, seconds: float) -> None:
-        if not self._is_due:
-            self._is_due = True
-            self.after(seconds, self._step)
+    @property
+    def is_busy(self) -> bool:
+        """Whether the network is enabled."""
+        return CONFIG in self.items(CONFIG)
 
-    async def _step(self) -> None:
+    async def reconcile(self) -> Round:
         """Read some files, or else write some records.  None is deleted before all files are read."""
-        self._is_due = False
-        if not self.may_decide or CONFIG not in self.items(CONFIG):
-            return
-        is_read = self._read_files()
-        pause = 0.0 if not is_read or await self._write_records() else RETRY_S
-        if not is_read or self._unread or self._names or self._aliases:
-            self._schedule(pause)
+        if not self.is_busy:
+            self._all = None
+            return Round()
+        if not self._read_files():
+            return Round(again_s=0.0)
+        transactions = self._next_records()
+        return Round(transactions, again_s=0.0) if self._names or self._aliases else Round(transactions)
+
+    def on_not_written(self) -> None:
+        """Check those records again."""
+        self._names.update(self._batch[0])
+        self._aliases.update(self._batch[1])
 
     def _read_files(self) -> bool:
         """Read the files of one turn; returns whether none is left."""
@@ -122,8 +125,7 @@ class ServiceRecords(LeaderActor):
             self._aliases |= aliases
         return self._all is None and not self._unread
 
-    async def _write_records(self) -> bool:
-        """False if they must be tried again."""
+    def _next_records(self) -> list[Transaction]:
         names, aliases = sorted(self._names)[:BATCH_MAX], sorted(self._aliases)[:BATCH_MAX]
         aliases = [] if len(names) < len(self._names) else aliases  # an alias never precedes its service
         self._names.difference_update(names)
@@ -132,17 +134,11 @@ class ServiceRecords(LeaderActor):
         changes = [change for name in names for change in self._service_changes(name, chosen)]
         changes += [change for alias in aliases for change in self._alias_changes(alias)]
         self._report()
-        try:
-            # a transaction that timed out may still be applied: the guards keep an address from being given twice
-            guards = [commands.created_at(key_of(ADDRESSES, address), 0) for address in sorted(chosen)]
-            guards += [self._unchanged(key_of(SERVICES, name)) for name in names]
-            is_written = not changes or await self.decide(guards, changes)
-        except NotWritten:
-            is_written = False
-        if not is_written:
-            self._names.update(names)
-            self._aliases.update(aliases)
-        return is_written
+        self._batch = names, aliases
+        # a transaction that timed out may still be applied: the guards keep an address from being given twice
+        guards = [commands.created_at(key_of(ADDRESSES, address), 0) for address in sorted(chosen)]
+        guards += [self._unchanged(key_of(SERVICES, name)) for name in names]
+        return [(guards, changes)] if changes else []
 
     def _unchanged(self, key: bytes) -> commands.Compare:
         item = self.items(SERVICES).get(key)
@@ -201,3 +197,6 @@ def _claim(unit: str, content: str) -> Claim | None:
     except ValueError:  # a timer, or a file that another version has accepted
         return None
     return services.claim_of(spec, sibling)
+
+
+keep_old_names(globals())

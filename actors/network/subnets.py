@@ -9,58 +9,37 @@ from brain.store import Item, prefix_end
 from fleet.network.records import CONFIG, PEERS, SUBNETS, NetworkConfig, SubnetRecord
 from fleet.network.subnets import allocate, load_peer
 from fleet.records import MACHINES, key_of, name_in
-from kernel.actor import Ref
+from kernel._aliases import keep_old_names
 
-from ..leader.leader_actor import LeaderActor, NotWritten, Transaction
-from ..ports import Ports
+from ..leader.leader_actor import LeaderActor, Round, Transaction
 
 #: Machines in one transaction.
 BATCH_MAX = 100
 #: Seconds for which changes are collected, for each machine: a decision reads the records of all.
 COLLECT_S_PER_MACHINE = 0.0001
-#: Seconds until a write that failed is repeated.
-RETRY_S = 0.5
 
 
 class SubnetAllocator(LeaderActor):
     """Follows only the configuration until the network is enabled."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (CONFIG,)
+    WHILE_BUSY: ClassVar[tuple[bytes, ...]] = (MACHINES, PEERS, SUBNETS)
 
-    def __init__(self, ports: Ports, raft_ref: Ref) -> None:
-        super().__init__(ports, raft_ref)
-        self._is_due = False
-        self._is_running = False
-
-    def on_mirror_ready(self) -> None:
-        """Decide, once all mirrors are complete."""
-        for prefix in (MACHINES, PEERS, SUBNETS):
-            self.follow(prefix, CONFIG in self.items(CONFIG))
-        self._is_due = CONFIG in self.items(CONFIG)
-        if self._is_due and not self._is_running:
-            self._is_running = True
-            self.start_task(self._run())
+    @property
+    def is_busy(self) -> bool:
+        """Whether the network is enabled."""
+        return CONFIG in self.items(CONFIG)
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """Of a machine's record, only its existence matters."""
         if not key.startswith(MACHINES) or item is None or before is None:
-            self.on_mirror_ready()
+            self.wake()
 
-    async def _run(self) -> None:
-        while self._is_due:
-            await self.sleep(len(self.items(PEERS)) * COLLECT_S_PER_MACHINE)
-            self._is_due = False
-            if not self.may_decide or CONFIG not in self.items(CONFIG):
-                continue
-            guards, changes = self._next_transaction()
-            try:
-                is_done = not changes or await self.decide(guards, changes)
-            except NotWritten:
-                is_done = False
-            if not is_done:
-                await self.sleep(RETRY_S)
-            self._is_due = self._is_due or bool(changes)
-        self._is_running = False
+    async def reconcile(self) -> Round:
+        """Give or release some subnets."""
+        self.gather_s = len(self.items(PEERS)) * COLLECT_S_PER_MACHINE
+        guards, changes = self._next_transaction() if self.is_busy else ([], [])
+        return Round([(guards, changes)] if changes else [])
 
     def _next_transaction(self) -> Transaction:
         """The next changes; none if all is settled."""
@@ -83,3 +62,6 @@ class SubnetAllocator(LeaderActor):
             else commands.delete(key_of(SUBNETS, machine))
             for machine, record in changes.items()
         ]
+
+
+keep_old_names(globals())
