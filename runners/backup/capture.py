@@ -7,7 +7,6 @@ a capture fail, but cannot spoil it unnoticed.
 from __future__ import annotations
 
 import errno
-import fcntl
 import logging
 import time
 from collections.abc import Callable, Mapping
@@ -18,7 +17,7 @@ from fleet.volumes.backup_jobs import NotCaptured, Unsafe
 
 from ..volumes.paths import VolumeDirectory, size_of
 from .mirror import Mirror, Pass
-from .pause import paused
+from .pause import only_pause, paused
 from .processes import all_processes, mapped_inodes
 from .scratch import Scratch
 
@@ -58,8 +57,7 @@ def capture(
             abandon([name], error)
     try:
         if mirrors:
-            with (base / "backup.lock").open("w") as lock:  # a process can be in only one pause
-                fcntl.flock(lock, fcntl.LOCK_EX)
+            with only_pause(base):
                 _catch_up(mirrors)
                 _complete(base, mirrors, writers, limit)
         for mirror in mirrors.values():

@@ -23,6 +23,7 @@ from . import processes, repository
 from .capture import capture
 from .mirror import TREE
 from .scratch import Scratch
+from .snapshots import Snapshots, take
 from .tree import fingerprint
 
 logger = logging.getLogger("argosy.backup")
@@ -46,11 +47,15 @@ class Host(Protocol):
 class BackupRun:
     """Makes one backup of each volume of a job; the failure of one does not keep the others from being saved."""
 
-    def __init__(self, job: BackupJob, base: Path, locator: VolumeLocator, host: Host) -> None:
+    def __init__(
+        self, job: BackupJob, base: Path, locator: VolumeLocator, host: Host, snapshots: Snapshots | None = None
+    ) -> None:
         self._job = job
         self._base = base
         self._locator = locator
         self._host = host
+        self._snapshots = snapshots
+        self._replicated: dict[str, int] = {}  # their sizes
         self._id = uuid4().hex
         self._writers: dict[str, list[Writer]] = {}
         self._unsafe: list[Unsafe] = []
@@ -61,7 +66,10 @@ class BackupRun:
         job = self._job
         repository.ensure()
         self._writers = self._host.writers(job.volumes, HOST_S)
-        self._save_files([volume for volume in job.volumes if not self._save_dumps(volume) or job.with_files])
+        self._replicated = self._snapshots.sizes(job.volumes) if self._snapshots else {}
+        volumes = [volume for volume in job.volumes if not self._save_dumps(volume) or job.with_files]
+        with self._saving_snapshots([volume for volume in volumes if volume in self._replicated]):
+            self._save_files([volume for volume in volumes if volume not in self._replicated])
         if job.keep:
             own = [one for one in repository.snapshots() if one.volume in job.volumes and one.series == job.series]
             repository.forget(backups.expired([one for one in own if one.volume not in self._failed], job.keep))
@@ -79,11 +87,37 @@ class BackupRun:
 
     def _dump(self, volume: str, writer: Writer) -> Iterator[bytes]:
         with ExitStack() as cleanup:
-            left = DUMP_BYTES + DUMP_FACTOR * size_of(self._open(volume, cleanup).folder)
+            left = DUMP_BYTES + DUMP_FACTOR * (
+                self._replicated.get(volume) or size_of(self._open(volume, cleanup).folder)
+            )
         for piece in self._host.dump(writer):
             if (left := left - len(piece)) < 0:
                 raise VolumeError(f"the dump of {writer.unit} is over {DUMP_FACTOR} times as large as the volume")
             yield piece
+
+    @contextmanager
+    def _saving_snapshots(self, volumes: list[str]) -> Iterator[None]:
+        """Take snapshots before the block, so that they are close to its capture, and save them after it."""
+        if self._snapshots is None or not volumes:
+            yield
+            return
+        try:
+            apart = take(self._base, self._snapshots, {one: self._writers[one] for one in volumes}, self._job.max_pause)
+            yield
+            for volume in volumes:
+                with self._reporting(volume):
+                    self._save_snapshot(volume, self._snapshots.mount(volume), apart.get(volume))
+        finally:
+            with suppress(VolumeError):  # the host deletes them later
+                self._snapshots.release(volumes)
+
+    def _save_snapshot(self, volume: str, folder: str, why: NotCaptured | None) -> None:
+        if not self._upload(volume, folder, UNSAFE_TAG + why.cause.name if why else SAFE_TAG, True):
+            return
+        logger.info("%s: saved a snapshot", volume)
+        if why:
+            self._unsafe.append(why.cause)
+            logger.warning("%s: it may not fit the other volumes of its units, because %s", volume, why)
 
     def _save_files(self, volumes: list[str]) -> None:
         with ExitStack() as cleanup:

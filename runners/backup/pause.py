@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import subprocess
 import sys
 import time
@@ -65,6 +66,14 @@ class Pause:
 
     def _ended(self) -> NotCaptured:
         return NotCaptured(Unsafe.TOO_SLOW, f"--max-pause is {self._limit:g} s")
+
+
+@contextmanager
+def only_pause(base: Path) -> Iterator[None]:
+    """Wait until no other backup of this machine pauses units: a process can be in only one pause."""
+    with (base / "backup.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
 
 
 @contextmanager
