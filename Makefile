@@ -1,7 +1,9 @@
 # `make demo` shows what Argosy does, `make test` proves it.  CONTRIBUTING.md explains the other targets.
 
-PYTHON ?= python3
 PACKAGES := actors argosy brain cli fleet gateway host kernel metrics runners transport
+# The system's Python if it has all that is needed: the package uses it, and it is faster than a default build of pyenv.
+IS_COMPLETE := -c 'import ensurepip, sysconfig, tomllib; open(sysconfig.get_path("include") + "/Python.h")' 2>/dev/null
+PYTHON ?= $(shell /usr/bin/python3 $(IS_COMPLETE) && echo /usr/bin/python3 || echo python3)
 VENV := .venv
 BIN := $(CURDIR)/$(VENV)/bin
 INSTALLED := $(VENV)/.installed
@@ -9,8 +11,8 @@ INSTALLED_TEST := $(VENV)/.installed-test
 COLLECTED := $(VENV)/.collected
 # Exact versions of everything that is installed here; `make lock` renews them.
 PIP := $(BIN)/python -m pip install -q --no-input --constraint constraints.txt
-# Tests that run beside each other: most of them wait.
-LANES ?= 6
+# Tests that run beside each other: enough to keep two cores busy.  More would only add idle clusters.
+LANES ?= 5
 PYTEST := PYTHONHASHSEED=0 $(BIN)/python -m pytest
 MERGE_CHECK := promise or not thorough
 # Each test's result is written to build/TARGET.jsonl at once.  RESUME=1 leaves out those that have passed there.
@@ -183,7 +185,7 @@ fuzz: $(INSTALLED_TEST)
 	$(BIN)/python -m tests.fuzz.guided --inputs $(INPUTS)
 
 soak: compiled
-	cd $(COMPILED) && PYTHONHASHSEED=0 SOAK_FIRST_SEED=$(FIRST_SEED) .venv/bin/python -m pytest $(SUITE) -m soak tests/sim
+	cd $(COMPILED) && PYTHONHASHSEED=0 SOAK_FIRST_SEED=$(FIRST_SEED) .venv/bin/python -m pytest $(SUITE) -m soak
 	cd $(COMPILED) && .venv/bin/python -m tests.sim.run --size 3 --seeds $(SEED_RANGE)
 	cd $(COMPILED) && .venv/bin/python -m tests.sim.run --size 5 --seeds $(SEED_RANGE)
 	cd $(COMPILED) && .venv/bin/python -m tests.sim.run_fleet --size 3 --seeds $(SEED_RANGE)

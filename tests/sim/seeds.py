@@ -9,12 +9,17 @@ from typing import Any
 import pytest
 
 
+def first_of_soak() -> int:
+    """Where the new seeds of ``make soak`` begin; 0 in other runs."""
+    return int(os.environ.get("SOAK_FIRST_SEED", "0"))
+
+
 def few_of(seeds: Sequence[int], count: int, found: Iterable[int] = ()) -> list[Any]:
     """``make test`` runs the first ``count``, and ``make test-all`` a quarter and those that have ``found`` a bug.
 
-    ``make soak`` runs the whole list, shifted by ``SOAK_FIRST_SEED``.
+    ``make soak`` runs the whole list, shifted by its first seed.
     """
-    if first := os.environ.get("SOAK_FIRST_SEED"):
-        return [pytest.param(int(first) + seed, marks=pytest.mark.soak) for seed in seeds]
+    if first := first_of_soak():
+        return [pytest.param(first + seed, marks=pytest.mark.soak) for seed in seeds]
     kept = dict.fromkeys([*seeds[: max(count + 1, len(seeds) // 4)], *found])
     return [pytest.param(seed, marks=[pytest.mark.thorough] * (at >= count)) for at, seed in enumerate(kept)]

@@ -36,7 +36,7 @@ def add_options(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "promise: listed in tests/suite/promises.py; always in `make test`")
-    config.addinivalue_line("markers", "soak: a new seed; only in `make soak`")
+    config.addinivalue_line("markers", "soak: `make soak` runs it with new seeds")
     config.option.loadscopereorder = False  # xdist would start with the groups that have the most tests
 
 

@@ -1,4 +1,4 @@
-"""Two hundred kills of host processes at random moments, while units start, run and stop."""
+"""Kills of host processes at random moments, while units start, run and stop."""
 
 from __future__ import annotations
 
@@ -16,16 +16,18 @@ from actors.local.lease import KEEP_ALIVE_S, LEASE_S, STOP_SHARE
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
+from ...sim.seeds import first_of_soak
 from ...waiting import wait_until
 from ..cluster import Cluster, alive, port_offset
 
 #: A link that is reset in the middle of its TLS handshake is left unclosed by the standard library.
 pytestmark = [
     pytest.mark.thorough,
+    pytest.mark.soak,
     pytest.mark.timeout(3600),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]
-KILLS, CLUSTERS = 200, 3
+KILLS, CLUSTERS = 200 if first_of_soak() else 60, 3
 #: The delay of a kill, in seconds after a host process has come back.
 LATEST_S = 1.2
 #: Seconds that a machine may go without a renewal of its lease before its units must end.
@@ -131,7 +133,7 @@ def victims(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Victim]]:
     """Three independent machines, after all kills."""
     folder = tmp_path_factory.mktemp("kills")
     with port_offset(CLUSTERS) as offset:
-        made = [Victim(folder / str(n), offset + n, seed=n) for n in range(CLUSTERS)]
+        made = [Victim(folder / str(n), offset + n, seed=first_of_soak() + n) for n in range(CLUSTERS)]
         try:
             share = [KILLS // CLUSTERS + (n < KILLS % CLUSTERS) for n in range(CLUSTERS)]
             threads = [threading.Thread(target=v.live, args=(k,)) for v, k in zip(made, share, strict=True)]
