@@ -10,7 +10,6 @@ import json
 import os
 import shutil
 import socket
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -39,9 +38,8 @@ _UNDECIDED = "not_decided"
 
 
 def debian_program(name: str) -> Path:
-    """A program of Debian's etcd packages, and not the one of the same name in our environment."""
-    ours = Path(sys.executable).parent.resolve()
-    folders = [f for f in os.environ.get("PATH", os.defpath).split(os.pathsep) if Path(f).resolve() != ours]
+    """A program of Debian's etcd packages, and not the one of the same name that Argosy installs."""
+    folders = [f for f in os.get_exec_path() if not Path(f, "argosy-boot").exists()]
     found = shutil.which(name, path=os.pathsep.join([*folders, "/usr/bin"]))
     if found is None:
         pytest.skip(f"{name} is missing; as root: apt-get install etcd-server etcd-client")

@@ -273,6 +273,7 @@ def watched(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Watched]:
             assert taken["granted"]
             ports = [cluster.client_port(n) for n in (1, 2, 3)]
             with Writer(ports, "/prometheus"), running(folder, _configuration(folder, cluster)) as server:
+                wait_until("a scrape of each host", lambda: len(server.query("up == 1")) == len(ports))
                 yield Watched(cluster, server)
         finally:
             cluster.down()

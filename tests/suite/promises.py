@@ -1,4 +1,4 @@
-"""The real tests that ``make test`` runs whatever they cost, and whatever their marks say.
+"""The tests that ``make test`` runs whatever they cost, and whatever their marks say.
 
 Tests are named from ``tests/``.  A name without parameters stands for all of them.
 """
@@ -46,6 +46,17 @@ GUARANTEES = {
     "a backup restores a volume": "real/units/test_volumes.py::test_a_volume_is_backed_up_and_restored",
     "secrets are encrypted on disk": "real/security/test_secrets.py::test_no_file_of_a_machine_holds_a_secret_in_plain_text",
     "etcd can keep the log": "real/external_store/test_external_store.py::test_units_outlive_a_loss_of_etcd",
+    "the cluster resumes with its quorum": "real/faults/test_quorum.py::test_the_cluster_resumes_when_the_quorum_returns",
+    "actors are restarted": "real/faults/test_actor_kill.py::test_all_actors_of_the_leader_are_killed_at_once",
+    "containers outlive their host": "real/containers/test_container_units.py::test_a_container_outlives_its_host_process",
+    "containers are fenced": "real/containers/test_containers.py::test_the_guard_stops_fenced_containers_when_the_lease_expires",
+    "roles limit users": "real/security/test_access.py::test_a_reader_can_read_but_not_write",
+    "units reach only their own keys": (
+        "real/security/test_unit_identity.py::test_a_unit_accesses_only_its_declared_keys_through_every_api[job-agent]"
+    ),
+    "no unit runs twice under random faults": "sim/scheduling/test_fleet.py::test_no_unit_ever_has_two_copies_and_all_run_in_the_end[0]",
+    "a release is atomic under random faults": "sim/apps/test_faults.py::test_a_release_is_all_or_nothing[0]",
+    "work goes on after random faults": "sim/apps/test_progress.py::test_the_cluster_makes_progress_once_faults_end[0]",
     "the tour works": "real/install/test_docs.py::test_every_command_of_a_page_works[tour.md]",
     "actors are Pykka actors": "kernel/test_pykka_suite.py::test_pykkas_suite_passes_on_both_runtimes",
 }

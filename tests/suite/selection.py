@@ -14,8 +14,8 @@ from .promises import PROOFS
 
 #: Directories whose tests start real processes.
 REAL = ("tests/real/", "tests/conformance/", "tests/deploy/")
-#: A test that was measured at more CPU time than this is ``thorough``.
-THOROUGH_CPU_S = 3.0
+#: A test that was measured at this much CPU time or more is ``thorough``.
+THOROUGH_CPU_S = 1.0
 #: Tests that hold the whole source to a rule: every change must pass them, whatever they cost.
 RULES = (
     "tests/interface/",
@@ -24,6 +24,8 @@ RULES = (
     "tests/test_manual.py",
     "tests/test_compiled_modules.py",
     "tests/test_wheel.py",
+    "tests/test_skips.py",
+    "tests/test_fuzz.py",
     "tests/brain/test_command_literals.py",
     "tests/brain/test_previous_version.py",
     "tests/metrics/test_catalogue.py",
@@ -74,7 +76,7 @@ def names_of(test: str) -> set[str]:
 
 
 def is_slow(test: str, measured: dict[str, Duration]) -> bool:
-    return test in measured and measured[test].cpu_s > THOROUGH_CPU_S and not test.startswith(RULES)
+    return test in measured and measured[test].cpu_s >= THOROUGH_CPU_S and not test.startswith(RULES)
 
 
 def is_in_area(test: str, area: str) -> bool:

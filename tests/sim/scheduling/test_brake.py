@@ -9,12 +9,13 @@ import pytest
 from actors.local.lease import KEEP_ALIVE_S, LEASE_S
 from kernel.sim import Faults, World
 
+from ..seeds import few_of
 from ..stage import Stage
 
 UNITS = [f"u@{number}" for number in range(1, 17)]
 
 
-@pytest.fixture(params=[1, 2])
+@pytest.fixture(params=few_of([1, 2], 1))
 def stage(request: pytest.FixtureRequest) -> Iterator[Stage]:
     """Three voters and five agents with two units each; the agents renew their leases one after the other."""
     with World(request.param, Faults()) as world:

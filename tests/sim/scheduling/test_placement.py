@@ -10,12 +10,13 @@ from actors.operator.command import Command
 from fleet.scheduling import placement
 from kernel.sim import Faults, World
 
+from ..seeds import few_of
 from ..stage import Stage
 
 GIB = 1024**3
 
 
-@pytest.fixture(params=[1, 2])
+@pytest.fixture(params=few_of([1, 2], 1))
 def world(request: pytest.FixtureRequest) -> Iterator[World]:
     with World(request.param, Faults()) as world:
         yield world

@@ -8,10 +8,11 @@ import pytest
 
 from kernel.sim import Faults, World
 
+from ..seeds import few_of
 from ..stage import FORM, Stage
 
 
-@pytest.fixture(params=[1, 2])
+@pytest.fixture(params=few_of([1, 2], 1))
 def stage(request: pytest.FixtureRequest) -> Iterator[Stage]:
     world = World(request.param, Faults())
     with world:

@@ -12,6 +12,7 @@ from kernel.sim import Faults, World
 from runners.sim.processes import IMAGE_S, SimContainers
 
 from ..fleet import Fleet
+from ..seeds import few_of
 from ..stage import Stage
 
 GOOD = "Restart=always\nEnvironment=V={version}\n[X-Argosy]\nUpdate=monitor 2s, deadline 20s{more}\n{keys}"
@@ -23,7 +24,7 @@ def world() -> Iterator[World]:
         yield made
 
 
-@pytest.fixture(params=[1, 2])
+@pytest.fixture(params=few_of([1, 2], 1))
 def stage(request: pytest.FixtureRequest) -> Iterator[Stage]:
     with World(request.param, Faults()) as world:
         yield Stage(world, request.param)
