@@ -17,6 +17,7 @@ from fleet.notify.port import Sender
 from fleet.volumes.backup_jobs import Backups
 from fleet.workloads import Containers, Processes
 from kernel.ports import Clock, Disk, Etcd, Net, PrivateFile, Rng, Slots, Volumes
+from kernel.replicated import Replicated
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +61,8 @@ class Ports:
     sender: Sender | None = None
     #: None where only the store runs
     backups: Backups | None = None
+    #: None where only the store runs
+    replicated: Replicated | None = None
 
     def paused_within(self, seconds: float) -> float:
         """For how many of the last seconds a backup has paused units of this machine."""

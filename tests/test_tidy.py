@@ -206,6 +206,7 @@ def test_no_file_is_unused() -> None:
         "cli.apps.backups.__main__",
         "host.backup",
         "runners.backup.tracer",
+        "runners.ceph.bindings.__main__",
         "runners.shim.__main__",
         "runners.notify.__main__",
         "runners.resolver.__main__",

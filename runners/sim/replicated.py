@@ -49,7 +49,7 @@ class SimClient:
 
 @dataclass(slots=True)
 class SimStorage:
-    """The storage of a cluster.  Tests inject faults through its fields, and require that ``violations`` stays empty."""
+    """The storage of a cluster.  Tests inject faults through its fields, and ``violations`` must stay empty."""
 
     volumes: dict[str, SimVolume] = field(default_factory=dict)
     clients: dict[str, dict[Stored, SimClient]] = field(default_factory=dict)  # by machine

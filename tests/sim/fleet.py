@@ -29,6 +29,7 @@ from kernel.sim import Faults, SimDispatcher, SimMachine, World
 from runners.sim.ledger import ProcessLedger
 from runners.sim.network import SimNetwork
 from runners.sim.processes import SimContainers, SimProcesses, Workloads
+from runners.sim.replicated import SimReplicated, SimStorage
 from runners.sim.volumes import SimVolumes
 from transport.router import CONTROL, agent_sender
 
@@ -100,10 +101,16 @@ class FleetMachine(SimMachine):
         super().__init__(world, name, boot)
         self.sender = agent_sender(name) if is_agent else name
         self.place = Workloads(self, books)
-        self.on_power_off = self.place.power_off
+        self.on_power_off = self._power_off
+        self.storage: SimStorage | None = None
         self._stand_in: tuple[int, Any] = (0, None)  # and its life
         self._watched_life, self._watched_until = 0, 0.0
         self.keyring = None if is_agent else MemoryFile()
+
+    def _power_off(self) -> None:
+        self.place.power_off()
+        if self.storage is not None:
+            self.storage.power_off(self.name)
 
     def stall(self, seconds: float) -> None:
         """The event loop computes for a while: actors, timers and frames wait, and the stand-in runs."""
@@ -184,6 +191,7 @@ class Fleet:
         self.data: dict[str, dict[str, bytes]] = {}  # of volumes, by machine
         self.folders: dict[str, Disk] = {}  # shipped files, by machine
         self.repositories: dict[str, list[Any]] = {}  # backups with their data, by address
+        self.storage = SimStorage()
         self.wanted: set[str] = set()
         #: whether some of its units keep running without a lease
         self.keep = False
@@ -238,6 +246,8 @@ class Fleet:
             machine, machine, machine.disk, machine.net, processes, containers, slots, machine.keyring, volumes
         )  # type: ignore
         ports = replace(ports, files=SimFolders(machine, self.folders.setdefault(machine.name, {})))
+        machine.storage = self.storage
+        ports = replace(ports, replicated=SimReplicated(machine, self.storage))
         if self.etcd is not None and machine.name in self.members:
             ports = replace(ports, etcd=SimEtcd(self.etcd, machine, self.world.random, self.world.faults.loss))
         if self.images_of is not None:
@@ -289,8 +299,8 @@ class Fleet:
         return bool(state.announce or (state.endpoint.routes and not state.endpoint.withdrawal))
 
     def _check(self) -> None:
-        if self.books.violations:
-            raise FleetFailure(self.report(self.books.violations[0]))
+        if violations := self.books.violations or self.storage.violations:
+            raise FleetFailure(self.report(violations[0]))
 
     def report(self, what: str) -> str:
         """The failure, with everything needed to reproduce it."""

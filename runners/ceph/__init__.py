@@ -1,0 +1,1 @@
+"""Everything that knows Ceph: its servers, and the clients that mount replicated volumes."""

@@ -1,0 +1,117 @@
+"""The RBD images of block volumes."""
+
+from __future__ import annotations
+
+import errno
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+import rados
+import rbd
+
+_FORMATTED = "argosy.formatted"
+
+
+class Images:
+    """The images of one pool.  They have no exclusive lock: see docs/decisions/62-storage-clients.md."""
+
+    def __init__(self, cluster: rados.Rados, pool: str) -> None:
+        self._cluster = cluster
+        self._pool = pool
+
+    def create(self, name: str, size: int) -> None:
+        """Create an image, unless it exists."""
+        with self._cluster.open_ioctx(self._pool) as pool, suppress(rbd.ImageExists):
+            rbd.RBD().create(pool, name, size, old_format=False, features=rbd.RBD_FEATURE_LAYERING)
+
+    def delete(self, name: str) -> None:
+        """Delete an image with its snapshots; one that is in use keeps them."""
+        self._cluster.wait_for_latest_osdmap()
+        with suppress(rbd.ImageNotFound):
+            if clients := self.clients(name):
+                raise OSError(errno.EBUSY, f"it is still attached to {', '.join(clients)}")
+            with self._open(name) as image:
+                snapshots = _snapshots(image)
+            for snapshot in snapshots:
+                self.delete_snapshot(name, snapshot)
+        with self._cluster.open_ioctx(self._pool) as pool, suppress(rbd.ImageNotFound):
+            rbd.RBD().remove(pool, name)
+
+    def size(self, name: str) -> int:
+        """The bytes of an image."""
+        with self._open(name) as image:
+            return int(image.size())
+
+    def grow(self, name: str, size: int) -> None:
+        """Enlarge an image, unless it is that large."""
+        with self._open(name, writable=True) as image:
+            if image.size() < size:
+                image.resize(size, allow_shrink=False)
+
+    def clients(self, name: str) -> list[str]:
+        """The addresses of the clients that have an image open, except this process."""
+        own = self._cluster.get_instance_id()
+        with self._open(name) as image:
+            return [watcher["addr"] for watcher in image.watchers_list() if watcher["id"] != own]
+
+    def is_formatted(self, name: str) -> bool:
+        """Whether an image has ever had a file system."""
+        with self._open(name) as image:
+            return _FORMATTED in dict(image.metadata_list())
+
+    def mark_formatted(self, name: str) -> None:
+        """Note that an image must never be formatted again."""
+        with self._open(name, writable=True) as image:
+            image.metadata_set(_FORMATTED, "yes")
+
+    def take_snapshot(self, name: str, snapshot: str) -> None:
+        """Take a snapshot, unless it exists."""
+        with self._open(name, writable=True) as image, suppress(rbd.ImageExists):
+            image.create_snap(snapshot)
+
+    def snapshots(self, name: str) -> list[tuple[str, int]]:
+        """Each snapshot with its allocated bytes."""
+        with self._open(name) as image:
+            return [(snapshot, _allocated(image, snapshot)) for snapshot in _snapshots(image)]
+
+    def clone(self, name: str, snapshot: str, clone: str) -> None:
+        """Make a writable image of a snapshot, on which ext4 can replay its journal."""
+        with self._cluster.open_ioctx(self._pool) as pool:
+            rbd.RBD().clone(pool, name, snapshot, pool, clone, features=rbd.RBD_FEATURE_LAYERING)
+
+    def delete_clone(self, clone: str) -> None:
+        """Delete a clone, also if a lost machine still has it open."""
+        with suppress(rbd.ImageNotFound):
+            for client in self.clients(clone):
+                command = {"prefix": "osd blocklist", "blocklistop": "add", "addr": client}
+                self._cluster.mon_command(json.dumps(command), b"")
+        self.delete(clone)
+
+    def delete_snapshot(self, name: str, snapshot: str) -> None:
+        """Delete a snapshot, and the clones that were made to mount it."""
+        with suppress(rbd.ImageNotFound):
+            with self._open(name) as image:
+                image.set_snap(snapshot)
+                children = list(image.list_children2())
+            for child in children:
+                if child["pool"] == self._pool and child["image"].startswith(f"{name}+"):
+                    self.delete_clone(child["image"])
+            with self._open(name, writable=True) as image:
+                image.remove_snap(snapshot)
+
+    @contextmanager
+    def _open(self, name: str, writable: bool = False) -> Iterator[rbd.Image]:
+        with self._cluster.open_ioctx(self._pool) as pool, rbd.Image(pool, name, read_only=not writable) as image:
+            yield image
+
+
+def _snapshots(image: rbd.Image) -> list[str]:
+    return [one["name"] for one in image.list_snaps() if one["namespace"] == rbd.RBD_SNAP_NAMESPACE_TYPE_USER]
+
+
+def _allocated(image: rbd.Image, snapshot: str) -> int:
+    lengths: list[int] = []
+    image.set_snap(snapshot)
+    image.diff_iterate(0, image.size(), None, lambda _, length, exists: lengths.append(length if exists else 0))
+    return sum(lengths)

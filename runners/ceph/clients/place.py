@@ -1,0 +1,105 @@
+"""A volume's directory on this machine: its mount point, the guard below that, and the record of its client."""
+
+from __future__ import annotations
+
+import threading
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+
+import msgspec
+
+from kernel.atomic_file import write_atomically
+from kernel.replicated import StorageError, Stored
+
+from .mount_table import mount_at, mount_table
+from .programs import FORCED_S, Programs
+
+
+class ClientRecord(msgspec.Struct):
+    """What the next host process needs in order to adopt a client."""
+
+    volume: Stored
+    boot: str
+    in_kernel: bool
+    image: str  # the volume's name, or that of a snapshot's clone
+    address: str = ""  # empty until it is attached
+    pid: int = 0  # of a FUSE client,
+    started: str = ""  # and its start time
+    was_mounted: bool = False
+
+
+@cache
+def boot_id() -> str:
+    """What tells this boot from all others."""
+    return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+
+
+class Place:
+    """``mount/data`` has the files, and ``source`` is the client's own mount.
+
+    What holds the key, or must be written while the disk is full, is in the directory ``runtime``.
+    """
+
+    def __init__(self, folder: Path, runtime: Path) -> None:
+        self.folder = folder
+        self.runtime = runtime
+        self.mount = folder / "mount"
+        self.data = self.mount / "data"
+        self.source = runtime / "source"
+        self.programs = Programs()
+        #: held while the attachment changes
+        self.lock = threading.RLock()
+
+    def load(self) -> ClientRecord | None:
+        """The record of a client that was made since the machine booted."""
+        try:
+            record = msgspec.json.decode((self.runtime / "client.json").read_bytes(), type=ClientRecord)
+        except (FileNotFoundError, msgspec.DecodeError):
+            return None
+        return record if record.boot == boot_id() else None
+
+    def save(self, record: ClientRecord) -> None:
+        """Replace the record."""
+        for folder in (self.runtime.parent, self.runtime):
+            folder.mkdir(0o700, parents=True, exist_ok=True)
+        write_atomically(self.runtime / "client.json", msgspec.json.encode(record))
+
+    def guard(self) -> None:
+        """Make ``data`` a link to itself, which nobody can open or take for a missing folder.  Nothing is mounted."""
+        self.folder.parent.mkdir(0o700, parents=True, exist_ok=True)
+        self.mount.mkdir(parents=True, exist_ok=True)
+        if not self.data.is_symlink():
+            with suppress(FileNotFoundError):
+                self.data.rmdir()
+            self.data.symlink_to(self.data.name)
+
+    def unmount(self, folder: Path, force: bool) -> None:
+        """Unmount a file system wherever it is bound, except at ``source`` unless that is the folder."""
+        if (own := mount_at(folder)) is None:
+            return
+        same = [one.folder for one in mount_table().values() if one.device == own.device]
+        for path in (*(one for one in reversed(same) if one not in (own.folder, str(self.source))), own.folder):
+            command = ("umount", "--internal-only", "--no-canonicalize", path)
+            try:
+                if force:
+                    self.programs.run(*command, "--lazy", timeout_s=FORCED_S)
+                else:
+                    self.programs.run(*command)
+            except StorageError:
+                if mount_at(Path(path)):  # else it went with a peer, or only its last writes hang
+                    raise
+
+    def drop_copies(self) -> None:
+        """Unmount the copies that other mount namespaces have inherited, by replacing the unused mount point."""
+        self.guard()
+        self.data.unlink()
+        self.mount.rmdir()
+        self.guard()
+
+    def drop_source(self) -> None:
+        """Remove the unused mount point ``source``, and with it the copies in other mount namespaces."""
+        if self.source.is_dir():
+            self.source.rmdir()
+        else:
+            self.source.unlink(missing_ok=True)

@@ -1,0 +1,44 @@
+"""A script for the system calls that no standard program makes.  Standard library only."""
+
+import ctypes
+import os
+import sys
+from contextlib import suppress
+
+_MS_SYNCHRONOUS, _MS_REMOUNT, _MS_NOATIME = 16, 32, 1024
+_PR_SET_IO_FLUSHER = 57
+
+
+def mount_ceph(source: str, folder: str) -> None:
+    """Mount CephFS and print the client's id.  The options, which hold the key, come from standard input."""
+    _mount(source, folder, 0, sys.stdin.read())
+    print(os.getxattr(folder, "ceph.client_id").decode().removeprefix("client"))
+
+
+def remount(folder: str, mode: str, options: str) -> None:
+    """Make a mount ``sync`` or ``async``."""
+    _mount("none", folder, _MS_REMOUNT | (_MS_SYNCHRONOUS if mode == "sync" else 0), options)
+
+
+def flusher(*argv: str) -> None:
+    """Run a program that the kernel needs in order to free memory: it neither waits for that, nor is killed for it.
+
+    Without CAP_SYS_RESOURCE it runs unprotected.
+    """
+    ctypes.CDLL(None).prctl(_PR_SET_IO_FLUSHER, *map(ctypes.c_ulong, (1, 0, 0, 0)))
+    with suppress(OSError), open("/proc/self/oom_score_adj", "w", encoding="ascii") as file:
+        file.write("-1000")
+    os.execvp(argv[0], argv)
+
+
+def _mount(source: str, folder: str, flags: int, options: str) -> None:
+    libc = ctypes.CDLL(None, use_errno=True)
+    if libc.mount(source.encode(), os.fsencode(folder), b"ceph", ctypes.c_ulong(flags | _MS_NOATIME), options.encode()):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
+if __name__ == "__main__":
+    try:
+        globals()[sys.argv[1]](*sys.argv[2:])
+    except OSError as error:
+        sys.exit(error.strerror)

@@ -1,0 +1,287 @@
+"""The replicated volumes of this machine, on Ceph."""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import re
+import secrets
+import shutil
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import TypeVar
+
+from kernel.replicated import (
+    NAME_PATTERN,
+    Attachment,
+    Connection,
+    Replicated,
+    StorageError,
+    Stored,
+    StoredSnapshot,
+    Usage,
+)
+
+from ..helper import Helper
+from . import requirements
+from .block import BlockClient, FuseBlock, KernelBlock
+from .client import Client
+from .fences import Fences
+from .mount_table import Mount, mount_at, mount_table
+from .place import ClientRecord, Place, boot_id
+from .programs import LONG_S, PROGRAM_S, Programs
+from .shared import FuseShared, KernelShared
+
+T = TypeVar("T")
+#: Sizes are rounded up to Ceph's objects.
+OBJECT_BYTES = 4 << 20
+#: The least size at which ext4 has a journal, and room beside it.
+SIZE_MIN = 16 << 20
+_USAGE_S = 5.0
+#: By kind, and whether it is the kernel's.
+_CLIENTS: dict[tuple[str, bool], Callable[[Helper, Place, ClientRecord], Client]] = {
+    ("block", True): KernelBlock,
+    ("block", False): FuseBlock,
+    ("shared", True): KernelShared,
+    ("shared", False): FuseShared,
+}
+#: Compares contents, and writes only the blocks that differ.
+_RSYNC = ("rsync", "-aHAXS", "--numeric-ids", "--delete-before", "--checksum", "--inplace", "--no-whole-file")
+
+
+class CephVolumes(Replicated):
+    """Implements :class:`kernel.replicated.Replicated`."""
+
+    def __init__(self, folder: Path, runtime: Path | None = None) -> None:
+        """``folder`` gets the mount points, and ``runtime`` what need not outlast a boot."""
+        self._folder = folder.resolve()
+        self._runtime = runtime or Path("/run/argosy-mounts", hashlib.sha256(bytes(self._folder)).hexdigest()[:16])
+        self._helper = Helper()
+        self._fences = Fences(self._helper)
+        self._places: dict[str, Place] = {}
+
+    def close(self) -> None:
+        """End the helper process; volumes stay mounted."""
+        self._helper.close()
+
+    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+        """Each call has its own thread, so that no fence waits behind a volume that hangs."""
+
+        def run() -> None:
+            try:
+                value = work()
+            except Exception as error:
+                done(None, error)
+            else:
+                done(value, None)
+
+        threading.Thread(target=run, name="replicated", daemon=True).start()
+
+    def configure(self, connection: Connection | None) -> None:
+        self._helper.configure(connection)
+
+    def path(self, volume: Stored) -> str:
+        return str(self._place(volume).data)
+
+    def missing(self) -> str:
+        return requirements.missing()
+
+    def create(self, volume: Stored, size: int) -> None:
+        with self._about(volume, "created"):
+            self._helper.do(volume.kind, "create", volume.name, _rounded(size))
+
+    def delete(self, volume: Stored) -> None:
+        with self._changing(volume, "deleted") as place:
+            if volume.snapshot:
+                raise StorageError("it is a snapshot", errno.EINVAL)
+            self._helper.do(volume.kind, "delete", volume.name, timeout_s=10 * PROGRAM_S)
+            self._detach(place, force=True)
+            shutil.rmtree(place.folder, ignore_errors=True)
+
+    def grow(self, volume: Stored, size: int) -> None:
+        with self._changing(volume, "enlarged") as place:
+            self._helper.do(volume.kind, "grow", volume.name, _rounded(size))
+            if isinstance(client := self._client(place), BlockClient):
+                client.grow()
+
+    def fence(self, clients: Sequence[str]) -> None:
+        self._fences.add(clients)
+
+    def attach(self, volume: Stored) -> str:
+        with self._changing(volume, "attached") as place:
+            if earlier := self._client(place):
+                if mount_at(place.mount) and not _problem(earlier, mount_table(), self._fences.fenced()):
+                    return earlier.record.address
+                if earlier.record.address:  # also ends its session, for which other clients would wait
+                    self._fences.add([earlier.record.address])
+            self._detach(place, force=True)
+            place.guard()
+            image = f"{volume.name}+{secrets.token_hex(4)}" if volume.snapshot else volume.name
+            record = ClientRecord(volume, boot_id(), requirements.has_kernel_client(volume.kind), image)
+            place.save(record)
+            try:
+                record.address = _CLIENTS[volume.kind, record.in_kernel](self._helper, place, record).connect()
+                place.save(record)
+            except (StorageError, OSError):
+                self._detach(place, force=True)
+                raise
+            return record.address
+
+    def mount(self, volume: Stored, sync: bool = True) -> str:
+        with self._changing(volume, "mounted") as place:
+            client = self._working(place)
+            client.mount(sync)
+            client.record.was_mounted = True
+            place.save(client.record)
+            return str(place.data)
+
+    def detach(self, volume: Stored, force: bool = False) -> None:
+        if force:
+            self._place(volume).programs.interrupt()
+        with self._changing(volume, "detached") as place:
+            self._detach(place, force)
+            if volume.snapshot:
+                shutil.rmtree(place.folder, ignore_errors=True)
+
+    def attachments(self) -> list[Attachment]:
+        places = [Place(self._folder / one.name, one) for one in sorted(self._runtime.glob("*"))]
+        fenced = self._fences.fenced() if places else frozenset()
+        clients = [client for client in map(self._client, places) if client and client.record.address]
+        mounts = mount_table()
+        return [
+            Attachment(
+                one.record.volume, one.record.address, str(one.place.mount) in mounts, _problem(one, mounts, fenced)
+            )
+            for one in clients
+        ]
+
+    def usage(self, volume: Stored) -> Usage:
+        with self._about(volume, "measured") as place:
+            command = ("stat", "--file-system", "--format=%S %b %a", self._mounted(place))
+            unit, total, available = map(int, place.programs.run(*command, timeout_s=_USAGE_S).split())
+            return Usage(unit * total, unit * (total - available))
+
+    def trim(self, volume: Stored) -> None:
+        with self._about(volume, "trimmed") as place:
+            if volume.kind == "block":
+                place.programs.run("fstrim", "--minimum=1M", self._mounted(place), timeout_s=10 * PROGRAM_S)
+
+    def take_snapshot(self, volume: Stored, name: str) -> None:
+        with self._about(volume._replace(snapshot=_checked(name)), "taken"):
+            self._helper.do(volume.kind, "take_snapshot", volume.name, name)
+
+    def snapshots(self, volume: Stored) -> list[StoredSnapshot]:
+        with self._about(volume, "read"):
+            found = self._helper.ask(list[StoredSnapshot], volume.kind, "snapshots", volume.name, timeout_s=PROGRAM_S)
+            return sorted(found)
+
+    def delete_snapshot(self, volume: Stored, name: str) -> None:
+        snapshot = volume._replace(snapshot=_checked(name))
+        with self._about(snapshot, "deleted"):
+            self._helper.do(volume.kind, "delete_snapshot", volume.name, name, timeout_s=PROGRAM_S)
+
+    def roll_back(self, volume: Stored, name: str) -> None:
+        snapshot = volume._replace(snapshot=_checked(name))
+        with self._changing(volume, "rolled back") as place, self._reading(snapshot) as source:
+            target, client = self._mounted(place), self._working(place)
+            was_sync = "sync" in mount_table()[str(place.mount)].options
+            client.mount(sync=False)
+            try:
+                place.programs.run(*_RSYNC, f"{source}/", f"{target}/", timeout_s=LONG_S)
+                place.programs.run("sync", "--file-system", target, timeout_s=10 * PROGRAM_S)
+            finally:
+                client.mount(was_sync)
+
+    @contextmanager
+    def _reading(self, snapshot: Stored) -> Iterator[str]:
+        """A snapshot's path; it stays mounted if it was, as for a backup."""
+        was_mounted = mount_at(self._place(snapshot).mount)
+        self.attach(snapshot)
+        try:
+            yield self.mount(snapshot)
+        finally:
+            if not was_mounted:
+                try:
+                    self.detach(snapshot)
+                except StorageError:
+                    self.detach(snapshot, force=True)
+
+    def _detach(self, place: Place, force: bool) -> None:
+        if force:
+            place.programs = Programs()
+        client = self._client(place)
+        if client and force:
+            client.abort()
+        elif not force and mount_at(place.mount):  # umount would not report lost writes
+            place.programs.run("sync", "--file-system", place.mount)
+        place.unmount(place.mount, force)
+        if client:
+            with suppress(OSError):  # a full disk must not keep the volume here
+                place.drop_copies()
+            client.disconnect(force)
+        place.unmount(place.source, force)
+        place.drop_source()
+        shutil.rmtree(place.runtime, ignore_errors=True)
+        if force:  # what hangs now belongs to the old client
+            place.programs = Programs()
+
+    def _client(self, place: Place) -> Client | None:
+        record = place.load()
+        return None if record is None else _CLIENTS[record.volume.kind, record.in_kernel](self._helper, place, record)
+
+    def _working(self, place: Place) -> Client:
+        client = self._client(place)
+        if client is None or not client.record.address:
+            raise StorageError("it is not attached to this machine")
+        if problem := client.problem(mount_table()):
+            raise StorageError(problem)
+        return client
+
+    def _mounted(self, place: Place) -> Path:
+        if not self._working(place).record.was_mounted:
+            raise StorageError("it is not mounted on this machine")
+        return place.data
+
+    def _place(self, volume: Stored) -> Place:
+        _checked(volume.name)
+        if volume.snapshot:
+            _checked(volume.snapshot)
+        return self._places.setdefault(volume.label, Place(self._folder / volume.label, self._runtime / volume.label))
+
+    @contextmanager
+    def _about(self, volume: Stored, action: str) -> Iterator[Place]:
+        """Errors name the volume and the action."""
+        failure = f"{'snapshot' if volume.snapshot else 'volume'} {volume.label} could not be {action}"
+        try:
+            yield self._place(volume)
+        except StorageError as error:
+            raise type(error)(f"{failure}: {error}", error.errno) from None
+        except OSError as error:
+            raise StorageError(f"{failure}: {error}") from None
+
+    @contextmanager
+    def _changing(self, volume: Stored, action: str) -> Iterator[Place]:
+        """One change of a volume at a time."""
+        with self._about(volume, action) as place:
+            if not place.lock.acquire(timeout=PROGRAM_S):
+                raise StorageError("another operation on it has not finished", errno.EBUSY)
+            try:
+                yield place
+            finally:
+                place.lock.release()
+
+
+def _problem(client: Client, mounts: dict[str, Mount], fenced: frozenset[str]) -> str:
+    return "the storage has fenced its client" if client.record.address in fenced else client.problem(mounts)
+
+
+def _rounded(size: int) -> int:
+    return max(SIZE_MIN, size + -size % OBJECT_BYTES)
+
+
+def _checked(name: str) -> str:
+    if not re.fullmatch(NAME_PATTERN, name):
+        raise StorageError(f"{name!r} is not a valid name in the storage", errno.EINVAL)
+    return name
