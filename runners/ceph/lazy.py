@@ -1,0 +1,46 @@
+"""Loads Ceph's clients at their first use, so that a cluster without replicated storage pays nothing for them."""
+
+from __future__ import annotations
+
+import threading
+from pathlib import Path
+from typing import TYPE_CHECKING, cast
+
+from kernel.replicated import Connection, Replicated
+
+if TYPE_CHECKING:
+    from .clients.volumes import CephVolumes
+
+
+class LazyVolumes:
+    """Stands for :class:`runners.ceph.clients.volumes.CephVolumes`."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._lock = threading.Lock()
+        self._volumes: CephVolumes | None = None
+
+    @property
+    def port(self) -> Replicated:
+        """This object, as actors know it."""
+        return cast("Replicated", self)
+
+    def configure(self, connection: Connection | None) -> None:
+        """The absence of storage loads nothing."""
+        if connection is not None or self._volumes is not None:
+            self._load().configure(connection)
+
+    def close(self) -> None:
+        """End the helper process; volumes stay mounted."""
+        self.configure(None)
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._load(), name)
+
+    def _load(self) -> CephVolumes:
+        from .clients.volumes import CephVolumes
+
+        with self._lock:
+            if self._volumes is None:
+                self._volumes = CephVolumes(self._folder)
+            return self._volumes
