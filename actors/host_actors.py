@@ -59,6 +59,9 @@ from .replica.etcd_voter import EtcdVoter
 from .replica.messages import SnapshotChunk, StillMember
 from .replica.state import PeerSettings, Replica
 from .secret_keys import SecretKeys
+from .storage.keeper import StorageKeeper
+from .storage.server import StorageServer
+from .storage.server_requests import SERVER
 from .update.updater import Updater
 from .volume_worker import WORKER, VolumeWorker
 
@@ -157,6 +160,8 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
         system.spawn(CertificateManager, ports, raft, name="certificates", limit=LIMIT)
     if ports.sender is not None:
         system.spawn(Notifier, environment.cluster, ports.sender, ports, raft, name="notifier", limit=LIMIT)
+    if (servers := ports.storage_servers) is not None:
+        system.spawn(StorageKeeper, identity.id, servers, ports, raft, router, name="storage-keeper", limit=LIMIT)
     system.spawn(FileCollector, ports, raft, name="files", limit=LIMIT)
     system.spawn(SubnetAllocator, ports, raft, name="subnets", limit=LIMIT)
     return actors
@@ -197,6 +202,8 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
     system, raft = actors.system, actors.raft
     if ports.proxy is not None:  # before the machine, whose units look for it
         system.spawn(Ingress, identity, ports.proxy, raft, name=INGRESS, limit=LIMIT)
+    if ports.storage_servers is not None:  # likewise
+        system.spawn(StorageServer, identity.id, ports.storage_servers, ports.clock, raft, name=SERVER, limit=LIMIT)
     if ports.images is not None:  # likewise
         is_member, router = actors.desk is not None, actors.router
         system.spawn(

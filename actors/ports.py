@@ -14,6 +14,7 @@ from fleet.network.attachments import Bridge
 from fleet.network.names_port import Names
 from fleet.network.port import MachineNetwork
 from fleet.notify.port import Sender
+from fleet.storage.server_port import StorageServers
 from fleet.volumes.backup_jobs import Backups
 from fleet.workloads import Containers, Processes
 from kernel.ports import Clock, Disk, Etcd, Net, PrivateFile, Rng, Slots, Volumes
@@ -63,6 +64,8 @@ class Ports:
     backups: Backups | None = None
     #: None where only the store runs
     replicated: Replicated | None = None
+    #: None where only the store runs
+    storage_servers: StorageServers | None = None
 
     def paused_within(self, seconds: float) -> float:
         """For how many of the last seconds a backup has paused units of this machine."""

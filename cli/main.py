@@ -34,6 +34,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "lock": ("commands.lock", "lock"),
     "actor": ("commands.actor", "actor"),
     "volume": ("commands.volume", "volume"),
+    "storage": ("commands.storage", "storage"),
     "image": ("commands.image", "image"),
     "network": ("commands.network", "network"),
     "secret": ("commands.secret", "secret"),
@@ -54,7 +55,7 @@ SECTIONS = {
     "Try it on this machine": "up down local demo demo-update examples",
     "Run services": "app unit service image volume secret ingress certificate registry kv",
     "See what happens": "console doctor top events notify",
-    "Operate the cluster": "machine cluster network lock release os access actor",
+    "Operate the cluster": "machine cluster network storage lock release os access actor",
     "Run a host": "start check-config version",
 }
 

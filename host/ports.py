@@ -11,6 +11,7 @@ from actors.ports import Ports
 from fleet.ingress.address import Address
 from runners.backup.port import HostBackups
 from runners.boot import SLOTS
+from runners.ceph.servers.port import HostStorageServers
 from runners.containers.port import Containers
 from runners.figures.port import HostMeter
 from runners.ingress.issuer import HostIssuer
@@ -62,6 +63,7 @@ class HostPorts:
         self._containers = Containers(config.engine, loop, folder, machine, membership.cluster, prefix=prefix)
         self._volumes = MachineVolumes(self._containers.engine, loop)
         self._backups = HostBackups(folder, config.engine)
+        self._storage_servers = HostStorageServers(folder)
         self._files = ShippedFiles(root_of(folder), self._processes.boot_id)
         self._events = SqliteArchive(folder / "events" / "events.db", machine)
         self._meter = HostMeter(folder, config.engine)
@@ -89,6 +91,7 @@ class HostPorts:
             keyring=keyring,
             volumes=self._volumes,
             backups=self._backups,
+            storage_servers=self._storage_servers,
             files=self._files,
             meter=self._meter,
             events=self._events,
@@ -107,6 +110,7 @@ class HostPorts:
     def close(self) -> None:
         """Close the ports after the actors have stopped; units keep running."""
         self._volumes.close()
+        self._storage_servers.close()
         self._files.close()
         self._meter.close()
         self._events.close()

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from brain.store import Item
 from fleet.records import SECRETS, key_of
 from fleet.storage.cluster import CLIENT_KEY, CLUSTER, StorageCluster
+from fleet.storage.status import StorageStatus
 from kernel.errors import Missing
 
 from ..replica.messages import Range
@@ -20,6 +21,11 @@ READ_S = 10.0
 def cluster_of(item: Item | None) -> StorageCluster | None:
     """The record in the item of ``CLUSTER``; None while storage is not enabled."""
     return StorageCluster.load(item.value) if item is not None else None
+
+
+def status_of(item: Item | None) -> StorageStatus:
+    """The record in the item of ``STATUS``; unknown without one."""
+    return StorageStatus.load(item.value) if item is not None else StorageStatus()
 
 
 def follow_cluster(actor: StoreClient, on_change: Callable[[StorageCluster | None], None]) -> None:

@@ -10,6 +10,8 @@ from ..records import Record
 STORAGE = b"/_argosy/storage/"
 #: :class:`StorageCluster`; it exists from ``storage enable`` or ``storage connect`` until ``storage disable``.
 CLUSTER = STORAGE + b"cluster"
+#: Text: why the last ``storage enable`` was rolled back, once its record is gone.
+FAILURE = STORAGE + b"failure"
 #: Secrets: the key of the clients' user, and the seed from which the members derive all keys.
 CLIENT_KEY, SERVER_SEED = "storage/client", "storage/servers"
 

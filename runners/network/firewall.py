@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+from collections.abc import Mapping
 from pathlib import Path
 
 from fleet.network.port import NetworkError
@@ -47,7 +48,8 @@ def _listed(kind: str, *what: str) -> list[dict[str, object]]:
 class Table:
     """Argosy's own table of nftables."""
 
-    def __init__(self) -> None:
+    def __init__(self, name: str = TABLE) -> None:
+        self._name = name
         self._script = ""
         self._listing = ""  # as nft printed it after it was loaded
 
@@ -61,14 +63,14 @@ class Table:
         return True
 
     def _list(self) -> str:
-        return run_program(["nft", "list", "table", "inet", TABLE])
+        return run_program(["nft", "list", "table", "inet", self._name])
 
     def delete(self) -> None:
         """Delete the table if it exists."""
-        run_program(["nft", "-f", "-"], DELETE_TABLE)
+        run_program(["nft", "-f", "-"], DELETE_TABLE.replace(TABLE, self._name))
 
 
-def set_chains(wanted: dict[str, list[str]]) -> bool:
+def set_chains(wanted: dict[str, list[str]], callers: Mapping[str, str] = CALLERS) -> bool:
     """Set Argosy's chains of iptables, and the jumps to them; returns whether anything had to change.
 
     The engine keeps its chain for users when it restarts, and adopts one that exists when it first starts.
@@ -76,7 +78,7 @@ def set_chains(wanted: dict[str, list[str]]) -> bool:
     if not find_program("iptables"):
         return False  # then nothing else has such rules either
     present, lines = run_program([*_IPTABLES, "-S"]).splitlines(), []
-    for chain, caller in CALLERS.items():
+    for chain, caller in callers.items():
         if not any(line.split()[1:2] == [caller] for line in present):
             lines.append(f"-N {caller}")
         if [line for line in present if line.startswith(f"-A {chain} ")] != wanted[chain]:
@@ -88,10 +90,10 @@ def set_chains(wanted: dict[str, list[str]]) -> bool:
     return bool(lines)
 
 
-def delete_chains() -> None:
+def delete_chains(callers: Mapping[str, str] = CALLERS) -> None:
     """Undo :func:`set_chains`."""
     present = run_program([*_IPTABLES, "-S"]).splitlines() if find_program("iptables") else []
-    for chain, caller in CALLERS.items():
+    for chain, caller in callers.items():
         if f"-N {chain}" in present:
             jumps = present.count(f"-A {caller} -j {chain}")
             _restore([f"-D {caller} -j {chain}"] * jumps + [f"-F {chain}", f"-X {chain}"])

@@ -11,6 +11,7 @@ from .names import NamesHook
 from .network import NetworkHook
 from .ports import PortsHook
 from .secrets import ContainerSecretsHook, ProcessSecretsHook
+from .storage_daemons import StorageDaemonHook
 from .token import TokenHook
 
 #: In the order of preparation; a hook may rely on those before it.  Clean-up runs in reverse.
@@ -22,6 +23,7 @@ HOOKS: tuple[type[Hook], ...] = (
     ContainerSecretsHook,
     FilesHook,
     IngressHook,
+    StorageDaemonHook,
     NetworkHook,
     NamesHook,
     BackupHook,

@@ -1,0 +1,254 @@
+"""Commands that enable, show and disable replicated storage.  They check and record; the leader does the work."""
+
+from __future__ import annotations
+
+import re
+import uuid
+from functools import partial
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from brain import commands
+from brain.commands import Operation
+from brain.store import Item
+from fleet.network.records import CONFIG as NETWORK_CONFIG
+from fleet.records import SECRETS, UNITS, key_of
+from fleet.storage import judgement, membership
+from fleet.storage.cluster import CLIENT_KEY, CLUSTER, COPIES, FAILURE, MONITOR_PORT, SERVER_SEED, Phase, StorageCluster
+from fleet.storage.daemons import STORAGE_UNITS
+from fleet.storage.server_keys import derive_key
+from fleet.storage.server_port import StorageServers
+from fleet.storage.status import STATUS, Health, MemberStatus, StorageStatus
+from fleet.version import REPLICATES_STORAGE
+from kernel.errors import BadRequest, Failed
+from transport.handshake import AGENT
+
+from ...replica.messages import TIMED_OUT, ReplicaError
+from ...secret_keys import Encrypt
+from ...storage.access import cluster_of, status_of
+from ...storage.server_requests import Members
+from ..arguments import Arguments
+from ..call import Call
+from ..verbs.storage import ConnectArguments, DisableArguments, EnableArguments
+
+#: Seconds between two looks at a change that is under way.
+POLL_S = 0.2
+_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
+_MONITOR = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,3}){3}|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?")
+
+
+class MemberRow(Struct):
+    """A machine that keeps copies: ``up``, ``down``, ``unknown``, ``creating`` or ``removing``."""
+
+    machine: str
+    state: str
+    device: str  # empty for a file
+    monitor: bool
+    size: int
+    used: int
+    problem: str
+
+
+class StorageReport(Struct):
+    """``state``: ``disabled``, ``creating``, ``removing``, or the health."""
+
+    state: str = "disabled"
+    reason: str = ""
+    external: bool = False
+    copies: int = 0
+    repaired_percent: int = 0
+    room: int = 0  # for volumes and snapshots
+    size: int = 0  # of the fullest disk
+    used: int = 0
+    machines: list[MemberRow] = []
+    failure: str = ""  # why the last change was rolled back
+
+
+async def status(call: Call, args: Arguments) -> StorageReport:
+    """The storage as the leader has last seen it."""
+    stored, seen, failure = await call.read(lambda store: [store.live.get(key) for key in (CLUSTER, STATUS, FAILURE)])
+    if (cluster := cluster_of(stored)) is None:
+        return StorageReport(failure=failure.value.decode() if failure is not None else "")
+    known = status_of(seen)
+    return StorageReport(
+        state=(known.health if cluster.is_ready else cluster.phase).value,
+        reason=known.reason,
+        external=cluster.is_external,
+        copies=known.copies,
+        repaired_percent=known.repaired_percent,
+        room=cluster.room,
+        size=known.size,
+        used=known.used,
+        machines=_rows(cluster, known),
+        failure=cluster.failure,
+    )
+
+
+def _rows(cluster: StorageCluster, known: StorageStatus) -> list[MemberRow]:
+    rows, by_machine = [], {one.machine: one for one in known.members}
+    for one in cluster.members:
+        seen = by_machine.get(one.machine, MemberStatus(one.machine, one.name))
+        serving = "unknown" if known.health is Health.UNKNOWN else "up" if seen.is_up else "down"
+        state = serving if one.phase is Phase.READY else one.phase.value
+        rows.append(MemberRow(one.name, state, one.device, one.is_monitor, one.size, seen.used, seen.problem))
+    return sorted(rows, key=lambda row: row.machine)
+
+
+async def enable(call: Call, args: EnableArguments) -> StorageReport:
+    """Make a new storage or add machines to it, and wait until their servers run."""
+    item, draw = await _begin(call), call.host.ports.rng.token
+    cluster = cluster_of(item) or StorageCluster(str(uuid.UUID(draw()[:32], version=4)))
+    if cluster.is_external:
+        raise Failed("this cluster uses a Ceph of yours; 'argosy storage disable' ends that")
+    devices = _new_members(call, cluster, args)
+    if item is not None and membership.is_changing(cluster) and (devices or cluster.phase is Phase.REMOVING):
+        raise Failed("the storage's machines are being changed; 'argosy storage status' shows how far that is")
+    if devices:
+        changed, seed = await _admit(call, cluster, devices, args.size), draw() + draw()
+        keys = {SERVER_SEED: seed, CLIENT_KEY: derive_key(seed, f"client.{cluster.user}")} if item is None else {}
+        await _store(call, item, changed, [await _secret(call, name, value) for name, value in keys.items()])
+    report = await _settled(call, args.within)
+    if report.state == "disabled" or (report.failure and (devices or membership.is_changing(cluster))):
+        raise Failed(report.failure or "the storage was disabled meanwhile")
+    return report
+
+
+def _new_members(call: Call, cluster: StorageCluster, args: EnableArguments) -> dict[str, str]:
+    """The device of each machine to add, by id; empty for a file."""
+    fleet, common = call.fleet, args.devices.get("", "")
+    if not all(path.startswith("/") and path.isprintable() for path in args.devices.values()):
+        raise BadRequest("--device: an absolute path such as /dev/sdb, or MACHINE=PATH")
+    named = {fleet.find_machine(name): path for name, path in args.devices.items() if name}
+    chosen = {*map(fleet.find_machine, args.machines), *named}
+    if not args.machines and not cluster.members:
+        chosen |= {machine for machine, record in fleet.machines().items() if record.role != AGENT}
+    new = {one: named.get(one, common) for one in sorted(chosen, key=fleet.machine_name) if cluster.member(one) is None}
+    for member in (one for one in cluster.members if one.machine in chosen or not chosen):
+        wants_device = bool(named.get(member.machine, common))
+        if not member.device and (wants_device or args.size not in (0, member.size)):
+            remedy = f"run 'argosy storage disable --machine {member.name}', then enable it again"
+            raise BadRequest(f"{member.name} has a disk already; to replace that, {remedy}")
+    count = len(cluster.members) + len(new)
+    if count > membership.MEMBERS_MAX or (count < COPIES and not cluster.members):
+        remedy = "choose them with --machine, or add some with 'argosy machine add --storage'"
+        raise BadRequest(f"the storage needs {COPIES} to {membership.MEMBERS_MAX} machines, not {count}; {remedy}")
+    return new
+
+
+async def _admit(call: Call, cluster: StorageCluster, devices: dict[str, str], size: int) -> StorageCluster:
+    """The record with these machines; raises :class:`Failed` with all that is wrong with them."""
+    fleet, members = call.fleet, _members(call)
+    if not await call.read(lambda store: NETWORK_CONFIG in store.live):
+        raise Failed("replicated storage needs the private network; run 'argosy network enable' first")
+    if not cluster.members and (taken := [unit for unit in STORAGE_UNITS if key_of(UNITS, unit) in fleet.items(UNITS)]):
+        raise Failed(f"the storage needs the name of the unit {taken[0]}; destroy that first")
+    if lost := [fleet.machine_name(machine) for machine in devices if not fleet.is_alive(machine)]:
+        raise Failed(f"{', '.join(lost)}: {judgement.LOST}; start it, or choose others with --machine")
+    records = fleet.machines()
+    applicants = [await members.examine(machine, records[machine], device) for machine, device in devices.items()]
+    size = size // 1024**2 * 1024**2 if size else membership.default_size(cluster, applicants)
+    if found := [text for one in applicants for text in membership.objections(cluster, one, size)]:
+        raise Failed("\n".join(["these machines cannot keep copies; nothing was changed", *found]))
+    return membership.admit(cluster, applicants, size, call.wall())
+
+
+async def connect(call: Call, args: ConnectArguments) -> StorageReport:
+    """Keep volumes in a Ceph that the operator runs; given again, it changes the monitors and the room."""
+    item, (cluster, key) = await _begin(call), _external(args)
+    cluster = replace(cluster, fsid=await call.actor.outcome(partial(_servers(call).check_external, cluster, key)))
+    if (old := cluster_of(item)) is not None:
+        if replace(old, external_monitors=cluster.external_monitors, external_room=args.size) != cluster:
+            raise Failed("this cluster has another storage, user or pool; run 'argosy storage disable' first")
+    seen: StorageStatus = await call.actor.outcome(partial(_servers(call).survey_external, cluster, key))
+    await _store(call, item, cluster, [await _secret(call, CLIENT_KEY, key), commands.put(STATUS, seen.dump())])
+    return await status(call, args)
+
+
+def _external(args: ConnectArguments) -> tuple[StorageCluster, str]:
+    """The record without its fsid, and the key."""
+    user, found = args.user.removeprefix("client."), [_MONITOR.fullmatch(text) for text in args.monitors]
+    if not 0 < len(found) <= membership.MEMBERS_MAX or not all(found):
+        raise BadRequest(f"--monitor: 1 to {membership.MEMBERS_MAX} IP addresses such as 10.0.0.1:{MONITOR_PORT}")
+    if not all(_NAME.fullmatch(name) for name in (user, args.pool, args.file_system or "none")):
+        raise BadRequest("--user, --pool and --file-system: at most 64 letters, digits and _ . -")
+    if not re.fullmatch(rb"[A-Za-z0-9+/=]{20,200}", args.value.strip()):
+        raise BadRequest(f"--key-file: it must hold only the key, as 'ceph auth get-key client.{user}' prints it")
+    if args.size < membership.GIB:
+        raise BadRequest("--size: at least 1G")
+    monitors = tuple(match[1] + (match[2] or f":{MONITOR_PORT}") for match in found if match)
+    cluster = StorageCluster(str(uuid.UUID(int=0)), Phase.READY, user, args.pool, args.file_system)
+    return replace(cluster, external_monitors=monitors, external_room=args.size), args.value.strip().decode()
+
+
+async def disable(call: Call, args: DisableArguments) -> StorageReport:
+    """Remove the storage, or one member of it, and wait until the machines have deleted their copies."""
+    await call.fleet.wait_until_ready()
+    item = await _stored(call)
+    if (cluster := cluster_of(item)) is None:
+        return StorageReport()
+    if args.machine:
+        machine = call.fleet.find_machine(args.machine)
+        if cluster.member(machine) is None:
+            raise BadRequest(f"{args.machine} keeps no copies; 'argosy storage status' lists the machines that do")
+        await check_removal(call, machine)
+        await _store(call, item, replace(membership.with_phase(cluster, [machine], Phase.REMOVING), failure=""), [])
+    else:
+        await _store(call, item, replace(membership.dissolve(cluster), failure=""), [])
+    return await _settled(call, args.within)
+
+
+async def check_removal(call: Call, machine: str) -> None:
+    """Raise :class:`Failed` unless a new survey shows that the storage can do without a machine."""
+    cluster = cluster_of(await _stored(call))
+    if cluster is None or (member := cluster.member(machine)) is None or member.phase is Phase.REMOVING:
+        return
+    others = [one for one in cluster.members if one != member and call.fleet.is_alive(one.machine)]
+    try:
+        refusal = judgement.removal_refusal(cluster, await _members(call).tend(others), machine)
+    except Failed as error:
+        refusal = f"the monitors do not answer ({error})"
+    if refusal:
+        raise Failed(f"the replicated storage needs {member.name}: {refusal}; see 'argosy storage status'")
+
+
+def _members(call: Call) -> Members:
+    return Members(call.actor, call.host.router, call.host.ports.clock, call.host.machine)
+
+
+def _servers(call: Call) -> StorageServers:
+    if call.host.ports.storage_servers is None:
+        raise Failed("this host runs only the store, and has no replicated storage")
+    return call.host.ports.storage_servers
+
+
+async def _begin(call: Call) -> Item | None:
+    _servers(call)
+    await call.fleet.wait_until_ready()
+    call.fleet.require(REPLICATES_STORAGE)
+    return await _stored(call)
+
+
+async def _stored(call: Call) -> Item | None:
+    return await call.read(lambda store: store.live.get(CLUSTER))
+
+
+async def _secret(call: Call, name: str, value: str) -> Operation:
+    stored = await call.ask(call.actor.system.find("secret-keys"), Encrypt(name, value.encode()), 15.0)
+    return commands.put(key_of(SECRETS, name), stored)
+
+
+async def _store(call: Call, item: Item | None, cluster: StorageCluster, more: list[Operation]) -> None:
+    guard = commands.modified_at(CLUSTER, item.mod if item is not None else 0)
+    if not await call.transaction([guard], [commands.put(CLUSTER, cluster.dump()), commands.delete(FAILURE), *more]):
+        raise Failed("the storage has changed meanwhile, so nothing was done; try again")
+
+
+async def _settled(call: Call, seconds: float) -> StorageReport:
+    deadline = call.actor.now() + seconds
+    while (cluster := cluster_of(await _stored(call))) is not None and membership.is_changing(cluster):
+        if call.actor.now() >= deadline:
+            reason = (await status(call, Arguments())).reason or "the machines have not finished"
+            raise ReplicaError(TIMED_OUT, f"{reason}; the cluster goes on, and 'argosy storage status' shows how far")
+        await call.actor.sleep(POLL_S)
+    return await status(call, Arguments())

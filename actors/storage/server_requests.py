@@ -1,0 +1,103 @@
+"""What other actors ask of a machine's :class:`~actors.storage.server.StorageServer`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from brain.store import Store
+from fleet.network.plan import bridge_address
+from fleet.network.records import SUBNETS, SubnetRecord
+from fleet.records import MachineRecord, key_of
+from fleet.storage.cluster import Member, Phase, StorageCluster
+from fleet.storage.daemons import Daemon
+from fleet.storage.membership import ROUND_TRIP_S_MAX, Applicant
+from fleet.storage.server_port import Fitness, Survey
+from kernel.errors import Failed
+from kernel.ports import Clock
+from transport.router import Router
+
+from ..operator.command import Command
+from ..replica.messages import Query
+from ..store_client import StoreClient
+
+SERVER = "storage-server"
+#: The requests of voters.
+CLOCK, EXAMINE, TEND, ERASE = "storage.clock", "storage.examine", "storage.tend", "storage.erase"
+#: Seconds that a machine has to answer.
+ANSWER_S = 20.0
+#: The best of so many round trips counts: a busy host is not a distant one.
+PINGS_MAX = 20
+
+
+@dataclass(frozen=True, slots=True)
+class PrepareDaemon:
+    """Ask: the variables of a daemon's unit, once it can start."""
+
+    daemon: Daemon
+
+
+@dataclass(frozen=True, slots=True)
+class DaemonFound:
+    """A daemon has outlived the previous host process."""
+
+
+@dataclass(frozen=True, slots=True)
+class DaemonEnded:
+    """No process of a daemon is left."""
+
+    daemon: Daemon
+
+
+@dataclass(frozen=True, slots=True)
+class Members:
+    """The machines' servers, as an actor on the voter ``here`` reaches them."""
+
+    actor: StoreClient
+    router: Router
+    clock: Clock
+    here: str
+
+    async def examine(self, machine: str, record: MachineRecord, device: str) -> Applicant:
+        """What a machine offers; one that does not answer has that as its problem."""
+
+        def address_in(store: Store) -> str:
+            item = store.live.get(key_of(SUBNETS, machine))
+            return bridge_address(SubnetRecord.load(item.value).subnet) if item is not None else ""
+
+        address, distance = await self.actor.ask(self.actor.raft_ref, Query(address_in), ANSWER_S), (0.0, 0.0)
+        try:
+            distance = await self._distance(machine)
+            fitness = Fitness.load(await self._ask(machine, EXAMINE, device=device))
+        except Exception as error:  # it is cut off, or its host is restarting
+            fitness = Fitness((f"it could not be examined: {error}",))
+        return Applicant(machine, record.name, address, record.memory, fitness, *distance)
+
+    async def _distance(self, machine: str) -> tuple[float, float]:
+        """The round trip, and how far the machine's clock is ahead."""
+        samples: list[tuple[float, float]] = []
+        while len(samples) < PINGS_MAX and not (samples and min(samples)[0] <= ROUND_TRIP_S_MAX):
+            began = self.actor.now()
+            there = float(await self._ask(machine, CLOCK))
+            took = self.actor.now() - began
+            samples.append((took, there + took / 2 - self.clock.wall()))
+        return min(samples)
+
+    async def tend(self, members: Sequence[Member]) -> Survey:
+        """The survey of the first of these members that reaches the monitors; raises :class:`Failed`."""
+        failure = "none of their machines is alive"
+        for member in sorted(members, key=lambda one: (one.phase is not Phase.READY, one.machine != self.here))[:2]:
+            try:
+                return Survey.load(await self._ask(member.machine, TEND))
+            except Exception as error:  # another member may be better off
+                failure = f"{member.name}: {error}"
+        raise Failed(failure)
+
+    async def erase(self, cluster: StorageCluster, member: Member) -> None:
+        """Have a member that leaves delete its copies."""
+        await self._ask(member.machine, ERASE, fsid=cluster.fsid, number=member.number)
+
+    async def _ask(self, machine: str, verb: str, **arguments: object) -> bytes:
+        ref = self.actor.system.find(SERVER) if machine == self.here else self.router.ref(machine, SERVER)
+        answer: bytes = await self.actor.ask(ref, Command(verb, arguments), ANSWER_S)
+        return answer

@@ -1,0 +1,124 @@
+"""Commands about replicated storage."""
+
+from __future__ import annotations
+
+from typing import Any, BinaryIO
+
+import click
+
+from actors.operator.verbs import storage as storage_verbs
+from fleet.sizes import format_size
+from fleet.unitfile import syntax
+
+from ..output.show import Answer, Table
+from ..session import USAGE, ClientSession, die
+from .options import answers, lists, pass_session
+
+#: Seconds to wait for a change at least, which includes its rollback; and for the checks before it.
+CHANGE_S, CHECKS_S = 240.0, 60.0
+KEY_BYTES_MAX = 4096
+_COLUMNS = [(name.upper(), name) for name in ("machine", "state", "disk", "size", "used", "monitor")]
+
+
+@click.group()
+def storage() -> None:
+    """Keep volumes on several machines, so that they survive the loss of one."""
+
+
+@storage.command("enable")
+@click.option("--machine", "machines", multiple=True, help="Keep copies here; repeatable. At first: all but agents.")
+@click.option("--size", metavar="SIZE", help="The size of each machine's file; half of the free space, up to 100G.")
+@click.option(
+    "--device", "devices", metavar="[MACHINE=]PATH", multiple=True, help="Use this empty device instead; repeatable."
+)
+@answers
+@pass_session
+def storage_enable(
+    session: ClientSession, machines: tuple[str, ...], size: str | None, devices: tuple[str, ...]
+) -> Answer:
+    """Check three or more machines, and run Ceph on them.
+
+    From then on, new volumes of applications are replicated. Run it again with --machine to add a machine.
+    """
+    paths = dict(text.rpartition("=")[::2] for text in devices)
+    if len(paths) < len(devices):
+        die("--device: a machine can have only one", USAGE)
+    within = max(session.timeout, CHANGE_S)
+    command = storage_verbs.ENABLE(machines=list(machines), devices=paths, size=_bytes(size), within=within)
+    return _shown(session.call(command, within + CHECKS_S))
+
+
+@storage.command("connect")
+@click.option("--monitor", "monitors", metavar="IP[:PORT]", multiple=True, required=True, help="Repeatable.")
+@click.option("--user", default="argosy", show_default=True, help="The Ceph user.")
+@click.option("--key-file", type=click.File("rb"), required=True, help="The file with its key; - for standard input.")
+@click.option("--pool", required=True, help="An RBD pool that only this cluster uses.")
+@click.option("--file-system", default="", help="The CephFS for shared folders; without it there are none.")
+@click.option("--size", metavar="SIZE", required=True, help="The room for all volumes and snapshots, such as 500G.")
+@answers
+@pass_session
+def storage_connect(
+    session: ClientSession,
+    monitors: tuple[str, ...],
+    user: str,
+    key_file: BinaryIO,
+    pool: str,
+    file_system: str,
+    size: str,
+) -> Answer:
+    """Keep volumes in a Ceph that you already run.
+
+    Argosy fences only its own clients there. Run it again to change the monitors or the size.
+    """
+    key = key_file.read(KEY_BYTES_MAX)
+    command = storage_verbs.CONNECT(
+        monitors=list(monitors), user=user, value=key, pool=pool, file_system=file_system, size=_bytes(size)
+    )
+    return _shown(session.call(command, CHECKS_S))
+
+
+@storage.command("status")
+@lists
+@pass_session
+def storage_status(session: ClientSession) -> Answer:
+    """Show the copies, their repair, and the room."""
+    return _shown(session.call(storage_verbs.STATUS()))
+
+
+@storage.command("disable")
+@click.option("--machine", help="Take only this machine out; two current copies must remain.")
+@answers
+@pass_session
+def storage_disable(session: ClientSession, machine: str | None) -> Answer:
+    """Stop Ceph, and free its files and devices.
+
+    This is refused while the storage holds a volume. A Ceph of your own is left as it is.
+    """
+    if machine == "":
+        die("--machine: the name is empty", USAGE)
+    within = max(session.timeout, CHANGE_S)
+    return _shown(session.call(storage_verbs.DISABLE(machine=machine or "", within=within), within + CHECKS_S))
+
+
+def _bytes(size: str | None) -> int:
+    try:
+        return max(1, syntax.size(size)) if size is not None else 0
+    except ValueError as error:
+        die(f"--size: {error}", USAGE)
+
+
+def _shown(report: dict[str, Any]) -> Answer:
+    lines = [f"storage: {report['state']}" + (f" ({report['reason']})" if report["reason"] else "")]
+    warnings = [report["failure"]] if report["failure"] else []
+    if report["state"] == "disabled":
+        return Answer(report, *lines, warnings=warnings, hint="'argosy storage enable' replicates new volumes")
+    if report["state"] != "unknown":
+        lines.append(f"copies:  {report['copies']} current; {report['repaired_percent']} % of the data has all")
+    lines.append(f"room:    {format_size(report['room'])} for volumes and snapshots")
+    rows = [
+        row
+        | {"disk": row["device"] or "file", "monitor": "yes" if row["monitor"] else "no"}
+        | {key: format_size(row[key]) for key in ("size", "used")}
+        for row in report["machines"]
+    ]
+    return Answer(report, *lines, *(["", Table(rows, _COLUMNS)] if rows else []), warnings=warnings)

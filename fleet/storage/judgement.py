@@ -1,0 +1,122 @@
+"""What a survey of the servers means: the status, and whether a machine may reboot or leave."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+from msgspec.structs import replace
+
+from .cluster import COPIES, COPIES_MIN, Member, Phase, StorageCluster
+from .daemons import Daemon
+from .server_port import Disk, Survey
+from .status import Health, MemberStatus, StorageStatus
+
+LOST = "the machine is lost"
+
+
+def not_serving(unit: str) -> str:
+    """The problem of a daemon whose cause Argosy does not know."""
+    return f"{unit} does not serve; see 'argosy unit logs {unit}'"
+
+
+def missing_daemon(member: Member, survey: Survey) -> Daemon | None:
+    """The first of a member's daemons that does not serve."""
+    if member.is_monitor and member.daemon not in survey.quorum:
+        return Daemon.MONITOR
+    if not _disk(member, survey).is_up:
+        return Daemon.DISK
+    return Daemon.METADATA if member.is_monitor and member.daemon not in survey.metadata_servers else None
+
+
+def _disk(member: Member, survey: Survey) -> Disk:
+    return next((disk for disk in survey.disks if disk.number == member.number), Disk(member.number, False))
+
+
+def unanswered(cluster: StorageCluster, problems: Mapping[str, str], error: str) -> StorageStatus:
+    """The status while there is no survey; ``problems``: what Argosy knows to be wrong with members, by machine."""
+    members = tuple(
+        MemberStatus(one.machine, one.name, size=one.size, problem=problems.get(one.machine, ""))
+        for one in cluster.members
+    )
+    reason = f"writes may be waiting, since the monitors do not answer: {_problems(members) or error}"
+    return StorageStatus(Health.UNKNOWN, reason, members=members)
+
+
+def doubted(cluster: StorageCluster, last: StorageStatus, problems: Mapping[str, str]) -> StorageStatus:
+    """The last status until the next survey, unless that would be too good."""
+    leaving = {one.machine: "it is leaving" for one in cluster.members if one.phase is Phase.REMOVING}
+    members = tuple(replace(one, problem={**leaving, **problems}.get(one.machine, "")) for one in last.members)
+    if last.survives_a_loss and (reason := _problems(members)):
+        return replace(last, health=Health.DEGRADED, reason=reason, copies=last.copies - 1, members=members)
+    return last
+
+
+def status_of(cluster: StorageCluster, survey: Survey, problems: Mapping[str, str]) -> StorageStatus:
+    """The status that follows from a survey; ``problems`` as for :func:`unanswered`."""
+    staying = [one for one in cluster.members if one.phase is not Phase.REMOVING]
+    members = tuple(_member_status(one, survey, problems.get(one.machine, "")) for one in staying)
+    copies = current_copies(survey, [one.number for one in staying])
+    percent = 100 * sum(group.is_clean for group in survey.groups) // max(1, len(survey.groups))
+    fullest = max(members, key=lambda one: one.used / one.size, default=MemberStatus("", ""))
+    health, reason = _health(cluster, survey, members, percent == 100 and copies >= COPIES)
+    return StorageStatus(health, reason, copies, percent, fullest.size, fullest.used, members)
+
+
+def _member_status(member: Member, survey: Survey, problem: str) -> MemberStatus:
+    disk, step = _disk(member, survey), member.size // 100
+    if not problem and (daemon := missing_daemon(member, survey)):
+        problem = not_serving(daemon.unit)
+    if not problem and disk.is_full:
+        problem = "its storage is full; remove volumes or snapshots"
+    return MemberStatus(member.machine, member.name, disk.is_up, member.size, disk.used // step * step, problem)
+
+
+def _problems(members: Collection[MemberStatus]) -> str:
+    return "; ".join(f"{one.name}: {one.problem}" for one in members if one.problem)
+
+
+def _health(
+    cluster: StorageCluster, survey: Survey, members: Collection[MemberStatus], is_clean: bool
+) -> tuple[Health, str]:
+    problems = _problems(members)
+    if any(disk.is_full and disk.is_up for disk in survey.disks):
+        return Health.BLOCKED, f"writes wait: {problems}"
+    if not survey.groups or not all(group.is_active for group in survey.groups):
+        cause = problems or "the machines are comparing their copies"
+        return Health.BLOCKED, f"writes wait for {COPIES_MIN} current copies: {cause}"
+    if problems:
+        return Health.DEGRADED, problems
+    if len(members) < COPIES:
+        remedy = "machine add --storage" if cluster.vacancies else "storage enable --machine MACHINE"
+        return Health.DEGRADED, f"only {len(members)} machines keep copies; 'argosy {remedy}' adds one"
+    if not is_clean:
+        return Health.REPAIRING, "copies are being brought up to date"
+    return (Health.HEALTHY, "") if survey.serves_folders else (Health.REPAIRING, "shared folders are being recovered")
+
+
+def current_copies(survey: Survey, numbers: Collection[int]) -> int:
+    """The fewest current copies that any data has on those of these disks that serve."""
+    serving = {disk.number for disk in survey.disks if disk.is_up and disk.number in numbers}
+    return min((len(serving.intersection(group.current)) for group in survey.groups), default=0)
+
+
+def removal_refusal(cluster: StorageCluster, survey: Survey, machine: str) -> str:
+    """Why the storage cannot do without a member; empty if it can."""
+    others = [one for one in cluster.members if one.machine != machine and one.phase is not Phase.REMOVING]
+    if (copies := current_copies(survey, [one.number for one in others])) < COPIES_MIN:
+        return f"the other machines have {copies} of the {COPIES_MIN} current copies that must remain"
+    if 2 * sum(one.daemon in survey.quorum for one in others) <= len(survey.monitors):
+        return "too few of the other machines' monitors run"
+    return ""
+
+
+def reboot_blocker(cluster: StorageCluster | None, status: StorageStatus, machine: str, alive: Collection[str]) -> str:
+    """Why a machine should not reboot now; empty if the storage does not mind."""
+    if cluster is None or cluster.member(machine) is None:
+        return ""
+    lost = [f"{one.name}: {LOST}" for one in cluster.members if one.machine not in alive and one.machine != machine]
+    is_only_fault = [(one.machine, one.is_up) for one in status.members if one.problem] == [(machine, False)]
+    is_dispensable = is_only_fault and status.health is Health.DEGRADED and status.copies >= COPIES_MIN
+    if not lost and (status.survives_a_loss or is_dispensable):
+        return ""
+    return f"not all copies of the storage are current: {'; '.join(lost) or status.reason}"

@@ -1,0 +1,92 @@
+"""The port through which a machine sets up, watches and removes the storage's servers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Protocol, TypeVar
+
+from ..records import Record
+from .cluster import Member, StorageCluster
+from .daemons import Daemon
+from .status import StorageStatus
+
+T = TypeVar("T")
+#: Called once, on any thread.
+Done = Callable[[T | None, BaseException | None], None]
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """All that a member needs to run its servers."""
+
+    cluster: StorageCluster
+    member: Member
+    seed: str = field(repr=False)
+
+
+class Fitness(Record, frozen=True):
+    """What a machine can offer."""
+
+    problems: tuple[str, ...] = ()  # each with its remedy
+    free: int = 0  # bytes of the device, or free in the data directory
+    device: str = ""  # a path of the device that outlasts a reboot
+
+
+class Disk(Record, frozen=True):
+    """An OSD."""
+
+    number: int
+    is_up: bool
+    is_full: bool = False
+    used: int = 0
+
+
+class Group(Record, frozen=True):
+    """A placement group: a share of the data, whose copies Ceph keeps together."""
+
+    is_active: bool = False  # it takes writes
+    is_clean: bool = False
+    current: tuple[int, ...] = ()  # the OSDs that lack nothing of it
+
+
+class Survey(Record, frozen=True):
+    """What Argosy's own Ceph says of itself; daemons are given by name."""
+
+    monitors: tuple[str, ...] = ()
+    quorum: tuple[str, ...] = ()
+    metadata_servers: tuple[str, ...] = ()
+    serves_folders: bool = False
+    disks: tuple[Disk, ...] = ()
+    groups: tuple[Group, ...] = ()
+
+
+class StorageServers(Protocol):
+    """No method blocks, and each may be repeated."""
+
+    def examine(self, device: str, done: Done[Fitness]) -> None:
+        """Check whether this machine can serve from a device, or from a file; changes nothing."""
+
+    def prepare(self, setup: Setup, daemon: Daemon, done: Done[dict[str, str]]) -> None:
+        """Make all that a daemon needs to start; the result is its unit's variables."""
+
+    def keep_up(self, setup: Setup, done: Done[None]) -> None:
+        """Restore the firewall and the configuration, and keep a connection to the monitors open."""
+
+    def report_exit(self, setup: Setup, daemon: Daemon, done: Done[None]) -> None:
+        """Tell the monitors that a daemon of this machine has ended; this precedes its next :meth:`prepare`."""
+
+    def report_loss(self, setup: Setup, lost: Member, done: Done[None]) -> None:
+        """Tell the monitors not to wait for another machine.  Daemons that still run rejoin by themselves."""
+
+    def tend(self, setup: Setup, done: Done[Survey]) -> None:
+        """Create the pools of a new storage, make the monitors forget members that leave, and survey the result."""
+
+    def erase(self, fsid: str, member: Member, done: Done[None]) -> None:
+        """Delete this machine's copies, keys and firewall rules."""
+
+    def check_external(self, cluster: StorageCluster, key: str, done: Done[str]) -> None:
+        """Check that the operator's Ceph can keep volumes safely; the result is its fsid."""
+
+    def survey_external(self, cluster: StorageCluster, key: str, done: Done[StorageStatus]) -> None:
+        """The state of the operator's Ceph."""

@@ -1,0 +1,1 @@
+"""Sets up, watches and removes the Ceph servers of this machine."""

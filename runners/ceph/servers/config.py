@@ -1,0 +1,140 @@
+"""The text of ``ceph.conf`` and of keyrings."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from fleet.storage.cluster import COPIES, COPIES_MIN, StorageCluster
+from fleet.storage.server_keys import derive_key
+from fleet.storage.server_port import Setup
+
+#: The daemons' sockets; the path of a data directory may be too long for one.
+RUN_DIRECTORY = Path("/run/argosy-storage-servers")
+#: The TCP ports of OSDs and metadata servers.
+FIRST_PORT, LAST_PORT = 6800, 6831
+ADMINISTRATOR = "admin"
+
+#: A client leaves a silent monitor before the lease of that machine ends.
+CLIENT_TIMERS = {
+    "mon_client_ping_interval": "0.5",
+    "mon_client_ping_timeout": "2",
+    "mon_client_hunt_interval": "0.5",
+    "mon_client_hunt_interval_max_multiple": "2",
+    "ms_max_backoff": "1",
+    "ms_async_op_threads": "1",
+}
+_FIXED = f"""\
+ms_bind_msgr1 = false
+ms_bind_port_min = {FIRST_PORT}
+ms_bind_port_max = {LAST_PORT}
+auth_allow_insecure_global_id_reclaim = false
+osd_pool_default_size = {COPIES}
+osd_pool_default_min_size = {COPIES_MIN}
+osd_pool_default_pg_autoscale_mode = off
+osd_scrub_auto_repair = true
+# A monitor ends when less than this percentage of its file system is free; the storage's own file may fill most.
+mon_data_avail_crit = 0
+
+# The units' logs get warnings and errors.
+log_to_file = false
+log_to_stderr = false
+err_to_stderr = true
+log_max_recent = 100
+mon_cluster_log_to_file = false
+
+# Memory: the three daemons stay below 512 MiB.
+bluestore_cache_autotune = false
+bluestore_cache_size = 100663296
+bluestore_rocksdb_options_annex = write_buffer_size=16777216,max_write_buffer_number=4,\
+min_write_buffer_number_to_merge=1,max_total_wal_size=67108864
+bluestore_prefer_deferred_size_ssd = 65536
+bluestore_debug_enforce_settings = ssd
+osd_op_queue = wpq
+osd_op_num_shards = 1
+osd_op_num_threads_per_shard = 2
+osd_min_pg_log_entries = 500
+osd_max_pg_log_entries = 500
+osd_pg_log_dups_tracked = 1000
+osd_client_message_size_cap = 67108864
+osd_recovery_sleep_hdd = 0
+mon_memory_autotune = false
+rocksdb_cache_size = 16777216
+mon_rocksdb_options = write_buffer_size=8388608,compression=kNoCompression
+mds_cache_memory_limit = 67108864
+
+# Timers.  Grace times ratio is the OSDs' read lease, which must end before a machine's lease does.
+osd_heartbeat_grace = 10
+osd_pool_default_read_lease_ratio = 0.3
+osd_heartbeat_interval = 1
+osd_mon_report_interval = 1
+osd_max_markdown_count = 1000
+mon_osd_adjust_heartbeat_grace = false
+mon_lease = 1
+mon_election_timeout = 1
+mon_tick_interval = 1
+paxos_propose_interval = 0.05
+paxos_min_wait = 0.01
+mds_beacon_interval = 1
+mds_tick_interval = 1
+"""
+#: What a user may do, by the kind of daemon.
+Capabilities = Mapping[str, str]
+METADATA_SERVER: Capabilities = {"mon": "profile mds", "osd": "allow rw tag cephfs *=*", "mds": "allow"}
+
+
+def monitor_hosts(monitors: Sequence[str]) -> str:
+    """The value of ``mon_host``."""
+    return ",".join(f"[v2:{monitor}]" for monitor in monitors)
+
+
+def config_text(setup: Setup, folder: Path) -> str:
+    """The configuration of a member whose files are in ``folder``; Ceph's own tools work with it too."""
+    cluster, member = setup.cluster, setup.member
+    timers = "".join(f"{name} = {value}\n" for name, value in CLIENT_TIMERS.items())
+    return f"""\
+# Written by Argosy, which undoes any change.
+[global]
+fsid = {cluster.fsid}
+mon_host = {monitor_hosts(cluster.monitors_for(member.machine))}
+keyring = "{folder}/keyring"
+run_dir = {RUN_DIRECTORY}
+crash_dir = ""
+{_FIXED}{timers}
+[mon]
+mon_data = "{folder}/mon"
+public_addr = v2:{member.monitor}
+
+[osd]
+osd_data = "{folder}/osd"
+public_addr = {member.address}
+cluster_addr = {member.address}
+crush_location = root=default host={member.daemon}
+bluestore_block_create = false
+
+[mds]
+mds_data = "{folder}"
+public_addr = {member.address}
+"""
+
+
+def first_users(cluster: StorageCluster) -> dict[str, Capabilities]:
+    """The users with which the monitors begin."""
+    return {
+        "mon.": {"mon": "allow *"},
+        f"client.{ADMINISTRATOR}": dict.fromkeys(("mon", "osd", "mds", "mgr"), "allow *"),
+        f"client.{cluster.user}": {
+            "mon": "profile rbd, allow r, allow command 'osd blocklist'",
+            "osd": f"profile rbd pool={cluster.pool}, allow rw tag cephfs data={cluster.file_system}",
+            "mds": "allow *",
+        },
+    }
+
+
+def keyring_text(seed: str, users: Mapping[str, Capabilities]) -> str:
+    """A keyring with these users."""
+    lines = []
+    for user, capabilities in users.items():
+        lines += [f"[{user}]", f"key = {derive_key(seed, user)}"]
+        lines += [f'caps {daemon} = "{allowed}"' for daemon, allowed in capabilities.items()]
+    return "\n".join([*lines, ""])

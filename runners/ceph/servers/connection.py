@@ -1,0 +1,52 @@
+"""Commands to Ceph's daemons, with typed answers.  The methods block, and any thread may call them."""
+
+from __future__ import annotations
+
+import json
+from typing import Self, TypeVar
+
+import msgspec
+
+from fleet.storage.cluster import StorageCluster
+from kernel.errors import Failed
+from kernel.replicated import Connection, StorageError
+
+from ..helper import Helper
+
+T = TypeVar("T")
+
+#: Seconds that the monitors and an OSD have to answer.
+MONITOR_S, DISK_S = 6.0, 3.0
+
+
+class Ceph:
+    """A helper process of its own: that of the volumes lacks the administrator's key."""
+
+    def __init__(self) -> None:
+        self._helper = Helper()
+
+    def connect(self, cluster: StorageCluster, user: str, key: str) -> Self:
+        """Open the connection in the background, unless it is open with these settings."""
+        self._helper.configure(Connection(cluster.fsid, tuple(sorted(cluster.monitors)), user, key, cluster.pool, ""))
+        return self
+
+    def run(self, prefix: str, /, *, to: int | str | None = None, stdin: str = "", **arguments: object) -> bytes:
+        """Execute a command of the monitors; ``to``: of this OSD or placement group.  Raises :class:`Failed`."""
+        helper, command = self._helper, {"prefix": prefix, **arguments}
+        try:
+            if to is None:
+                return helper.mon(command, MONITOR_S, stdin)
+            return helper.osd(to, command, DISK_S) if isinstance(to, int) else helper.pg(to, command, DISK_S)
+        except StorageError as error:
+            raise Failed(f"ceph {prefix}: {error}") from None
+
+    def read(self, kind: type[T], prefix: str, /, *, to: int | str | None = None, **arguments: object) -> T:
+        """As :meth:`run`, with the output decoded."""
+        try:
+            return msgspec.convert(json.loads(self.run(prefix, to=to, stdin="", **arguments)), kind)
+        except ValueError as error:
+            raise Failed(f"ceph {prefix}: unexpected output: {error}") from None
+
+    def close(self) -> None:
+        """End the connection; commands that are under way fail, and are not sent again."""
+        self._helper.close()

@@ -1,0 +1,104 @@
+"""The directory of a member: its configuration, its keys, and the data of its daemons.  The methods block."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import uuid
+from pathlib import Path
+
+from fleet.storage.cluster import Member, Phase
+from fleet.storage.server_keys import derive_key
+from fleet.storage.server_port import Setup
+from kernel.atomic_file import sync_directory, write_atomically
+from kernel.errors import Failed
+
+from ...network.programs import run_program
+from . import devices
+from .config import METADATA_SERVER, RUN_DIRECTORY, config_text, first_users, keyring_text
+from .connection import Ceph
+
+
+class MemberFiles:
+    """Named after the storage and the member, so that no later one mistakes them for its own."""
+
+    def __init__(self, root: Path, fsid: str, member: Member) -> None:
+        self._member = member
+        self._uuid = str(uuid.uuid5(uuid.UUID(fsid), member.daemon))
+        self._folder = root / f"{fsid}.{member.number}"
+        self.config = self._folder / "ceph.conf"
+
+    def configure(self, setup: Setup) -> None:
+        """Write the configuration and the keyring, unless they are current."""
+        for folder in (RUN_DIRECTORY, self._folder.parent, self._folder):
+            folder.mkdir(0o700, exist_ok=True)
+        users = {**first_users(setup.cluster), f"osd.{self._member.number}": {}, f"mds.{self._member.daemon}": {}}
+        texts = {
+            self.config: config_text(setup, self._folder),
+            self._folder / "keyring": keyring_text(setup.seed, users),
+        }
+        for path, text in texts.items():
+            if not path.exists() or path.read_bytes() != text.encode():
+                write_atomically(path, text.encode(), mode=0o600, sync=True)
+
+    def has(self, daemon: str) -> bool:
+        """Whether a daemon has been created completely."""
+        return (self._folder / f"{daemon}.created").exists()
+
+    def note_created(self, daemon: str) -> None:
+        """Record that a daemon is complete; only then is it started."""
+        write_atomically(self._folder / f"{daemon}.created", b"", sync=True)
+        sync_directory(self._folder.parent)
+
+    def create_monitor(self, setup: Setup) -> None:
+        """A later monitor is not in its own first map: it must join the others, and can never outvote them."""
+        cluster, monitor_map, keys = setup.cluster, self._folder / "first-map", self._folder / "first-keys"
+        known = [one for one in cluster.members if one.is_monitor]
+        if cluster.is_ready:
+            known = [one for one in known if one.phase is Phase.READY and one != self._member]
+        entries = [word for one in known for word in ("--addv", one.daemon, f"[v2:{one.monitor}]")]
+        options = ("--create", "--clobber", "--enable-all-features", "--fsid", cluster.fsid)
+        self._empty("mon")
+        self._run("monmaptool", *options, *entries, str(monitor_map))
+        write_atomically(keys, keyring_text(setup.seed, first_users(cluster)).encode(), mode=0o600)
+        self._run("ceph-mon", "--mkfs", "-i", self._member.daemon, f"--monmap={monitor_map}", f"--keyring={keys}")
+        keys.unlink()
+        monitor_map.unlink()
+
+    def create_disk(self, setup: Setup, ceph: Ceph) -> None:
+        """Format the file or the device; never for a member that has had copies."""
+        member = self._member
+        if member.phase is not Phase.CREATING:
+            again = " && ".join(f"argosy storage {verb} --machine {member.name}" for verb in ("disable", "enable"))
+            raise Failed(f"its copies are missing from {self._folder}; if they are lost, run '{again}'")
+        block = self._empty("osd") / "block"
+        if member.device:
+            devices.release(member.device, self._uuid)  # of an attempt that was interrupted
+            devices.size_if_empty(member.device)
+            block.symlink_to(member.device)
+        else:
+            with block.open("wb") as file:
+                os.posix_fallocate(file.fileno(), 0, member.size)
+        secret = json.dumps({"cephx_secret": derive_key(setup.seed, f"osd.{member.number}")})
+        ceph.run("osd new", uuid=self._uuid, id=member.number, stdin=secret)
+        self._run("ceph-osd", "--mkfs", "--no-mon-config", "-i", str(member.number), "--osd-uuid", self._uuid)
+
+    def create_metadata_server(self, setup: Setup, ceph: Ceph) -> None:
+        """It keeps nothing on the machine, and only needs a user."""
+        ceph.run("auth import", stdin=keyring_text(setup.seed, {f"mds.{self._member.daemon}": METADATA_SERVER}))
+
+    def erase(self) -> None:
+        """Delete everything."""
+        if self._member.device:
+            devices.release(self._member.device, self._uuid)
+        if self._folder.exists():
+            shutil.rmtree(self._folder)
+
+    def _empty(self, name: str) -> Path:
+        shutil.rmtree(self._folder / name, ignore_errors=True)
+        (self._folder / name).mkdir(0o700)
+        return self._folder / name
+
+    def _run(self, program: str, *arguments: str) -> None:
+        run_program([program, "-c", str(self.config), *arguments])

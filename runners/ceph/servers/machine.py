@@ -1,0 +1,189 @@
+"""The work behind :class:`~fleet.storage.server_port.StorageServers`, whose methods these are.  They block."""
+
+from __future__ import annotations
+
+import logging
+import os
+import re
+import shutil
+import socket
+import threading
+from contextlib import closing, suppress
+from pathlib import Path
+
+from fleet.storage.cluster import MONITOR_PORT, Member, Phase, StorageCluster
+from fleet.storage.daemons import CONFIG_VARIABLE, NAME_VARIABLE, Daemon
+from fleet.storage.packages import PACKAGES
+from fleet.storage.server_keys import derive_key
+from fleet.storage.server_port import Fitness, Setup, Survey
+from fleet.storage.status import StorageStatus
+from kernel.errors import Failed
+
+from ...network.programs import find_program, run_program
+from . import devices, external
+from .config import ADMINISTRATOR
+from .connection import Ceph
+from .files import MemberFiles
+from .firewall import Firewall
+from .survey import Surveyor
+
+logger = logging.getLogger("argosy.storage")
+
+_PROGRAMS = ("ceph-mon", "ceph-osd", "ceph-mds", "monmaptool", "ceph")
+OLDEST_CEPH = 16
+#: Placement groups of a pool with data, and of one with metadata.  Each costs memory, and time at a failover.
+DATA_GROUPS, METADATA_GROUPS = 8, 4
+
+
+class Servers:
+    """The servers of the host with the data directory ``folder``."""
+
+    def __init__(self, folder: Path) -> None:
+        self._root = folder.resolve() / "storage-servers"
+        self._firewall = Firewall()
+        self._surveyor = Surveyor()
+        self._ceph = Ceph()
+        self._erased: set[tuple[str, int]] = set()
+        self._writing = threading.Lock()
+
+    def examine(self, device: str) -> Fitness:
+        """Find all obstacles."""
+        if os.geteuid() != 0:
+            return Fitness(("its host does not run as root",))
+        problems = [problem for problem in (_program_problem(), _bind_problem("", MONITOR_PORT)) if problem]
+        if re.search(r'[\s"$\\,;=]', str(self._root)):
+            problems.append(f'Ceph cannot use {self._root}: the path has a space or one of " $ \\ , ; =')
+        if not device:
+            return Fitness(tuple(problems), shutil.disk_usage(self._root.parent).free)
+        try:
+            return Fitness(tuple(problems), devices.size_if_empty(device), devices.stable_path(device))
+        except Failed as error:
+            return Fitness((*problems, str(error)))
+
+    def prepare(self, setup: Setup, daemon: Daemon) -> dict[str, str]:
+        """Only a daemon's first start needs the monitors."""
+        member = setup.member
+        if problem := _bind_problem(member.address, 0):
+            raise Failed(f"the private network is not up: {problem}")
+        files = self._configure(setup)
+        if not files.has(daemon):
+            if daemon is Daemon.MONITOR:
+                files.create_monitor(setup)
+            elif daemon is Daemon.DISK:
+                files.create_disk(setup, self._own(setup))
+            else:
+                files.create_metadata_server(setup, self._own(setup))
+            files.note_created(daemon)
+        name = str(member.number) if daemon is Daemon.DISK else member.daemon
+        return {CONFIG_VARIABLE: str(files.config), NAME_VARIABLE: name}
+
+    def keep_up(self, setup: Setup) -> None:
+        """Configure, and connect."""
+        self._configure(setup)
+        with suppress(Failed):  # the status reports that
+            self._own(setup).run("fsid")
+
+    def report_exit(self, setup: Setup, daemon: Daemon) -> None:
+        """The others need not wait for the read lease of an OSD that is known to be dead."""
+        if daemon is Daemon.DISK:
+            try:
+                self._own(setup).run("osd down", ids=[str(setup.member.number)], definitely_dead=True)
+            except Failed:
+                self.close()  # or the command could arrive when the OSD runs again
+                raise
+        elif daemon is Daemon.METADATA:
+            _fail_metadata_server(self._own(setup), setup.member)
+
+    def report_loss(self, setup: Setup, lost: Member) -> None:
+        """The OSD may only be cut off, so its read lease must run out."""
+        self._own(setup).run("osd down", ids=[str(lost.number)])
+        if lost.is_monitor:
+            _fail_metadata_server(self._own(setup), lost)
+
+    def tend(self, setup: Setup) -> Survey:
+        """The next survey shows what this call has changed."""
+        cluster, ceph = setup.cluster, self._own(setup)
+        survey = self._surveyor.survey(ceph)
+        serving = {disk.number for disk in survey.disks if disk.is_up}
+        if cluster.phase is Phase.CREATING and len(serving) == len(cluster.members) and not survey.serves_folders:
+            _create_pools(ceph, cluster)
+        for member in cluster.members:
+            if member.phase is Phase.REMOVING:
+                try:
+                    _forget(ceph, member)
+                except Failed as error:  # its daemons are still stopping
+                    logger.info("%s has not left the storage yet: %s", member.name, error)
+        return survey
+
+    def erase(self, fsid: str, member: Member) -> None:
+        """Work that is still queued must not bring the files back."""
+        with self._writing:
+            self._erased.add((fsid, member.number))
+            MemberFiles(self._root, fsid, member).erase()
+            self._firewall.remove()
+        self.close()
+
+    def check_external(self, cluster: StorageCluster, key: str) -> str:
+        """On a connection of its own, since the settings may be wrong."""
+        with closing(Ceph().connect(cluster, cluster.user, key)) as ceph:
+            return external.check(ceph, cluster)
+
+    def survey_external(self, cluster: StorageCluster, key: str) -> StorageStatus:
+        """Ask its monitors."""
+        return external.survey(self._ceph.connect(cluster, cluster.user, key), cluster)
+
+    def close(self) -> None:
+        """End the connection."""
+        self._ceph.close()
+
+    def _configure(self, setup: Setup) -> MemberFiles:
+        files = MemberFiles(self._root, setup.cluster.fsid, setup.member)
+        with self._writing:
+            if (setup.cluster.fsid, setup.member.number) in self._erased:
+                raise Failed("this machine has left the storage")
+            self._firewall.apply(setup.member.address)
+            files.configure(setup)
+        return files
+
+    def _own(self, setup: Setup) -> Ceph:
+        return self._ceph.connect(setup.cluster, ADMINISTRATOR, derive_key(setup.seed, f"client.{ADMINISTRATOR}"))
+
+
+def _program_problem() -> str:
+    if not all(map(find_program, _PROGRAMS)):
+        return f"Ceph is not installed; run: apt-get install --no-install-recommends {' '.join(PACKAGES)}"
+    version = re.search(r"version (\d+)", run_program(["ceph-mon", "--version"]))
+    return f"it has Ceph {version[1]}, and needs {OLDEST_CEPH}" if version and int(version[1]) < OLDEST_CEPH else ""
+
+
+def _bind_problem(address: str, port: int) -> str:
+    with socket.socket() as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind((address, port))
+        except OSError as error:
+            return f"Ceph cannot listen on {address or f'port {port}'}: {error.strerror}"
+    return ""
+
+
+def _fail_metadata_server(ceph: Ceph, member: Member) -> None:
+    ceph.run("mds fail", role_or_gid=member.daemon, yes_i_really_mean_it=True)
+
+
+def _create_pools(ceph: Ceph, cluster: StorageCluster) -> None:
+    data, metadata = f"{cluster.file_system}-data", f"{cluster.file_system}-metadata"
+    if ceph.read(list[object], "fs ls"):
+        return
+    for pool, groups in ((cluster.pool, DATA_GROUPS), (data, DATA_GROUPS), (metadata, METADATA_GROUPS)):
+        ceph.run("osd pool create", pool=pool, pg_num=groups, pgp_num=groups)
+    ceph.run("osd pool application enable", pool=cluster.pool, app="rbd")
+    ceph.run("fs new", fs_name=cluster.file_system, metadata=metadata, data=data)
+
+
+def _forget(ceph: Ceph, member: Member) -> None:
+    _fail_metadata_server(ceph, member)
+    ceph.run("auth rm", entity=f"mds.{member.daemon}")
+    ceph.run("osd down", ids=[str(member.number)])
+    ceph.run("osd purge-actual", id=member.number, yes_i_really_mean_it=True)
+    ceph.run("osd crush rm", name=member.daemon)
+    ceph.run("mon rm", name=member.daemon)

@@ -1,0 +1,130 @@
+"""Reads the state of Argosy's own Ceph.  It has no manager, so the OSDs are asked themselves.  The methods block."""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+
+from msgspec import Struct
+
+from fleet.storage.server_port import Disk, Group, Survey
+from kernel.errors import Failed
+
+from .connection import Ceph
+
+#: Seconds for which clean placement groups are not asked again, unless the map of the OSDs changes.
+CLEAN_S = 60.0
+
+
+class _Daemon(Struct):
+    name: str
+    state: str = ""
+
+
+class _MonitorMap(Struct):
+    mons: list[_Daemon]
+
+
+class _Quorum(Struct):
+    quorum_names: tuple[str, ...]
+    monmap: _MonitorMap
+
+
+class _Osd(Struct):
+    osd: int
+    up: int
+    state: list[str]
+
+
+class _Pool(Struct):
+    pool: int
+    pg_num: int
+
+
+class OsdMap(Struct):
+    """The output of ``osd dump``."""
+
+    fsid: str
+    epoch: int
+    osds: list[_Osd]
+    pools: list[_Pool]
+
+
+class _MdsMap(Struct):
+    info: dict[str, _Daemon]
+
+
+class _FileSystem(Struct):
+    mdsmap: _MdsMap
+
+
+class _FileSystems(Struct):
+    standbys: list[_Daemon]
+    filesystems: list[_FileSystem]
+
+
+class _Usage(Struct):
+    stat_bytes_used: int
+
+
+class _GroupStats(Struct):
+    avail_no_missing: list[int | str] = []
+
+
+class _GroupInfo(Struct):
+    stats: _GroupStats
+
+
+class _GroupQuery(Struct):
+    state: str
+    acting: list[int]
+    info: _GroupInfo
+
+
+class Surveyor:
+    """Remembers clean placement groups, since asking them is most of the work."""
+
+    def __init__(self) -> None:
+        self._clean: dict[str, Group] = {}
+        self._clean_in: tuple[str, int, float] | None = None
+
+    def survey(self, ceph: Ceph) -> Survey:
+        """Raises :class:`Failed` if the monitors do not answer."""
+        quorum, osd_map = ceph.read(_Quorum, "quorum_status"), ceph.read(OsdMap, "osd dump")
+        folders = ceph.read(_FileSystems, "fs dump")
+        ranked = [daemon for system in folders.filesystems for daemon in system.mdsmap.info.values()]
+        disks = tuple(_disk(ceph, osd) for osd in osd_map.osds)
+        return Survey(
+            monitors=tuple(monitor.name for monitor in quorum.monmap.mons),
+            quorum=quorum.quorum_names,
+            metadata_servers=tuple(daemon.name for daemon in (*ranked, *folders.standbys)),
+            serves_folders=any(daemon.state == "up:active" for daemon in ranked),
+            disks=disks,
+            groups=self._groups(ceph, osd_map),
+        )
+
+    def _groups(self, ceph: Ceph, osd_map: OsdMap) -> tuple[Group, ...]:
+        period = osd_map.fsid, osd_map.epoch, time.monotonic() // CLEAN_S
+        found = self._clean if period == self._clean_in else {}
+        names = [f"{pool.pool}.{number:x}" for pool in osd_map.pools for number in range(pool.pg_num)]
+        with suppress(Failed):  # one that does not answer takes no writes; each further one would take as long
+            for name in names:
+                found[name] = found.get(name) or _group(ceph.read(_GroupQuery, "query", to=name))
+        self._clean, self._clean_in = {name: group for name, group in found.items() if group.is_clean}, period
+        return tuple(found.get(name, Group()) for name in names)
+
+
+def _disk(ceph: Ceph, osd: _Osd) -> Disk:
+    if osd.up:
+        with suppress(Failed):
+            usage = ceph.read(dict[str, _Usage], "perf dump", to=osd.osd, logger="osd", counter="stat_bytes_used")
+            return Disk(osd.osd, True, "full" in osd.state, usage["osd"].stat_bytes_used)
+    return Disk(osd.osd, False)
+
+
+def _group(query: _GroupQuery) -> Group:
+    states = set(query.state.split("+"))
+    current = query.info.stats.avail_no_missing if "degraded" in states else query.acting
+    is_known = bool(states & {"active", "peered"})
+    is_clean = {"active", "clean"} <= states and "inconsistent" not in states
+    return Group("active" in states, is_clean, tuple(map(int, current)) if is_known else ())

@@ -1,0 +1,1 @@
+"""Replicated storage with real Ceph, on machines in namespaces."""

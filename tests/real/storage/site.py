@@ -1,0 +1,63 @@
+"""A site whose machines run real Ceph."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from fleet.storage.packages import PACKAGES
+
+from ...waiting import wait_until
+from ..network import site as network_site
+from ..network.site import ENGINE, Site, running_site
+
+
+def missing() -> str:
+    """What is missing here for such a site; empty for nothing."""
+    if not all(map(shutil.which, ("ceph-mon", "ceph-osd", "ceph-mds", "ceph-fuse", "qemu-storage-daemon"))):
+        return f"missing Debian packages; as root: apt-get install {' '.join(PACKAGES)}"
+    return network_site.missing()
+
+
+def await_storage(site: Site, state: str = "healthy") -> dict[str, Any]:
+    """The output of ``storage status``, as soon as it has this state."""
+
+    def reached() -> dict[str, Any] | None:
+        done = site.argosy("storage", "status", "--json")
+        report = json.loads(done.stdout or "null")
+        return report if report and report["state"] == state else None
+
+    return wait_until(f"storage that is {state}", reached)
+
+
+def ceph_config(site: Site, number: int) -> Path:
+    """The file with which Ceph's own tools work on a member, as the administrator."""
+    (path,) = site.folder.glob(f"h{number}/storage-servers/*/ceph.conf")
+    return path
+
+
+def ceph(site: Site, number: int, *words: str) -> Any:
+    """The output of ``ceph`` on a member."""
+    return json.loads(site[number].ok("ceph", "-c", str(ceph_config(site, number)), "-f", "json", *words) or "null")
+
+
+def remove_disks(folder: Path) -> None:
+    """Free the gigabytes that the members of a stopped site have allocated."""
+    for path in folder.glob("h*/storage-servers"):
+        shutil.rmtree(path)
+
+
+@contextmanager
+def storage_site(folder: Path, agents: int = 0, engine: str | None = ENGINE, size: str = "4G") -> Iterator[Site]:
+    """Three voters with healthy storage."""
+    try:
+        with running_site(folder, 3, agents, engine) as site:
+            site.ok("network", "enable")
+            site.ok("storage", "enable", "--size", size)
+            yield site
+    finally:
+        remove_disks(folder)
