@@ -14,14 +14,15 @@ from typing import Any
 from brain import commands
 from brain.store import Item, Store, prefix_end
 from fleet.cluster.keyring import KEY_BYTES, Keyring, SecretError
-from fleet.records import CURRENT_KEY, MACHINES, NONCE_BYTES, SECRETS, CurrentKey, EncryptedSecret, key_of, name_in
-from fleet.version import DECRYPTS_SECRETS, older_voters
+from fleet.records import CURRENT_KEY, NONCE_BYTES, SECRETS, CurrentKey, EncryptedSecret, key_of, name_in
+from fleet.version import DECRYPTS_SECRETS, require
 from kernel.actor import handles
 from kernel.errors import Failed
 from kernel.ports import PrivateFile, Rng
 from transport.router import Router
 
 from .operator.command import Command
+from .replica.distance import stored_machines
 from .replica.messages import Query, Range, ReplicaStatus, Status
 from .store_client import StoreClient
 
@@ -159,9 +160,7 @@ class SecretKeys(StoreClient):
 
         ``revision``: of the current key's record.  If another voter is faster, its key is used.
         """
-        old = await self.ask(self.raft_ref, Query(_voters_without_encryption, True), 6.0)
-        if old:
-            raise Failed(f"machine {', '.join(old)} runs a version that encrypts no secrets; upgrade it first")
+        require(DECRYPTS_SECRETS, await self.ask(self.raft_ref, Query(stored_machines, True), 6.0))
         draw = self._rng.token
         spare = self._spare = self._spare or Keyring(f"{draw()[:16]} {(draw() + draw())[: 2 * KEY_BYTES]}")
         [key] = spare.keys
@@ -255,8 +254,3 @@ class SecretKeys(StoreClient):
         answers = await self.ask_all([(ref, message) for ref in refs], ANSWER_S)
         given = {m: answer for m, answer in zip(others, answers, strict=True) if not isinstance(answer, Exception)}
         return status.voters, given
-
-
-def _voters_without_encryption(store: Store) -> list[str]:
-    records = (item.value for _, item in store.range(MACHINES, prefix_end(MACHINES)))
-    return older_voters(records, DECRYPTS_SECRETS)

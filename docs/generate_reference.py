@@ -19,6 +19,7 @@ from cli.main import SECTIONS, cli
 from fleet.container import companion_keys, pods
 from fleet.container import keys as container_keys
 from fleet.unitfile import keys, native, timer
+from fleet.version import FEATURES
 from host import config
 from metrics.catalogue import CATALOGUE
 
@@ -239,12 +240,22 @@ def metrics() -> Iterator[str]:
     yield table(("name", "type", "labels", "meaning"), rows)
 
 
+def features() -> Iterator[str]:
+    """What each version has added that needs more than one machine, the newest first."""
+    yield (
+        "During [an upgrade](../guides/upgrading.md), a feature stays off until these machines have its version.\n"
+        "Machines that are off count, too. A command that needs the feature names the machines to upgrade."
+    )
+    yield table(("feature", "version", "needed on"), [(one.what, one, one.scope.value) for one in reversed(FEATURES)])
+
+
 def pages() -> dict[Path, str]:
     """The text of each page."""
     return {
         REFERENCE / "commands.md": page("Commands", "the commands' help", commands()),
         REFERENCE / "configuration.md": page("Configuration of a host", "the fields of HostConfig", configuration()),
         REFERENCE / "unit-keys.md": page("Keys of unit files", "the parser's tables", unit_keys()),
+        REFERENCE / "features.md": page("Features by version", "the table of features", features()),
         REFERENCE / "metrics.md": page("Metrics", "the catalogue of metrics", metrics()),
     }
 

@@ -10,11 +10,11 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
+from actors.replica.distance import stored_machines
 from actors.replica.state import Replica
 from brain import locks
-from brain.store import Store, prefix_end
-from fleet.records import MACHINES
-from fleet.version import HEEDS_LOCKSMITH, older_voters
+from brain.store import Store
+from fleet.version import HEEDS_LOCKSMITH, lacking
 from kernel.actor import Actor
 from kernel.address import Address
 
@@ -130,8 +130,7 @@ class Backend:
         """Whether changing a key changes the reboot lock, and the version of every voter supports that."""
         if not self._has_fleet or not locks.group_of(key):
             return False
-        records = (item.value for _, item in self.store().range(MACHINES, prefix_end(MACHINES)))
-        return not older_voters(records, HEEDS_LOCKSMITH)
+        return not lacking(HEEDS_LOCKSMITH, stored_machines(self.store()))
 
     # -- threads ---------------------------------------------------------------------------
 

@@ -19,6 +19,7 @@ from fleet.apps.records import APPS, AppRecord, owner_of
 from fleet.deploy.restart import RESTARTS, RestartRecord
 from fleet.events import machines, operations, units
 from fleet.events.rows import COMMAND, EventRow, Level, Note, template_of
+from fleet.operations import SOURCES
 from fleet.records import ALIVE, AUDIT, MACHINES, STATES, UNITS, AuditEntry, MachineRecord, UnitRecord, key_of
 from kernel._aliases import keep_old_names
 
@@ -52,23 +53,34 @@ def describe(
     """
     time = round(event.at_ms / 1000 + offset, 3)
     notes: list[tuple[int, Note]] = []
+    others: list[Note] = []
     command: AuditEntry | None = None
     position = 0
     for change in event.changes:
         prefix = change.key[: change.key.find(b"/", len(OWN_PREFIX)) + 1]
-        if prefix not in _KINDS and (prefix != AUDIT or change.item is None):
+        if prefix in _KINDS or (prefix == AUDIT and change.item is not None):
+            position += NOTES_MAX
+        elif change.key.startswith(_OTHER_OPERATIONS):
+            prefix = next(filter(change.key.startswith, _OTHER_OPERATIONS))
+        else:
             continue
-        position += NOTES_MAX
         name = change.key[len(prefix) :]
         if admit is not None and not admit(prefix, name, change.item.value if change.item is not None else b""):
             continue
         try:
             if prefix == AUDIT and change.item is not None:
                 command = AuditEntry.load(change.item.value)
+            elif prefix not in _KINDS:
+                now, before = (
+                    SOURCES[prefix](name.decode(), one.value) if one is not None else None
+                    for one in (change.item, change.prev)
+                )
+                others += operations.of_operation(now, before)
             else:
                 notes += enumerate(_notes(prefix, name.decode(), change.item, change.prev, time), position)
         except (msgspec.DecodeError, ValueError, LookupError) as error:
             logger.warning("revision %d: %r has no event: %s", event.revision, change.key[:NAME_CHARS_MAX], error)
+    notes[:0] = enumerate(others[:NOTES_MAX])  # the rest keep the numbers that a voter without these kinds gives them
     if command is not None and not notes:
         notes += enumerate(operations.of_command(command))
     by = operations.author_of(command) if command is not None else ""
@@ -171,6 +183,7 @@ _KINDS: dict[bytes, tuple[Callable[[bytes], Any], Callable[..., Descriptions]]] 
     APPS: (AppRecord.load, operations.of_app),
     records.VOLUME_OPERATIONS: (records.VolumeOperation.load, operations.of_volume),
 }
+_OTHER_OPERATIONS = tuple(prefix for prefix in SOURCES if prefix not in _KINDS)
 
 
 keep_old_names(globals())

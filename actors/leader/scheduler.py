@@ -35,12 +35,13 @@ from fleet.records import (
     UNITS,
     VOLUME_OPERATIONS,
     VOLUMES,
+    MachineRecord,
     StateRecord,
     names_in,
 )
 from fleet.scheduling.backlog import Backlog
 from fleet.scheduling.unconfirmed import Unconfirmed
-from fleet.version import KEEPS_VOLUMES, older_voters
+from fleet.version import KEEPS_VOLUMES, lacking
 from kernel.actor import Timer, handles
 from kernel.stats import Histogram
 from metrics.sample import Sample
@@ -366,7 +367,7 @@ class Scheduler(LeaderActor):
     def _store_data(self, turn: Pass) -> None:
         """Store where volumes are, once no earlier version can lead: it would move their units regardless."""
         steps = list(turn.view.data_steps())
-        if steps and older_voters((item.value for item in self.items(MACHINES).values()), KEEPS_VOLUMES):
+        if steps and lacking(KEEPS_VOLUMES, (MachineRecord.load(item.value) for item in self.items(MACHINES).values())):
             specs = turn.view.specs
             turn.waiting.update(u for u in turn.units if (spec := specs.get(u)) is not None and spec.volumes)
             return

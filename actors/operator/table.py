@@ -43,6 +43,7 @@ from .commands import (
     network,
     network_check,
     notify,
+    operations,
     pages,
     permissions,
     plans,
@@ -258,6 +259,7 @@ _ROWS = (
     # the cluster
     _define(cluster_verbs.VERSION, LOOK, cluster.show_version),
     _define(cluster_verbs.STATUS, LOOK, cluster.show_status),
+    _define(cluster_verbs.OPERATIONS, LOOK, operations.list_operations),
     _define(cluster_verbs.RAFT_STATUS, LOOK, cluster.show_raft),
     _define(cluster_verbs.VOTERS, ADMINISTER, members.voters, only_shows=lambda args: not args.size),
     _define(

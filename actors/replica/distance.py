@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from brain.store import Item, Store, prefix_end
 from fleet.cluster.leases import LEASE_S
-from fleet.records import ALIVE, MACHINES
-from fleet.version import EXTENDS_LEASES, older_voters
+from fleet.records import ALIVE, MACHINES, MachineRecord
+from fleet.version import EXTENDS_LEASES, lacking
 
 #: The election timeout in round trips, which covers TCP's retransmissions, and its limit in seconds.
 ELECTION_ROUND_TRIPS, ELECTION_S_MAX = 10, 1.5
@@ -32,9 +32,14 @@ def leases_to_extend(store: Store, ttl_ms: int) -> list[int]:
     if ttl_ms <= LEASE_S * 1000:
         return []
     short = [lease for lease in machine_leases(store) if store.leases[lease].ttl_ms < ttl_ms]
-    if short and older_voters((item.value for item in _items(store, MACHINES)), EXTENDS_LEASES):
+    if short and lacking(EXTENDS_LEASES, stored_machines(store)):
         return []
     return short
+
+
+def stored_machines(store: Store) -> list[MachineRecord]:
+    """The records of all machines."""
+    return [MachineRecord.load(item.value) for item in _items(store, MACHINES)]
 
 
 def machine_leases(store: Store) -> list[int]:

@@ -26,6 +26,11 @@ _MEMBER_COLUMNS: show.Columns = [
     ("STATE", lambda row: "cannot-write" if _only_answers(row) else row["state"]),
     ("CERTIFICATE ENDS", lambda row: show.day(row["certificate_end"])),
 ]
+_OPERATION_COLUMNS: show.Columns = [
+    *((key.upper(), key) for key in ("kind", "subject", "phase", "progress", "reason")),
+    ("DEADLINE", lambda row: show.stamp(row["deadline"]) if row["deadline"] else ""),
+    ("TO CANCEL", "cancel"),
+]
 _MOVE_COLUMNS = [("UNIT", "unit"), ("FROM", "from"), ("TO", "to")]
 
 
@@ -120,6 +125,22 @@ def cluster_move_store(session: ClientSession, store: str) -> Answer:
     """
     answer = session.call(cluster_verbs.MOVE_STORE(to=store), 90.0)
     return Answer(answer, f"the log is kept by {'etcd' if store == 'etcd' else 'the hosts themselves'}")
+
+
+@cluster.command("operations")
+@lists
+@pass_session
+def cluster_operations(session: ClientSession) -> Answer:
+    """List the long operations in progress, and how to cancel them.
+
+    These are releases, rollouts, rolling restarts, operations on volumes, drains, a rebalance, certificate orders and
+    system updates.  At most 1,000 are listed.
+    """
+    answer = session.call(cluster_verbs.OPERATIONS())
+    if not (rows := answer["operations"]):
+        return Answer(answer, "no operation is in progress")
+    more = answer["total"] - len(rows)
+    return Answer(answer, Table(rows, _OPERATION_COLUMNS), *([f"and {more:,} more"] if more else []))
 
 
 @cluster.command("rebalance")

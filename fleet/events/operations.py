@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ..apps.records import AppRecord
+from ..operations import Operation
 from ..records import AuditEntry, VolumeOperation, VolumePhase
 from .rows import COMMAND, Level, Note
 
@@ -36,6 +37,17 @@ def of_volume(_: str, now: VolumeOperation | None, before: VolumeOperation | Non
     level = Level.TROUBLE if now.phase is VolumePhase.FAILED else Level.CHANGE
     text = f"{now.kind} of volume {now.volume}: {phase}"
     yield Note("volume", text, level, next(iter(now.units), ""), now.target, now.reason, phase)
+
+
+def of_operation(now: Operation | None, before: Operation | None) -> Iterator[Note]:
+    """The beginning and the end of an operation whose kind has no events of its own."""
+    is_running, was_running = (one is not None and not one.is_over for one in (now, before))
+    if is_running != was_running and (last := now or before) is not None:
+        cause = "begun" if is_running else last.phase if last.is_over else "ended"
+        level = Level.TROUBLE if cause == "failed" else Level.CHANGE
+        yield Note(
+            "operation", f"{last.kind} of {last.subject}: {cause}", level, reason=now.reason if now else "", cause=cause
+        )
 
 
 def author_of(entry: AuditEntry) -> str:

@@ -15,7 +15,7 @@ COMMAND = "command"
 KINDS = (
     *"submitted updated desired scaled destroyed placed unplaced held moved gone elapsed rollout".split(),
     *"activating active reloading deactivating inactive failed restarted health".split(),
-    *"ready lost problem resolved draining undrained metadata lock update release volume".split(),
+    *"ready lost problem resolved draining undrained metadata lock update release volume operation".split(),
     COMMAND,
 )
 

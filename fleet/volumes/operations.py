@@ -264,6 +264,15 @@ def _tidy(operation: VolumeOperation, facts: Facts) -> Update | Work:
     return Work.WAIT
 
 
+def deadline(operation: VolumeOperation) -> float | None:
+    """When an operation fails if it still waits for its client, its application or its units."""
+    if awaits_client(operation):
+        return operation.since + CLIENT_WAIT_S
+    if is_waiting(operation):
+        return operation.since + HELD_S
+    return operation.since + STOP_WAIT_S if operation.phase is STOPPING else None
+
+
 def summary(operation: VolumeOperation) -> str:
     """One line about an operation, without its repository: every role may read it."""
     what = f"{operation.kind} {'to' if operation.kind == 'move' else 'on'} {operation.target_name}"

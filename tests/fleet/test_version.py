@@ -5,7 +5,21 @@ from __future__ import annotations
 import json
 import tomllib
 
-from fleet.version import VERSION, is_older, older_voters
+import pytest
+
+from fleet.records import MachineRecord
+from fleet.version import (
+    FEATURES,
+    REPLICATES_STORAGE,
+    VERSION,
+    Feature,
+    Scope,
+    is_older,
+    lacking,
+    older_voters,
+    require,
+)
+from kernel.errors import Failed
 
 from ..test_tidy import ROOT
 
@@ -31,3 +45,25 @@ def test_older_voters_are_found() -> None:
 
 def test_the_package_has_the_version_that_hosts_report() -> None:
     assert tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"] == VERSION
+
+
+def machine(name: str, role: str, version: str) -> MachineRecord:
+    return MachineRecord(name, "", "", {}, "", role=role, argosy=version)
+
+
+@pytest.mark.parametrize(
+    ("scope", "names"),
+    [(Scope.ALL, "a1 a2 m1"), (Scope.VOTERS, "m1"), (Scope.CONCERNED, "a2"), (Scope.VOTERS_AND_CONCERNED, "a2 m1")],
+)
+def test_a_feature_waits_for_the_machines_in_its_scope(scope: Scope, names: str) -> None:
+    machines = [machine("m1", "voter", "0.9.0"), machine("m2", "voter", "0.10.0")]
+    machines += [machine("a1", "agent", "0.9.0"), machine("a2", "agent", "0.9.0")]
+    concerned = ["a2", "m2"] if "concerned" in scope.value else []
+    assert lacking(Feature("0.10.0", scope), machines, concerned) == names.split()
+
+
+def test_a_refusal_names_the_first_machines_and_this_version_has_every_feature() -> None:
+    with pytest.raises(Failed, match=r"storage needs Argosy 0.4.0 on every machine; upgrade a00, .*a09 and 2 more"):
+        require(REPLICATES_STORAGE, [machine(f"a{number:02}", "agent", "0.3.0") for number in range(12)])
+    assert REPLICATES_STORAGE in FEATURES
+    assert not any(lacking(feature, [machine("m1", "voter", VERSION)], ["m1"]) for feature in FEATURES)

@@ -85,6 +85,7 @@ app remove blog
 machine drain m3
 machine undrain m3
 cluster rebalance
+cluster operations
 secret set restic-password
 secret list
 secret rotate

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from brain import commands
 from brain.store import Store, prefix_end
 from fleet.apps.project import ProjectError, check_name
-from fleet.records import ACCESS, AUDIT, MACHINES, REFUSALS, Access, AuditEntry, Role, key_of, name_in
-from fleet.version import HAS_APPLICATIONS, KNOWS_ROLES, older_voters
+from fleet.records import ACCESS, AUDIT, REFUSALS, Access, AuditEntry, Role, key_of, name_in
+from fleet.version import HAS_APPLICATIONS, KNOWS_ROLES
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 from transport.handshake import CLIENT
@@ -46,10 +46,9 @@ async def grant(call: Call, args: GrantArguments) -> GrantedCertificate | dict[s
     if name == FOUNDER:
         raise BadRequest(f"{FOUNDER} is the name in the cluster's first certificate; choose another")
     asked = _asked(args, call.wall())
-    if old := older_voters((item.value for item in call.fleet.items(MACHINES).values()), KNOWS_ROLES):
-        raise Failed(f"machine {', '.join(old)} runs a version that knows no roles; upgrade it first")
-    if asked.applications and (old := call.fleet.older_machines(HAS_APPLICATIONS)):
-        raise Failed(f"--app needs Argosy {HAS_APPLICATIONS} on every machine; upgrade {', '.join(old[:5])}")
+    call.fleet.require(KNOWS_ROLES)
+    if asked.applications:
+        call.fleet.require(HAS_APPLICATIONS)
     if request is not None and authority is None:
         raise BadRequest("this cluster runs without TLS and has no certificates; --token gives access to its HTTP API")
     if request is not None and authority is not None and not authority.can_sign:

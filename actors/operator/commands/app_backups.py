@@ -13,7 +13,7 @@ from fleet.apps.backups.tasks import RESTORES, BackupTask, RestoreRecord
 from fleet.apps.records import APPS, AppRecord
 from fleet.records import key_of
 from fleet.troubles.trouble import argosy
-from fleet.version import GUARDS_DATA
+from fleet.version import BACKS_UP_APPLICATIONS
 from fleet.volumes import backups
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -119,8 +119,7 @@ def _stored_task(fleet: FleetMirror, name: str) -> BackupTask | None:
 async def _repository(call: Call, args: RepositoryArguments) -> str:
     """The repository that was named, or else the one that the application is backed up to."""
     await catch_up(call, args.name)
-    if older := call.fleet.older_machines(GUARDS_DATA):
-        raise Failed(f"backups of applications need Argosy {GUARDS_DATA} everywhere; upgrade {', '.join(older[:5])}")
+    call.fleet.require(BACKS_UP_APPLICATIONS)
     stored = _stored_task(call.fleet, args.name)
     if not (address := args.repository or (stored.repository if stored is not None else "")):
         raise Missing(f"no backups of {args.name} are set up in this cluster: name the repository")

@@ -48,7 +48,7 @@ async def plan_data(call: Call, name: str, new: Contents, old: Contents, search:
     if result.adopted and call.keeps_rights:
         how = "an administrator deploys this release" + ", or --no-adopt starts without it" * bool(result.copies)
         raise Forbidden(f"only administrators adopt data, such as {result.adopted[0]}: {how}")
-    if result.copies and (older := fleet.older_machines(GUARDS_DATA)):
+    if result.copies and (older := fleet.lacking(GUARDS_DATA)):
         result.refusals.append(
             f"copying Compose's volume {result.copies[0].source} needs Argosy {GUARDS_DATA} on every machine; "
             f"upgrade {', '.join(older[:5])}, or start without the data with --no-adopt"

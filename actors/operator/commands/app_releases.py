@@ -146,7 +146,7 @@ async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
             return AppPlan(name, record.releases[-1].number, [], 0, [])
     else:
         raise Failed(f"{name} is changing too fast; nothing was changed, try again")
-    _refuse_older_machines(call)
+    call.fleet.require(HAS_APPLICATIONS)
     number = _earlier(fleet, name, record, args.to)
     old = contents(fleet, name, number)
     await require_stored(call, old.texts())
@@ -190,11 +190,6 @@ async def _files_of(call: Call, old: Contents) -> CheckedFiles:
     return files
 
 
-def _refuse_older_machines(call: Call) -> None:
-    if older := call.fleet.older_machines(HAS_APPLICATIONS):
-        raise Failed(f"applications need Argosy {HAS_APPLICATIONS} on every machine; upgrade {', '.join(older[:5])}")
-
-
 def _earlier(fleet: FleetMirror, name: str, record: AppRecord, to: int) -> int:
     """The release to return to.  Repeated rollbacks go further back, not to and fro, and pass over equal releases."""
     good = {one.number: one for one in record.releases if one.ended and not one.failure}
@@ -216,7 +211,7 @@ async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tup
     await catch_up(call, name)
     refuse_during_restore(call.fleet, name)  # before the client sets secrets or imports data
     _refuse_many_files(len(args.files), args.size)
-    _refuse_older_machines(call)
+    call.fleet.require(HAS_APPLICATIONS)
     files = await check_files(call, args, is_plan)
     _refuse_foreign_units(name, files)
     record = call.fleet.find(AppRecord, APPS, name)
@@ -316,7 +311,7 @@ async def _draft(
         if (
             active is not None
             and not is_repair
-            and (active.phase is not RolloutPhase.ROLLING_BACK or fleet.older_machines(REPAIRS_RELEASES))
+            and (active.phase is not RolloutPhase.ROLLING_BACK or fleet.lacking(REPAIRS_RELEASES))
         ):
             raise Failed(f"{unit} is being rolled out ({active.phase}); see 'argosy unit rollout {unit}'")
         if unit not in changes and (unit not in old.parts or old.parts[unit] != new.parts[unit]):
@@ -346,7 +341,7 @@ def _refuse_during_deployment(fleet: FleetMirror, name: str, record: AppRecord |
     busy = f"release {newest.number} of {name} is being"
     if record.deployment.phase is Phase.REMOVING:
         raise Failed(f"{name} is being removed; try again when 'argosy app list' no longer shows it")
-    if newest.failure and (older := fleet.older_machines(REPAIRS_RELEASES)):
+    if newest.failure and (older := fleet.lacking(REPAIRS_RELEASES)):
         raise Failed(f"{busy} rolled back; wait for it, or upgrade {', '.join(older[:5])} to Argosy {REPAIRS_RELEASES}")
     if not newest.failure and contents(fleet, name, newest.number) != new:
         raise Failed(f"{busy} deployed; wait for it, or end it with 'argosy app rollback {name} --no-block'")

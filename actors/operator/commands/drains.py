@@ -51,7 +51,7 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
         deadline, own = call.actor.now() + args.within, key_of(VOLUMES, machine, "")
         await _wait_until_empty(call, machine, revision, deadline)
         while any(key.startswith(own) for key in fleet.items(VOLUMES)) and await call.until(
-            lambda: _is_busy(fleet, machine) or None, movable.SETTLE_S
+            lambda: is_occupied(fleet, machine) or None, movable.SETTLE_S
         ):
             await _wait_until_empty(call, machine, revision, deadline)
     return Drained(fleet.machine_name(machine), sorted(call.fleet.units_on(machine)))
@@ -61,7 +61,7 @@ async def _wait_until_empty(call: Call, machine: str, revision: int, deadline: f
     fleet, pause = call.fleet, STUCK_CHECK_S
 
     def is_empty() -> bool | None:
-        return (not _is_busy(fleet, machine) and fleet.revision(ORDERS) >= revision) or None
+        return (not is_occupied(fleet, machine) and fleet.revision(ORDERS) >= revision) or None
 
     while not await call.until(is_empty, min(pause, deadline - call.actor.now())):
         began = call.actor.now()
@@ -75,7 +75,8 @@ async def _wait_until_empty(call: Call, machine: str, revision: int, deadline: f
         pause = max(STUCK_CHECK_S, STUCK_CHECK_REST * (call.actor.now() - began))
 
 
-def _is_busy(fleet: FleetMirror, machine: str) -> bool:
+def is_occupied(fleet: FleetMirror, machine: str) -> bool:
+    """Whether units or their volumes have yet to leave a machine."""
     return fleet.has_units(machine) or bool(_moving(fleet, machine))
 
 

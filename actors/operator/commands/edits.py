@@ -15,7 +15,7 @@ from fleet.unitfile import limits, names, parser, readings, syntax
 from fleet.unitfile.dialect import Dialect, dialect_of
 from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.timer import TimerSpec
-from fleet.version import GUARDS_DATA, KNOWS_DIALECTS
+from fleet.version import KNOWS_DIALECTS, KNOWS_NEW_KEYS
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...pace import Pace, batches
@@ -150,8 +150,8 @@ async def check_files(call: Call, args: FilesArguments, is_plan: bool = False, i
     if any(len(path) > limits.PATH_CHARS_MAX for file in args.files for path in file.paths):
         raise BadRequest(f"path_chars_max: the path of a file has at most {limits.PATH_CHARS_MAX} characters")
     fleet, pace = call.fleet, Pace(call.actor)
-    has_systemd, older = fleet.has_systemd(), fleet.older_machines(KNOWS_DIALECTS)
-    before_new_keys = fleet.older_machines(GUARDS_DATA)
+    has_systemd, older = fleet.has_systemd(), fleet.lacking(KNOWS_DIALECTS)
+    before_new_keys = fleet.lacking(KNOWS_NEW_KEYS)
     problems: list[syntax.Problem] = []
     checked = CheckedFiles({}, {}, {}, [])
     for file in await pin_pushed(call, args.files, checked.warnings):

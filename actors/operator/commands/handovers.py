@@ -76,7 +76,7 @@ def _some_units(known: StoredUnits, name: str) -> list[str]:
 
 def refuse_older_machines(fleet: FleetMirror, handovers: Collection[Handover]) -> None:
     """Earlier versions do not wait for the end of a writer, so it must have been stopped."""
-    if not handovers or not (older := fleet.older_machines(GUARDS_DATA)):
+    if not handovers or not (older := fleet.lacking(GUARDS_DATA)):
         return
     known = fleet.stored_units()
     for giver, taker, storage in handovers:

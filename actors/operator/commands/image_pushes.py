@@ -87,8 +87,7 @@ async def show(call: Call, args: TagArguments) -> Pushed | None:
 
 def _check_machines(call: Call, args: BeginArguments) -> list[str]:
     """Refuse an image that the cluster cannot run; returns a warning if only some machines can."""
-    if older := call.fleet.older_machines(KEEPS_IMAGES):
-        raise Failed(f"pushed images need Argosy {KEEPS_IMAGES} on every machine; upgrade {', '.join(older[:10])}")
+    call.fleet.require(KEEPS_IMAGES)
     machines = call.fleet.machines().values()
     others = sorted({one.architecture for one in machines if not manifest.runs_on(args.platform, one.architecture)})
     if not any(manifest.runs_on(args.platform, one.architecture) for one in machines):

@@ -49,8 +49,7 @@ def config_of(item: Item | None) -> IngressConfig | None:
 async def enable(call: Call, args: EnableArguments) -> list[ProxyRow]:
     """Store the settings and HAProxy's unit, and wait until it serves or cannot start on each of its machines."""
     await call.fleet.wait_until_ready()
-    if older := call.fleet.older_machines(HAS_INGRESS):
-        raise Failed(f"the ingress needs version {HAS_INGRESS} on every machine; upgrade {', '.join(older[:10])} first")
+    call.fleet.require(HAS_INGRESS)
     config, deadline = await _store(call, args), call.actor.now() + args.within
     last, since = list[ProxyRow](), call.actor.now()
     while True:

@@ -15,7 +15,7 @@ from fleet.apps.project import NAME_CHARS_MAX
 from fleet.apps.records import APPS, AppRecord, Change, owner_of
 from fleet.records import MOVES, STATES, UNITS, Move, key_of, load_moves
 from fleet.unitfile import names
-from fleet.version import is_older
+from fleet.version import FINDS_LOGS, is_older
 from kernel.errors import BadRequest, Missing
 
 from ...pace import TURN_RECORDS, Pace
@@ -34,8 +34,6 @@ ALL_SOURCES_MAX = 1000
 ANSWER_S, LOST_ANSWER_S = 15.0, 1.0
 #: Machines that a notice names.
 NAMES_MAX = 10
-#: The first version that knows ``host.find-logs``.
-FINDS_LOGS = "0.3.0"
 
 
 async def ask_machines(call: Call, targets: Sequence[tuple[str, Command]]) -> list[object]:

@@ -10,8 +10,8 @@ from brain import commands
 from brain.protocol import EXTERNAL
 from brain.store import Store
 from fleet.cluster import voters as electorate
-from fleet.records import ELECTORATE, MACHINES, VoterCount
-from fleet.version import KNOWS_EXTERNAL_STORE, older_voters
+from fleet.records import ELECTORATE, VoterCount
+from fleet.version import KNOWS_EXTERNAL_STORE
 from kernel.errors import ArgosyError, BadRequest, Failed
 
 from ...leader.voter_manager import size_of
@@ -63,9 +63,7 @@ async def move_store(call: Call, args: StoreArguments) -> dict[str, str]:
     """Move the log and the vote to another store, without interrupting the cluster."""
     if args.to not in STORES:
         raise BadRequest(f"store: one of {', '.join(STORES)}, not {args.to!r}")
-    records = (item.value for item in call.fleet.items(MACHINES).values())
-    if old := older_voters(records, KNOWS_EXTERNAL_STORE):
-        raise Failed(f"machine {', '.join(old)} runs a version that cannot use another store; upgrade it first")
+    call.fleet.require(KNOWS_EXTERNAL_STORE)
     status = await call.status()
     if status.external != (args.to == EXTERNAL):
         if args.to == EXTERNAL:

@@ -177,8 +177,7 @@ def _renumbers(before: NetworkConfig, after: NetworkConfig) -> bool:
 def _participants(call: Call, config: NetworkConfig) -> list[str]:
     """The live machines that will take part; raises :class:`Failed` if the cluster cannot have this network."""
     records = call.fleet.machines()
-    if older := sorted(record.name for record in records.values() if is_older(record.argosy, HAS_NETWORK)):
-        raise Failed(f"the private network needs Argosy {HAS_NETWORK} on every machine; upgrade {_some(older)}")
+    call.fleet.require(HAS_NETWORK)
     willing = [machine for machine, record in records.items() if record.manages_network]
     if len(willing) > (count := len(subnets_of(config.container_range))):
         raise Failed(f"--container-range {config.container_range} has {count} subnets, for {len(willing)} machines")

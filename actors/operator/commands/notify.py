@@ -26,11 +26,12 @@ from fleet.notify.records import (
     check_name,
 )
 from fleet.notify.services import service_of
-from fleet.records import MACHINES, SECRETS, key_of, name_in
-from fleet.version import NOTIFIES, older_voters
+from fleet.records import SECRETS, key_of, name_in
+from fleet.version import NOTIFIES, require
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...notify_urls import read_url
+from ...replica.distance import stored_machines
 from ...secret_keys import Encrypt
 from ..arguments import Arguments
 from ..call import Call
@@ -99,8 +100,7 @@ async def add(call: Call, args: AddArguments) -> Added:
         raise BadRequest(str(error)) from None
     if args.name:
         _checked(args.name)
-    if old := await call.read(_older_voters):
-        raise Failed(f"machine {', '.join(old)} runs a version that sends no notifications; upgrade it first")
+    require(NOTIFIES, await call.read(stored_machines))
     checked = await _send(call, args.url, None)
     if checked.error:
         raise BadRequest(checked.error)
@@ -118,10 +118,6 @@ async def add(call: Call, args: AddArguments) -> Added:
         if await call.transaction(stored.unchanged(name), await _writes(call, stored, name, target, args.url)):
             return Added(name, service, "added" if before is None else "replaced")
     raise Failed(_CONFLICT)
-
-
-def _older_voters(store: Store) -> list[str]:
-    return older_voters((item.value for _, item in store.range(MACHINES, prefix_end(MACHINES))), NOTIFIES)
 
 
 def _free_name(service: str, stored: _Stored) -> str:

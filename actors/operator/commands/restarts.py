@@ -28,8 +28,7 @@ TEMPLATES_MAX = 100
 async def restart_rolling(call: Call, args: ChangeArguments, is_alone: bool = False) -> list[UnitRow]:
     """Restart units, as few at a time as MaxUnavailable= says, and wait until all are healthy again."""
     fleet = call.fleet
-    if older := fleet.older_machines(RESTARTS_IN_STEPS):
-        raise Failed(f"--rolling needs Argosy {RESTARTS_IN_STEPS} on every machine; upgrade {', '.join(older[:5])}")
+    fleet.require(RESTARTS_IN_STEPS)
     for _ in range(EDIT_TRIES):
         await call.read(lambda store: None)  # a quorum confirms that this replica is up to date
         await call.actor.events_taken()

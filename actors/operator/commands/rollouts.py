@@ -174,7 +174,7 @@ async def steer(call: Call, args: RolloutArguments) -> RolloutRow:
         record = call.fleet.find(RolloutRecord, ROLLOUTS, unit)
         if record is None:
             raise Missing(f"{unit} was never rolled out")
-        return _row(call.fleet, unit, record)
+        return rollout_row(call.fleet, unit, record)
     if action not in _ACTIONS:
         raise BadRequest(f"a rollout has no {action!r}: status, {', '.join(_ACTIONS)}")
 
@@ -185,7 +185,7 @@ async def steer(call: Call, args: RolloutArguments) -> RolloutRow:
             raise Failed(f"{unit}: nothing to {action}: {now}")
         changed = _ACTIONS[action](record, call.wall())
         steps = [commands.put(key_of(ROLLOUTS, unit), changed.dump())]
-        return PlannedChange(_row(call.fleet, unit, changed), [stored.guard(ROLLOUTS, unit)], steps)
+        return PlannedChange(rollout_row(call.fleet, unit, changed), [stored.guard(ROLLOUTS, unit)], steps)
 
     return await transact(call, change)
 
@@ -193,10 +193,11 @@ async def steer(call: Call, args: RolloutArguments) -> RolloutRow:
 def list_rollouts(call: Call, _: Arguments) -> list[RolloutRow]:
     """List the last rollout of each unit."""
     items = sorted(call.fleet.items(ROLLOUTS).items())
-    return [_row(call.fleet, name_in(ROLLOUTS, key), RolloutRecord.load(item.value)) for key, item in items]
+    return [rollout_row(call.fleet, name_in(ROLLOUTS, key), RolloutRecord.load(item.value)) for key, item in items]
 
 
-def _row(fleet: FleetMirror, unit: str, record: RolloutRecord) -> RolloutRow:
+def rollout_row(fleet: FleetMirror, unit: str, record: RolloutRecord) -> RolloutRow:
+    """A rollout, with the number of targets that it has changed."""
     targets = len(record.targets)
     if record.counts is not None:
         targets, changed = record.counts

@@ -24,7 +24,7 @@ from fleet.files.records import (
 from fleet.records import SECRETS, key_of
 from fleet.sizes import format_size
 from fleet.unitfile import files, names, pins
-from fleet.version import SHIPS_FILES
+from fleet.version import SHIPS_FILES, refusal
 from kernel.errors import BadRequest, Failed
 
 from ...pace import Pace
@@ -85,8 +85,8 @@ async def put(call: Call, args: PutArguments) -> None:
 async def refuse_older_machines(call: Call, what: str) -> None:
     """Raise :class:`Failed` while a machine has a version that knows neither shipped files nor versions of secrets."""
     await call.fleet.wait_until_ready()
-    if older := call.fleet.older_machines(SHIPS_FILES):
-        raise Failed(f"{what} needs version {SHIPS_FILES} on {', '.join(older[:5])}: finish the upgrade first")
+    if older := call.fleet.lacking(SHIPS_FILES):
+        raise Failed(f"{what}: {refusal(SHIPS_FILES, older)}")
 
 
 async def _check_owner(call: Call, owner: str) -> None:

@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from fleet.apps.backups import tasks
 from fleet.records import MACHINES, MachineRecord
-from fleet.version import GUARDS_DATA, OPERATES_VOLUMES, is_older
+from fleet.version import LISTS_BACKUPS, OPERATES_VOLUMES, READS_DUMPS, is_older, lacking, refusal
 from fleet.volumes import backups, usage, writers
 from fleet.volumes.backup_jobs import Backups
 from kernel.backups import Snapshot
@@ -57,8 +57,7 @@ async def list_backups(call: Call, args: BackupArguments) -> list[Snapshot]:
     fleet = call.fleet
     address = repository_of(fleet, args.volume, args.repository)
     machine = _reader(call, args)
-    if is_too_old(fleet, machine):
-        raise Failed(f"{fleet.machine_name(machine)} cannot list backups before version {OPERATES_VOLUMES}")
+    fleet.require(LISTS_BACKUPS, machine)
     return [one for one in await read_snapshots(call, machine, address, create=False) if one.volume == args.volume]
 
 
@@ -99,8 +98,8 @@ async def read_snapshots(call: Call, machine: str, address: str, create: bool, t
 async def open_dump(call: Call, args: DumpArguments) -> ReadDumpArguments:
     """Begin to read a dump, on the machine that lists the volume's backups."""
     address, machine = repository_of(call.fleet, args.volume, args.repository), _reader(call, args)
-    if (name := call.fleet.machine_name(machine)) in call.fleet.older_machines(GUARDS_DATA):
-        raise Failed(f"{name} cannot read dumps before version {GUARDS_DATA}; --machine chooses another")
+    if older := lacking(READS_DUMPS, call.fleet.machines().values(), [call.fleet.machine_name(machine)]):
+        raise Failed(f"{refusal(READS_DUMPS, older)}, or choose another with --machine")
     try:
         backups.check_snapshot(args.snapshot)
         found = backups.choose_dump(await read_snapshots(call, machine, address, False), args.volume, args.snapshot)

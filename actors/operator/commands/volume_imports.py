@@ -37,8 +37,8 @@ async def begin(call: Call, args: ImportArguments) -> OperationRow:
     except ValueError as error:
         raise BadRequest(str(error)) from None
     await refuse_older_machines(call, "an import")
-    if args.copy_of and (older := call.fleet.older_machines(GUARDS_DATA)):
-        raise Failed(f"copying a volume needs Argosy {GUARDS_DATA} on every machine; upgrade {', '.join(older[:5])}")
+    if args.copy_of:
+        call.fleet.require(GUARDS_DATA)
     refuse_busy(running_on(call.fleet, args.volume))
     checked = await check_files(call, FilesArguments(args.files), is_plan=True)  # ``args.size`` is that of the data
     specs = [

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from brain import commands
 from fleet.records import (
     LAST_VOLUME_OPERATION,
-    MACHINES,
     PLACES,
     VOLUME_OPERATIONS,
     VOLUMES,
@@ -22,7 +21,7 @@ from fleet.records import (
     key_of,
 )
 from fleet.scheduling.placement import Placements
-from fleet.version import OPERATES_VOLUMES, older_voters
+from fleet.version import OPERATES_VOLUMES
 from fleet.volumes import backups, operations, plans
 from fleet.volumes.operations import RUNNING_MAX, is_in_place, may_cancel
 from kernel.errors import BadRequest, Failed, Missing
@@ -34,7 +33,7 @@ from ..fleet_mirror import FleetMirror
 from ..fleet_view import FleetView, view_of
 from ..verbs.volume import OperationArguments, RestoreArguments, StartMoveArguments, VolumeArguments
 from .explanations import in_short
-from .volume_backups import is_too_old, repository_of
+from .volume_backups import repository_of
 from .volumes import all_copies, find_copy, refuse_busy, running_on
 
 #: Attempts to store a change while others change the same keys.
@@ -124,12 +123,7 @@ def draft_operation(
     fleet, now = call.fleet, call.wall()
     if not fleet.is_alive(target):
         raise Failed(f"{fleet.machine_name(target)} is lost")
-    old = older_voters((item.value for item in fleet.items(MACHINES).values()), OPERATES_VOLUMES)
-    old += [fleet.machine_name(m) for m in (source, target) if fleet.is_alive(m) and is_too_old(fleet, m)]
-    if old:
-        names = ", ".join(sorted(set(old)))
-        what = "an import" if kind == "import" else f"a {kind}"
-        raise Failed(f"{what} needs version {OPERATES_VOLUMES} on {names}: finish the upgrade first")
+    fleet.require(OPERATES_VOLUMES, *filter(fleet.is_alive, (source, target)))
     known = all_copies(fleet).get((volume, source))
     return VolumeOperation(
         id=call.host.ports.rng.token()[:16],

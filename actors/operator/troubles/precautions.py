@@ -15,7 +15,7 @@ from fleet.records import UNITS, VOLUMES, Desired, UnitRecord, VolumeCopy, key_o
 from fleet.troubles import advice, unsafe_backups
 from fleet.troubles.report import Problem
 from fleet.unitfile import parser
-from fleet.version import GUARDS_DATA
+from fleet.version import BACKS_UP_APPLICATIONS
 from fleet.volumes import backups
 
 from ...pace import Pace
@@ -118,7 +118,7 @@ async def without_backup(call: Call, services: Services) -> tuple[list[Problem],
             homes.setdefault(volume, []).append(copy.machine)
             apps[volume] = _app_using(fleet, volume, copy)
         await pace.spend(len(item.value))
-    problems, is_upgraded = [], not fleet.older_machines(GUARDS_DATA)
+    problems, is_upgraded = [], not fleet.lacking(BACKS_UP_APPLICATIONS)
     for volume, machines in sorted(homes.items()):
         app = apps[volume] if is_upgraded else ""
         if len(machines) == 1 and tasks.backup_unit(app) not in services.scheduled:

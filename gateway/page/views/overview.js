@@ -1,18 +1,19 @@
 // The first page: what is wrong, what was wrong, and the state of everything else.
 
 import { h } from "../core/dom.js";
-import { count, plural } from "../core/format.js";
+import { count, plural, sentence } from "../core/format.js";
 import { ask } from "../core/queries.js";
 import { address } from "../core/route.js";
 import { askCluster } from "../parts/connection.js";
 import { icon } from "../parts/icons.js";
-import { heading, link, loaded, machineLink, notice, panel, unitLink } from "../parts/layout.js";
+import { appLink, at, heading, joined, link, loaded, machineLink, mono, notice, panel, unitLink } from "../parts/layout.js";
 import { APP_COLUMNS, byUrgency, machineTable } from "../parts/listings.js";
 import { badge, toneOf } from "../parts/states.js";
 import { table } from "../parts/table.js";
 import { askTroubles, pastTrouble, troubleList } from "../parts/troubles.js";
 
 const ROWS = 8;
+const SUBJECT_LINKS = { release: appLink, rollout: unitLink, restart: unitLink, drain: machineLink, update: machineLink };
 const LAST_DAY = { since: "24h", until: "" };
 const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
 
@@ -66,16 +67,16 @@ function quorum({ members, quorum_margin: margin }) {
 }
 
 function underWay() {
-  const rollouts = (ask("unit.rollouts", {}, 5000).value ?? []).filter((row) => !row.ended).map((row) => ({
-    key: row.unit, what: ["Rollout of ", unitLink(row.unit)], state: badge(row.phase),
-    detail: `${count(row.changed)} of ${count(row.targets)} changed${row.reason && `: ${row.reason}`}`,
+  const operations = (ask("cluster.operations", {}, 5000).value?.operations ?? []).map((row, index) => ({
+    key: index, what: [sentence(`${row.kind.replaceAll("-", " ")}: `), (SUBJECT_LINKS[row.kind] ?? String)(row.subject)], state: badge(row.phase),
+    detail: joined([row.progress, row.reason, row.deadline && ["deadline ", at(row.deadline)], row.cancel && ["to cancel: ", mono(row.cancel)]].filter(Boolean)),
   }));
   const locks = (ask("lock.status", {}, 5000).value ?? []).flatMap(({ group, holders, queue }) => holders.map((holder) => ({
     key: `${group} ${holder.machine}`, what: [`Lock ${group}, held by `, machineLink(holder.machine)],
     state: holder.overdue ? badge("overdue", "bad") : badge("held", "busy"),
     detail: [holder.reason, queue.length && `${count(queue.length)} waiting`].filter(Boolean).join("; "),
   })));
-  const rows = [...rollouts, ...locks];
+  const rows = [...operations, ...locks];
   return rows.length > 0 && panel("Under way", table(rows.slice(0, 50), (row) => row.key, [
     ["What", (row) => row.what, "tight"], ["State", (row) => row.state, "tight"], ["Detail", (row) => row.detail, "text"],
   ]));

@@ -319,7 +319,7 @@ def test_an_upgrade_from_the_first_version_can_be_rolled_back_halfway(mixed: Mix
         assert "upgrade all voters first" in join(mixed, others[1])
         assert "install its version on the new machine first" in join(mixed, first, PYTHONPATH=str(mixed.previous))
         refused = mixed.argosy("secret", "set", "other", "--file", str(mixed.home / "secret"))
-        assert f"machine {others[1]} runs a version that encrypts no secrets; upgrade it first" in refused.stderr
+        assert f"needs Argosy 0.2.0 on every machine that may vote; upgrade {others[1]}" in refused.stderr
         check()
         for machine in (first, others[0], AGENT):
             mixed.roll_back(machine)

@@ -129,5 +129,5 @@ def test_nothing_new_is_stored_while_an_absent_agent_has_the_previous_version() 
         ):
             with pytest.raises(ArgosyError, match=r"\bold\b"):
                 shell.ask(verb, args)
-        assert "finish the upgrade" in shell.run("app", "deploy", ".").output
+        assert "upgrade old" in shell.run("app", "deploy", ".").output
         assert all(key.startswith(b"/_argosy/audit/") for key in stored(shell, b"/_argosy/").keys() - before)

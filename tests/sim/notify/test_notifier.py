@@ -267,4 +267,4 @@ def test_no_target_is_added_while_a_voter_could_not_send() -> None:
         old = MachineRecord("m2", "m2", "", {}, "", role="voter", argosy="0.2.0")
         s.leader().host.raft.tell(Propose(commands.put(key_of(MACHINES, "m2"), old.dump())))
         s.wait(lambda: key_of(MACHINES, "m2") in s.live())
-        assert "m2 runs a version that sends no notifications" in s.refused("notify.add", url="json://127.0.0.1/")
+        assert "on every machine that may vote; upgrade m2" in s.refused("notify.add", url="json://127.0.0.1/")

@@ -372,10 +372,10 @@ def test_an_invalid_signing_request_is_granted_no_access(office: Office) -> None
 def test_nobody_is_granted_access_while_a_voter_knows_no_roles(office: Office) -> None:
     """An earlier version lets every certificate do everything."""
     office.fleet.machines[1].crash()
-    record = to_json({"name": "m2", "role": "voter"})  # as version 0.1.0 writes it, in part
+    record = to_json({"name": "m2", "address": "", "endpoint": "", "metadata": {}, "version": ""})  # of 0.1.0
     office.fleet.machines[0].host.raft.ask(Propose(["put", MACHINES + b"m2", record]), block=False)
     office.world.run(1)
-    with pytest.raises(Exception, match="machine m2 runs a version that knows no roles"):
+    with pytest.raises(Exception, match=r"granting a role needs .*; upgrade m2"):
         office.root("access.grant", name="bob", role="reader")
 
 

@@ -150,10 +150,10 @@ def test_nothing_is_encrypted_while_a_voter_runs_an_earlier_version() -> None:
     with world:
         fleet = _fleet(world)
         fleet.machines[1].crash()
-        record = to_json({"name": "m2", "role": "voter"})  # as version 0.1.0 writes it, in part
+        record = to_json({"name": "m2", "address": "", "endpoint": "", "metadata": {}, "version": ""})  # of 0.1.0
         _answer(world, fleet.machines[0].host.raft, Propose(["put", MACHINES + b"m2", record]))
         refused = _answer(world, fleet.machines[0].host.control, SET)
-        assert "machine m2 runs a version that encrypts no secrets; upgrade it first" in str(refused)
+        assert "encrypting secrets needs Argosy 0.2.0 on every machine that may vote; upgrade m2" in str(refused)
         assert _stored(world, fleet.machines[0]) == {}
 
 

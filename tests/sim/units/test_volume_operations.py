@@ -9,6 +9,7 @@ import pytest
 
 from actors.operator.command import Command
 from fleet.records import VOLUME_OPERATIONS, VolumeOperation
+from fleet.version import Feature, Scope
 from kernel.backups import Snapshot
 from kernel.ports import VolumeError
 from kernel.sim import Faults, World
@@ -350,8 +351,11 @@ def test_a_unit_returns_to_its_drained_machine_after_a_failed_move(monkeypatch) 
 
 def test_no_operation_begins_before_its_machines_are_upgraded(monkeypatch) -> None:
     with site() as here:
-        monkeypatch.setattr("actors.operator.commands.volume_operations.OPERATES_VOLUMES", "999.0.0")
-        assert "needs version 999.0.0 on m1, m2, m3" in here.refused("volume.start-move", machine="a2")
+        monkeypatch.setattr(
+            "actors.operator.commands.volume_operations.OPERATES_VOLUMES",
+            Feature("999.0.0", Scope.VOTERS_AND_CONCERNED),
+        )
+        assert "; upgrade a1, a2, m1, m2, m3" in here.refused("volume.start-move", machine="a2")
         assert here.operations() == []
 
 

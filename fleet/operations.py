@@ -1,0 +1,115 @@
+"""One view of the long operations, for commands, the console and events.
+
+Each kind keeps its own record.  A new kind needs a function that describes that record, and a row in :data:`SOURCES`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from shlex import quote
+
+from msgspec import Struct
+
+from . import records
+from .apps.records import APPS, AppRecord, Phase
+from .deploy.restart import RESTARTS, RestartRecord
+from .ingress import certificates
+from .records import Orders, R, RebalancePlan, RolloutPhase, RolloutRecord, UpdateStatus, VolumeOperation
+from .updates.states import State
+from .volumes import operations as volumes
+
+
+class Operation(Struct, frozen=True):
+    """Work that the cluster carries on by itself."""
+
+    kind: str
+    subject: str  # an application, a unit, a volume, a machine or a host name
+    phase: str
+    reason: str = ""  # why it was begun, waits, or has failed
+    deadline: float | None = None  # when the current step stops waiting, in seconds since 1970, if the record tells
+    cancel: str = ""  # the command that ends it; empty if none can now
+    progress: str = ""
+    is_over: bool = False
+
+
+def of_release(app: str, record: AppRecord) -> Operation | None:
+    """The deployment or removal of an application."""
+    if record.deployment is None:
+        return None
+    phase, release = record.deployment.phase, record.releases[-1]
+    if phase is Phase.REMOVING:
+        return Operation("release", app, phase.value)
+    cancel = f"argosy app rollback {quote(app)}" if phase in (Phase.FETCHING, Phase.ROLLING) else ""
+    shown = RolloutPhase.ROLLING_BACK if phase is Phase.RETURNING else phase
+    return Operation("release", app, shown.value, release.failure, None, cancel, f"release {release.number}")
+
+
+def of_rollout(unit: str, record: RolloutRecord) -> Operation:
+    """A rollout; its deadline is that of the first changed target that has yet to become healthy."""
+    phase, deadline = record.phase, None
+    if phase in (RolloutPhase.CANARY, RolloutPhase.ROLLING):
+        starting = record.changed.keys() - {*record.healthy, *record.failed}
+        deadline = min((record.changed[target] + record.policy.deadline for target in starting), default=None)
+    cancel = "" if phase.is_over or phase is RolloutPhase.ROLLING_BACK else f"argosy unit rollback {quote(unit)}"
+    return Operation("rollout", unit, phase.value, record.reason, deadline, cancel, is_over=phase.is_over)
+
+
+def of_restart(unit: str, record: RestartRecord) -> Operation:
+    """A rolling restart."""
+    phase, left = "failed" if record.failure else "rolling", f"{len(record.units)} left"
+    return Operation("restart", unit, phase, record.failure, progress=left, is_over=bool(record.failure))
+
+
+def of_volume(_: str, record: VolumeOperation) -> Operation:
+    """An operation on a volume."""
+    cancel = f"argosy volume cancel {quote(record.volume)}" if volumes.may_cancel(record) else ""
+    phase, deadline, progress = record.phase, volumes.deadline(record), volumes.summary(record)
+    return Operation("volume", record.volume, phase.value, record.reason, deadline, cancel, progress, phase.is_over)
+
+
+def of_drain(machine: str, orders: Orders) -> Operation | None:
+    """The order to drain a machine, which stays when the machine is empty."""
+    if (drain := orders.drain) is None:
+        return None
+    cancel = "" if drain.by else f"argosy machine undrain {quote(machine)}"
+    return Operation("drain", machine, "draining", drain.reason, drain.deadline, cancel)
+
+
+def of_rebalance(_: str, plan: RebalancePlan) -> Operation:
+    """The moves that even out the machines."""
+    return Operation("rebalance", "cluster", "moving", progress=f"{len(plan.moves)} left")
+
+
+def of_certificate(host: str, order: certificates.OrderRecord) -> Operation:
+    """The attempts to get a certificate from an ACME server."""
+    return Operation("certificate-order", host, "ordering" if order.url else "waiting", order.problem or order.doubt)
+
+
+def of_update(_: str, status: UpdateStatus) -> Operation | None:
+    """The system update of a machine."""
+    if status.state in (State.IDLE, State.REFUSED, State.HALTED):
+        return None
+    is_too_late = status.state in (State.REBOOTING, State.TRIAL, State.SETTLING)
+    cancel = "" if is_too_late else f"argosy release halt --channel {quote(status.channel)}"
+    return Operation("update", status.name, status.state, status.reason, cancel=cancel)
+
+
+#: Describes a stored value, given the name in its key; None if it stands for no operation.
+Source = Callable[[str, bytes], Operation | None]
+
+
+def _source(record: type[R], describe: Callable[[str, R], Operation | None]) -> Source:
+    return lambda name, value: describe(name, record.load(value))
+
+
+#: By the prefix of the records, in the order of listings.
+SOURCES: dict[bytes, Source] = {
+    APPS: _source(AppRecord, of_release),
+    records.ROLLOUTS: _source(RolloutRecord, of_rollout),
+    RESTARTS: _source(RestartRecord, of_restart),
+    records.VOLUME_OPERATIONS: _source(VolumeOperation, of_volume),
+    records.ORDERS: _source(Orders, of_drain),
+    records.REBALANCE: _source(RebalancePlan, of_rebalance),
+    certificates.ORDERS: _source(certificates.OrderRecord, of_certificate),
+    records.UPDATES: _source(UpdateStatus, of_update),
+}
