@@ -38,7 +38,7 @@ mon_host = [v2:{address}:3300]
 keyring = {folder}/keyring
 run_dir = {folder}
 crash_dir = {folder}
-admin_socket = ""
+admin_socket = $name.asok
 log_file = {folder}/$name.log
 mon_cluster_log_file = {folder}/cluster.log
 mon_data = {folder}/mon
@@ -145,18 +145,22 @@ class StandaloneCeph:
                 keyring.write(f"[{name}]\nkey = {self._keys[name]}\n")
                 keyring.writelines(f'caps {service} = "{cap}"\n' for service, cap in caps.items())
         monitor = ("--addv", "a", f"[v2:{self._address}:3300]")
-        _run("monmaptool", "--create", "--fsid", fsid, "--enable-all-features", *monitor, folder / "map")
-        _run(*self._daemon("mon", "a"), "--mkfs", "--monmap", folder / "map")
+        self._run("monmaptool", "--create", "--fsid", fsid, "--enable-all-features", *monitor, folder / "map")
+        self._run(*self._daemon("mon", "a"), "--mkfs", "--monmap", folder / "map")
 
     def _create_pools(self) -> None:
         osd = str(uuid.uuid4())
         self.command("osd new", uuid=osd)
         (self._folder / "osd").mkdir()
-        _run(*self._daemon("osd", "0"), "--mkfs", "--osd-uuid", osd, "--no-mon-config")
+        self._run(*self._daemon("osd", "0"), "--mkfs", "--osd-uuid", osd, "--no-mon-config")
         for pool in ("volumes", "metadata", "files"):
             self.command("osd pool create", pool=pool, pg_num=4)
         self.command("osd pool application enable", pool="volumes", app="rbd")
         self.command("fs new", fs_name="shared", metadata="metadata", data="files")
+
+    def _run(self, *argv: str | Path) -> None:
+        done = subprocess.run(argv, cwd=self._folder, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stderr
 
     def _daemon(self, kind: str, name: str) -> list[str]:
         return [f"ceph-{kind}", "--conf", f"{self._folder}/ceph.conf", "--id", name]
@@ -164,13 +168,8 @@ class StandaloneCeph:
     def _start(self, kind: str, name: str) -> None:
         argv = ["setpriv", "--pdeathsig=KILL", *self._before, *self._daemon(kind, name), "-f"]
         with (self._folder / f"{kind}.out").open("ab") as output:
-            self._daemons[kind] = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+            self._daemons[kind] = subprocess.Popen(argv, cwd=self._folder, stdout=output, stderr=output)
 
 
 def _key() -> str:
     return base64.b64encode(struct.pack("<HIIH", 1, 0, 0, 16) + os.urandom(16)).decode()
-
-
-def _run(*argv: str | Path) -> None:
-    done = subprocess.run(argv, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
