@@ -60,6 +60,7 @@ from .commands import (
     services,
     sessions,
     shipped,
+    storage,
     store,
     troubles,
     units,
@@ -85,6 +86,7 @@ from .verbs import ingress as ingress_verbs
 from .verbs import name as name_verbs
 from .verbs import network as network_verbs
 from .verbs import notify as notify_verbs
+from .verbs import storage as storage_verbs
 from .verbs import trouble as trouble_verbs
 
 LOOK, READ, OPERATE, ENTER, ADMINISTER = Right
@@ -305,6 +307,11 @@ _ROWS = (
     _define(notify_verbs.ADD, ADMINISTER, notify.add),
     _define(notify_verbs.REMOVE, ADMINISTER, notify.remove),
     _define(notify_verbs.TEST, ADMINISTER, notify.send_tests),
+    # replicated storage
+    _define(storage_verbs.ENABLE, ADMINISTER, storage.enable),
+    _define(storage_verbs.CONNECT, ADMINISTER, storage.connect),
+    _define(storage_verbs.DISABLE, ADMINISTER, storage.disable),
+    _define(storage_verbs.STATUS, LOOK, storage.status),
     # the ingress
     _define(ingress_verbs.ENABLE, ADMINISTER, ingress.enable),
     _define(ingress_verbs.DISABLE, ADMINISTER, ingress.disable),

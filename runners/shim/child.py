@@ -114,7 +114,7 @@ def set_limits(command: dict) -> None:
         with open("/proc/self/oom_score_adj", "w") as f:
             f.write(str(command.get("oom_score_adjust", 0)))
     except OSError as error:
-        if command.get("oom_score_adjust"):
+        if command.get("oom_score_adjust") and not isinstance(error, PermissionError):  # systemd ignores that too
             raise SetupError(206, f"OOMScoreAdjust: {error.strerror}") from None
     for name, (soft, hard) in (command.get("limits") or {}).items():
         try:
