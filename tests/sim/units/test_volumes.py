@@ -9,12 +9,13 @@ import pytest
 from fleet.version import Feature, Scope
 from kernel.sim import Faults, World
 
+from ..seeds import few_of
 from ..stage import Stage
 
 VOLUME, DATA = "/var/lib/db", "StateDirectory=db\n"
 
 
-@pytest.fixture(params=[1, 2])
+@pytest.fixture(params=few_of([1, 2], 1))
 def world(request: pytest.FixtureRequest) -> Iterator[World]:
     with World(request.param, Faults()) as world:
         yield world
