@@ -15,6 +15,8 @@ from .apps.records import APPS, AppRecord, Phase
 from .deploy.restart import RESTARTS, RestartRecord
 from .ingress import certificates
 from .records import Orders, R, RebalancePlan, RolloutPhase, RolloutRecord, UpdateStatus, VolumeOperation
+from .storage import cluster as storage
+from .storage.membership import CREATE_S
 from .updates.states import State
 from .volumes import operations as volumes
 
@@ -94,6 +96,17 @@ def of_update(_: str, status: UpdateStatus) -> Operation | None:
     return Operation("update", status.name, status.state, status.reason, cancel=cancel)
 
 
+def of_storage(_: str, cluster: storage.StorageCluster) -> Operation | None:
+    """The creation or removal of the storage's servers."""
+    if not (changing := [one for one in cluster.members if one.phase is not storage.Phase.READY]):
+        return None
+    phase, names = changing[0].phase, ", ".join(one.name for one in changing)
+    if phase is storage.Phase.REMOVING:
+        return Operation("storage", "cluster", phase.value, cluster.failure, progress=names)
+    cancel = "argosy storage disable" + (f" --machine {quote(changing[0].name)}" if cluster.is_ready else "")
+    return Operation("storage", "cluster", phase.value, "", cluster.since + CREATE_S, cancel, names)
+
+
 #: Describes a stored value, given the name in its key; None if it stands for no operation.
 Source = Callable[[str, bytes], Operation | None]
 
@@ -108,6 +121,7 @@ SOURCES: dict[bytes, Source] = {
     records.ROLLOUTS: _source(RolloutRecord, of_rollout),
     RESTARTS: _source(RestartRecord, of_restart),
     records.VOLUME_OPERATIONS: _source(VolumeOperation, of_volume),
+    storage.CLUSTER: _source(storage.StorageCluster, of_storage),
     records.ORDERS: _source(Orders, of_drain),
     records.REBALANCE: _source(RebalancePlan, of_rebalance),
     certificates.ORDERS: _source(certificates.OrderRecord, of_certificate),

@@ -10,6 +10,7 @@ from brain import commands
 from brain.store import Item
 from fleet.records import REBALANCE, Desired, RebalancePlan
 from fleet.scheduling import placement
+from fleet.storage.daemons import STORAGE_UNITS
 
 from . import sidecars
 from .decisions import Pass
@@ -52,14 +53,14 @@ def leave_halted(turn: Pass) -> None:
 def drain(turn: Pass) -> None:
     """Units leave drained machines: as many at once as their templates allow, global units last.
 
-    A unit that can run nowhere else stays until the deadline and is stopped then.
+    A unit that can run nowhere else stays until the deadline and is stopped then.  The storage's daemons stay.
     """
     view, here = turn.view, turn.view.placements
     for machine in sorted(view.draining):
         order = view.order(machine).drain
         assert order is not None
         is_late = view.now >= order.deadline
-        units = sorted(here.on.get(machine, ()))
+        units = sorted([unit for unit in here.on.get(machine, ()) if unit not in STORAGE_UNITS])
         movable = [unit for unit in units if (spec := view.specs.get(unit)) is not None and not spec.is_global]
         turn.is_pending = turn.is_pending or bool(movable)
         for unit in movable:

@@ -6,6 +6,7 @@ from brain import commands
 from fleet.records import DONE, PlaceRecord, key_of
 from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements, matching
+from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile.spec import UnitSpec
 
 from . import movable
@@ -42,7 +43,8 @@ def place_globals(turn: Pass, is_due: bool) -> None:
                     turn.place(unit, machine)
         if not turn.losses.braking:
             for machine in view.placed.get(unit, set()) - view.alive.keys():
-                turn.delete_place(unit, machine)
+                if unit not in STORAGE_UNITS or machine not in view.lost:  # only its host may be away
+                    turn.delete_place(unit, machine)
 
 
 def place_missing(turn: Pass, stuck: int = 0) -> None:

@@ -39,6 +39,7 @@ from fleet.records import (
     names_in,
 )
 from fleet.scheduling.placement import Placements
+from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile import names
 from fleet.version import Feature, is_older, lacking, require
 from kernel.errors import BadRequest, Missing
@@ -351,8 +352,11 @@ class FleetMirror:
         return self._indexed.by_unit[PLACES].count(machine)
 
     def has_units(self, machine: str) -> bool:
-        """Whether any unit is placed on a machine, or still stopping there."""
-        return any(index.count(machine) for index in self._indexed.by_unit.values())
+        """Whether any unit is placed on a machine, or still stopping there; the storage's daemons do not count."""
+        return any(
+            index.count(machine) > sum(machine in index.machines(unit) for unit in STORAGE_UNITS)
+            for index in self._indexed.by_unit.values()
+        )
 
     def units_on(self, machine: str) -> set[str]:
         """Units that are placed on a machine, or still stopping there."""

@@ -26,8 +26,13 @@ from fleet.records import (
     name_in,
     names_in,
 )
+from fleet.storage.cluster import CLUSTER, StorageCluster
+from fleet.storage.daemons import ROLE_KEY, STORAGE_UNITS
+from fleet.storage.judgement import reboot_blocker
+from fleet.storage.status import STATUS, StorageStatus
 from fleet.updates import policy as update_policy
 from fleet.updates.policy import Policy
+from fleet.updates.states import State
 
 from ..machine import Identity
 from ..store_client import Mirror
@@ -40,6 +45,8 @@ class UpdateMirror:
     def __init__(self, identity: Identity, follow: Callable[[bytes], Mirror]) -> None:
         """``follow`` mirrors the keys with a prefix."""
         self._identity = identity
+        self._follow = follow
+        self._storage: dict[bytes, Mirror] = {}  # only on its members
         self._orders = key_of(ORDERS, identity.id)
         self._placements, self._states = key_of(PLACES, identity.id, ""), key_of(STATES, identity.id, "")
         prefixes = (RELEASES, ROLLOUTS_OF_RELEASES, TRUST, UPDATE_POLICY, UPDATES, ALIVE)
@@ -89,7 +96,24 @@ class UpdateMirror:
         placed = {names_in(PLACES, key)[1] for key in self.items(self._placements)}
         copies = (VolumeCopy.load(item.value) for item in self._volumes.items.values())
         placed.update(unit for copy in copies if copy.target for unit in copy.units)
-        return tuple(sorted(placed | {names_in(STATES, key)[1] for key in self.items(self._states)}))
+        placed.update(names_in(STATES, key)[1] for key in self.items(self._states))
+        return tuple(sorted(placed - STORAGE_UNITS.keys()))
+
+    def blocking_storage(self) -> str:
+        """Why the replicated storage cannot do without this machine now, however many slots the lock has."""
+        if ROLE_KEY not in self.orders()[0].metadata:
+            return ""
+        self._storage = self._storage or {key: self._follow(key) for key in (CLUSTER, STATUS)}
+        stored, seen = (mirror.items.get(key) for key, mirror in self._storage.items())
+        if stored is None or seen is None:
+            return "the state of the storage is not known yet"
+        cluster, here = StorageCluster.load(stored.value), self._identity.id
+        for other in (one for one in cluster.members if one.machine != here):
+            item = self.items(UPDATES).get(key_of(UPDATES, other.machine))
+            state = UpdateStatus.load(item.value).state if item is not None else State.IDLE
+            if state in (State.REBOOTING, State.TRIAL) or (state == State.DRAINING and other.machine < here):
+                return f"{other.name}, which also keeps copies of the storage, is being updated"
+        return reboot_blocker(cluster, StorageStatus.load(seen.value), here, self.alive())
 
     def blocking_unit(self, patterns: tuple[str, ...]) -> str:
         """Why this machine may not reboot, if a unit with such a name runs on it."""

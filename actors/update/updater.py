@@ -211,7 +211,9 @@ class Updater(StoreClient):
             now,
             refused=target.refused,
             window=policy.closed(now),
-            blocker=self._stored.blocking_unit(policy.block_units) or self._health.blocker(policy.blockers()),
+            blocker=self._stored.blocking_unit(policy.block_units)
+            or self._stored.blocking_storage()
+            or self._health.blocker(policy.blockers()),
             no_quorum=self._no_quorum,
             again_at=self._again_at,
             token=claim.token if claim.by == BY else 0,

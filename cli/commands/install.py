@@ -42,6 +42,7 @@ TOKEN_S = 600
 )
 @click.option("--docker", is_flag=True, help="Install the distribution's Docker on machines that have none.")
 @click.option("--ingress", is_flag=True, help="Then run 'argosy ingress enable', which opens ports 80 and 443.")
+@click.option("--storage", is_flag=True, help="Install the distribution's Ceph, for replicated storage.")
 @wireguard_option
 @answers
 @pass_session
@@ -55,6 +56,7 @@ def machine_add(
     docker: bool,
     ingress: bool,
     wireguard: Path | None,
+    storage: bool = False,
 ) -> Answer:
     """Install hosts on Debian or Ubuntu machines, and let them join.
 
@@ -64,7 +66,10 @@ def machine_add(
         die("--wireguard: each machine needs its own configuration; add one at a time", USAGE)
     wanted = Invitation((), "", role, labels_of(metadata), wireguard=tunnel_of(wireguard))
     try:
-        names = [_add(session, to, wanted, package, docker, bootstrap and to == destinations[0]) for to in destinations]
+        names = [
+            _add(session, to, wanted, package, docker, bootstrap and to == destinations[0], storage)
+            for to in destinations
+        ]
     except ssh_install.AddError as error:
         die(str(error), FAILED)
     rows = [row for row in session.call(machine_verbs.LIST()) if row["name"] in names]
@@ -73,11 +78,18 @@ def machine_add(
         f"the ingress does not start on {row['machine']}: {row['problem']}" for row in proxies if row["problem"]
     ]
     table = Table(rows, show.MACHINE_COLUMNS)
-    return Answer(rows, table, warnings=problems[: show.PROBLEMS_SHOWN], status=FAILED if problems else 0)
+    hint = "'argosy storage enable' makes machines keep copies; 'argosy storage status' lists them" if storage else ""
+    return Answer(rows, table, warnings=problems[: show.PROBLEMS_SHOWN], hint=hint, status=FAILED if problems else 0)
 
 
 def _add(
-    session: ClientSession, destination: str, wanted: Invitation, package: Path | None, docker: bool, is_first: bool
+    session: ClientSession,
+    destination: str,
+    wanted: Invitation,
+    package: Path | None,
+    docker: bool,
+    is_first: bool,
+    storage: bool,
 ) -> str:
     """Add one machine, or create the cluster on it; returns its name."""
 
@@ -105,6 +117,8 @@ def _add(
             raise ssh_install.AddError(f"{destination}: the cluster has another machine named {facts.name}")
         if docker:  # first: a new cluster gets its private network only if the founder has an engine
             ssh_install.install_engine(remote, facts, report)
+        if storage:
+            ssh_install.install_storage(remote, report)
         if package is not None:
             ssh_install.install(remote, package, report)
         if is_member:

@@ -24,6 +24,7 @@ from fleet.cluster.user_data import (
     network_installation,
     transport_address,
 )
+from fleet.storage.packages import PACKAGES
 from kernel.host_port import split_host_port
 from transport import tls
 from transport.context import Context
@@ -149,6 +150,12 @@ def install_engine(remote: Remote, facts: RemoteFacts, report: Callable[[str], N
     if "docker" not in facts.found:
         report("installing Docker")
         _apt(remote, install_command("--no-upgrade", *_ENGINE_PACKAGES))
+
+
+def install_storage(remote: Remote, report: Callable[[str], None]) -> None:
+    """Install the distribution's Ceph, with the FUSE clients for a kernel that lacks its own."""
+    report("installing Ceph")
+    _apt(remote, install_command("--no-upgrade", *PACKAGES))
 
 
 def _apt(remote: Remote, command: Command) -> None:

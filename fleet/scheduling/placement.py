@@ -19,6 +19,7 @@ from sortedcontainers import SortedList
 from ..network import attachments
 from ..records import PlannedMove
 from ..sizes import format_size
+from ..storage.daemons import STORAGE_UNITS
 from ..unitfile.native import needs_systemd
 from ..unitfile.spec import UnitSpec
 from ..volumes.neighbours import Neighbours
@@ -307,6 +308,8 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
 
     A unit that is there already may stay, even if the machine is being drained or has less room than before.
     """
+    if spec.is_global and spec.name.full in STORAGE_UNITS:  # its copies are here, whatever the machine's state
+        return _rules_refusal(spec, machine, state)
     is_here = spec.name.full in state.on.get(machine.id, ())
     if machine.draining and not is_here:
         if state.now >= machine.drain_deadline or not state.volumes.was_stopped(spec, machine.id, machine.drain_since):

@@ -47,7 +47,8 @@ def doubted(cluster: StorageCluster, last: StorageStatus, problems: Mapping[str,
     leaving = {one.machine: "it is leaving" for one in cluster.members if one.phase is Phase.REMOVING}
     members = tuple(replace(one, problem={**leaving, **problems}.get(one.machine, "")) for one in last.members)
     if last.survives_a_loss and (reason := _problems(members)):
-        return replace(last, health=Health.DEGRADED, reason=reason, copies=last.copies - 1, members=members)
+        copies = max(0, last.copies - sum(bool(one.problem) for one in members))
+        return StorageStatus(Health.DEGRADED, reason, copies, 0, last.size, last.used, members)
     return last
 
 

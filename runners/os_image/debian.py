@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fleet.cluster.user_data import RECOMMENDED_PACKAGES
+from fleet.storage.packages import CLIENT_PACKAGES, SERVER_PACKAGES
 
 from . import payload
 from .tools import DISK_TOOLS, ImageError, run
@@ -19,7 +20,7 @@ PACKAGES = (
     "linux-image-amd64 initramfs-tools zstd systemd-sysv systemd-boot-efi systemd-resolved systemd-timesyncd "
     "udev dbus procps python3 cloud-init cloud-guest-utils ca-certificates curl openssh-server sudo "
     "libnss-myhostname docker.io apparmor dmsetup"
-).split() + sorted([*DISK_TOOLS.values(), *RECOMMENDED_PACKAGES])
+).split() + sorted({*DISK_TOOLS.values(), *RECOMMENDED_PACKAGES, *SERVER_PACKAGES, *CLIENT_PACKAGES})
 #: Documentation, and drivers that servers do not need.
 LEFT_OUT = (
     *(f"/usr/share/{name}/*" for name in ("doc", "man", "locale", "info", "i18n")),
@@ -29,10 +30,11 @@ LEFT_OUT = (
         for name in ("gpu", "media", "net/wireless", "bluetooth", "staging", "iio", "comedi", "isdn")
     ),
 )
-#: The updater decides whether a boot was good; packages never change on a machine; there is no LVM to scrub.
+#: The updater decides whether a boot was good; packages never change on a machine; there is no LVM to scrub;
+#: Argosy starts Ceph itself.
 MASKED = (
     "systemd-bless-boot.service ldconfig.service apt-daily.timer apt-daily-upgrade.timer dpkg-db-backup.timer "
-    "e2scrub_reap.service e2scrub_all.timer"
+    "e2scrub_reap.service e2scrub_all.timer ceph.target ceph-crash.service"
 )
 #: Files that describe the machine or the time of the build.
 REMOVED = (

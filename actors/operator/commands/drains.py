@@ -21,6 +21,7 @@ from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
 from ..verbs.machine import DRAIN_DEADLINE_S, DrainArguments
 from .machines import change_orders
+from .storage_guards import await_copies
 
 #: The longest deadline of a drain, in seconds.
 DRAIN_DEADLINE_S_MAX = 30 * 86400
@@ -54,7 +55,9 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
             lambda: is_occupied(fleet, machine) or None, movable.SETTLE_S
         ):
             await _wait_until_empty(call, machine, revision, deadline)
-    return Drained(fleet.machine_name(machine), sorted(call.fleet.units_on(machine)))
+        if blocker := await await_copies(call, machine, deadline):
+            raise ReplicaError(TIMED_OUT, f"{fleet.machine_name(machine)} is drained, but must not reboot: {blocker}")
+    return Drained(fleet.machine_name(machine), sorted(_left(fleet, machine)))
 
 
 async def _wait_until_empty(call: Call, machine: str, revision: int, deadline: float) -> None:
@@ -70,7 +73,7 @@ async def _wait_until_empty(call: Call, machine: str, revision: int, deadline: f
             return
         if began >= deadline:
             raise ReplicaError(TIMED_OUT, _still_draining(fleet, machine, staying))
-        if staying and fleet.units_on(machine) == staying.keys() and not _moving(fleet, machine):
+        if staying and _left(fleet, machine) == staying.keys() and not _moving(fleet, machine):
             raise Failed(_still_draining(fleet, machine, staying))
         pause = max(STUCK_CHECK_S, STUCK_CHECK_REST * (call.actor.now() - began))
 
@@ -97,7 +100,7 @@ async def _staying(call: Call, machine: str) -> dict[str, str]:
     """Why units cannot leave a machine; global units leave last, so they stay with the others."""
     stuck, last, pace = {}, {}, Pace(call.actor)
     async with view_of(call) as view:
-        for unit in sorted(call.fleet.units_on(machine)):
+        for unit in sorted(_left(call.fleet, machine)):
             spec = view.state.units.get(unit)
             if spec is not None and spec.is_global:
                 last[unit] = "leaves after the others"
@@ -131,7 +134,7 @@ async def _why_stuck(spec: UnitSpec, unit: str, machine: str, snapshot: Placemen
 def _still_draining(fleet: FleetMirror, machine: str, staying: dict[str, str]) -> str:
     """The units that a machine still has, why they stay, and what an operator may do."""
     name = fleet.machine_name(machine)
-    units = [f"{unit} {staying.get(unit, 'is about to leave')}" for unit in sorted(fleet.units_on(machine))]
+    units = [f"{unit} {staying.get(unit, 'is about to leave')}" for unit in sorted(_left(fleet, machine))]
     units += [f"the volume {volume} is being moved" for volume in _moving(fleet, machine)]
     more = [f"and {len(units) - UNITS_SHOWN} more"] if len(units) > UNITS_SHOWN else []
     return (

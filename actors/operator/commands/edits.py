@@ -27,6 +27,7 @@ from ..fleet_mirror import FleetMirror
 from .image_pins import pin_pushed
 from .route_claims import CLAIM_TRIES, Reservation, about_ingress, reserve_edits
 from .shipped import check_versions
+from .storage_guards import refuse_storage_units
 
 #: The most units in one command, and in one transaction (other commands run between batches).
 UNITS_MAX, EDIT_BATCH = 10_000, 100
@@ -149,6 +150,7 @@ async def check_files(call: Call, args: FilesArguments, is_plan: bool = False, i
         raise BadRequest(excess)
     if any(len(path) > limits.PATH_CHARS_MAX for file in args.files for path in file.paths):
         raise BadRequest(f"path_chars_max: the path of a file has at most {limits.PATH_CHARS_MAX} characters")
+    await refuse_storage_units(call, [file.name for file in args.files])
     fleet, pace = call.fleet, Pace(call.actor)
     has_systemd, older = fleet.has_systemd(), fleet.lacking(KNOWS_DIALECTS)
     before_new_keys = fleet.lacking(KNOWS_NEW_KEYS)
@@ -270,6 +272,7 @@ async def change_units(
             created += sum(unit not in known for unit in steps_of)
             await call.actor.sleep(0)
         _refuse_full_cluster(known, created)
+        await refuse_storage_units(call, [unit for unit, _, _ in edits])
         reservation = await reserve_edits(call, known, {unit: step for unit, _, step in edits})
         for batch in batches(edits, lambda edit: _written_bytes(edit[2]), EDIT_BATCH, EDIT_BATCH_BYTES):
             guards, steps = [guard for _, guard, _ in batch], [step for _, _, step in batch]

@@ -15,13 +15,14 @@ from ...update.releases import GROUP, GROUP_KEY
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs.lock import AcquireArguments, GroupArguments, HolderArguments, MaxArguments, ReleaseArguments
+from .storage_guards import await_copies
 
 #: FleetLock's clients can create a lock group only while there are fewer than this.
 CLIENT_GROUPS_MAX = 1000
 
 
 class Reserved(ArgosyError):
-    """The lock is for machines that update themselves."""
+    """The lock is for machines that update themselves, or the storage needs the machine."""
 
     code = "reserved"
 
@@ -37,8 +38,15 @@ async def acquire(call: Call, args: AcquireArguments) -> Any:
     if not 0 <= args.wait <= WAIT_S_MAX:  # also refuses NaN
         raise BadRequest(f"--wait {args.wait}: seconds from 0 to {WAIT_S_MAX:g}")
     _check_client(call.fleet, args)
-    message = Acquire(args.group or "default", args.machine, args.reason, args.wait, args.by or "operator")
-    return await call.ask(_manager(call), message, args.wait + 6.0)
+    group, by, deadline = args.group or "default", args.by or "operator", call.actor.now() + args.wait
+    if blocker := await await_copies(call, args.machine, deadline):
+        raise Reserved(f"{args.machine} must not reboot: {blocker}")
+    wait = max(0.0, deadline - call.actor.now())
+    answer = await call.ask(_manager(call), Acquire(group, args.machine, args.reason, wait, by), wait + 6.0)
+    if wait and (blocker := await await_copies(call, args.machine, deadline)):  # the last holder has just rebooted
+        await call.ask(_manager(call), Release(group, args.machine, answer["token"], False, by))
+        raise Reserved(f"{args.machine} must not reboot: {blocker}")
+    return answer
 
 
 async def release(call: Call, args: ReleaseArguments) -> Any:

@@ -14,6 +14,7 @@ from fleet.figures.values import Disk, MachineFigures
 from fleet.network.attachments import names_in_member_key
 from fleet.network.records import MEMBERS
 from fleet.records import AGENTS, LOCKS, MACHINES, ORDERS, REMOVED, UPDATES, MachineRecord, Orders, key_of, name_in
+from fleet.storage.daemons import ROLE_KEY
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 from transport.ca import CERTIFICATE_DAYS
@@ -27,6 +28,7 @@ from ..conditions import MachineCondition, conditions
 from ..fleet_mirror import FleetMirror
 from ..verbs.machine import MetadataArguments, RemoveArguments
 from .snapshots import take_part
+from .storage import check_removal
 
 #: The most metadata keys that operators may set on one machine, and the longest value in characters.
 METADATA_MAX, METADATA_VALUE_MAX = 100, 256
@@ -200,6 +202,8 @@ async def remove(call: Call, args: RemoveArguments) -> bool:
     name = fleet.machine_name(machine)
     if fleet.is_alive(machine) and not args.force:
         raise BadRequest(f"{name} is alive: stop its host first, or use --force for a machine that somebody took over")
+    if not args.force:
+        await check_removal(call, machine)
     lease = int(call.host.ports.rng.token()[:15], 16) + 1
     if fleet.machines()[machine].role != "agent":
         await call.ask(call.actor.raft_ref, ChangeConfig("remove", machine))
@@ -225,6 +229,8 @@ async def set_metadata(call: Call, args: MetadataArguments) -> dict[str, str]:
             raise BadRequest(f"metadata key {key!r}: letters, digits, and _ . / - after the first")
         if len(value) > METADATA_VALUE_MAX or not value.isprintable() or "=" in value:
             raise BadRequest(f"metadata {key}: at most {METADATA_VALUE_MAX} printable characters without '='")
+    if ROLE_KEY in args.metadata:
+        raise BadRequest(f"metadata {ROLE_KEY}: only 'argosy storage enable' and 'disable' change it")
     own = fleet.machines()[machine].metadata
 
     def change(orders: Orders) -> Orders:

@@ -29,6 +29,7 @@ from ..arguments import Arguments
 from ..call import Call
 from ..verbs import network as network_verbs
 from ..verbs.network import EnableArguments, SurveyArguments
+from .storage_guards import own_storage
 
 #: Machines that are asked at the same time, and the seconds that they have to answer.
 ASKED_AT_ONCE, SURVEY_S = 250, 20.0
@@ -157,6 +158,8 @@ async def _checked_config(call: Call, args: EnableArguments, before: NetworkConf
         surveys = await _survey(call, config, _participants(call, config))
         _refuse({name: survey.missing for name, survey in surveys.items()})
         if before is not None and _renumbers(before, config):
+            if await own_storage(call):
+                raise Failed("the replicated storage has addresses of this network; its ranges can only be widened")
             _refuse({name: _IN_USE for name, survey in surveys.items() if survey.containers})
         try:
             _refuse({name: survey.collision for name, survey in surveys.items()})

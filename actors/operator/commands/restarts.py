@@ -20,6 +20,7 @@ from ..verbs.unit import ChangeArguments
 from .edits import EDIT_TRIES, is_timer, refuse_many_instances, unit_names
 from .explanations import in_short
 from .listings import UnitRow, rows_in_turns
+from .storage_guards import refuse_storage_units
 
 #: The most templates in one command: their restarts begin in one transaction.
 TEMPLATES_MAX = 100
@@ -33,6 +34,7 @@ async def restart_rolling(call: Call, args: ChangeArguments, is_alone: bool = Fa
         await call.read(lambda store: None)  # a quorum confirms that this replica is up to date
         await call.actor.events_taken()
         groups = _groups(fleet, await unit_names(call, args.units, paths=True))
+        await refuse_storage_units(call, groups)
         if revision := await call.transaction(*_begin(fleet, groups, call.wall(), is_alone)):
             break
     else:

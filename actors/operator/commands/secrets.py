@@ -11,6 +11,7 @@ from fleet.files.records import SECRET_VERSIONS
 from fleet.ingress.certificates import SECRETS_PREFIX
 from fleet.notify.records import SECRETS_PREFIX as NOTIFY_PREFIX
 from fleet.records import SECRETS, key_of, name_in
+from fleet.storage.cluster import CLIENT_KEY, SERVER_SEED
 from fleet.unitfile import secrets
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
@@ -85,10 +86,13 @@ async def delete(call: Call, args: SecretArguments) -> bool:
 
 
 def _names(store: Store) -> list[str]:
-    """Without versions, the keys of certificates and the URLs of notifications, which have their own limits."""
+    """Without versions, the keys of certificates and of the storage, and the URLs of notifications."""
     names = (name_in(SECRETS, key) for key, _ in store.range(SECRETS, prefix_end(SECRETS)))
     return [
-        name for name in names if not name.startswith((SECRETS_PREFIX, NOTIFY_PREFIX)) and not secrets.is_version(name)
+        name
+        for name in names
+        if not name.startswith((SECRETS_PREFIX, NOTIFY_PREFIX, CLIENT_KEY, SERVER_SEED))
+        and not secrets.is_version(name)
     ]
 
 

@@ -31,6 +31,7 @@ from ...storage.server_requests import Members
 from ..arguments import Arguments
 from ..call import Call
 from ..verbs.storage import ConnectArguments, DisableArguments, EnableArguments
+from .storage_guards import own_storage
 
 #: Seconds between two looks at a change that is under way.
 POLL_S = 0.2
@@ -200,7 +201,7 @@ async def disable(call: Call, args: DisableArguments) -> StorageReport:
 
 async def check_removal(call: Call, machine: str) -> None:
     """Raise :class:`Failed` unless a new survey shows that the storage can do without a machine."""
-    cluster = cluster_of(await _stored(call))
+    cluster = await own_storage(call)
     if cluster is None or (member := cluster.member(machine)) is None or member.phase is Phase.REMOVING:
         return
     others = [one for one in cluster.members if one != member and call.fleet.is_alive(one.machine)]

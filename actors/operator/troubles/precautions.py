@@ -12,6 +12,7 @@ from fleet.apps.records import APPS
 from fleet.ingress.claims import family
 from fleet.ingress.records import UNIT as INGRESS_UNIT
 from fleet.records import UNITS, VOLUMES, Desired, UnitRecord, VolumeCopy, key_of, name_in, names_in
+from fleet.storage.daemons import STORAGE_UNITS
 from fleet.troubles import advice, unsafe_backups
 from fleet.troubles.report import Problem
 from fleet.unitfile import parser
@@ -86,7 +87,13 @@ def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) ->
         spec = parser.load_shared(unit, record.content)
     except ValueError:  # a template of a timer, or a file that only another version can read
         return
-    if spec.type == "oneshot" or spec.is_checked or spec.watchdog_sec or unit == INGRESS_UNIT or unit in found.timed:
+    if (
+        spec.type == "oneshot"
+        or spec.is_checked
+        or spec.watchdog_sec
+        or unit in (INGRESS_UNIT, *STORAGE_UNITS)
+        or unit in found.timed
+    ):
         return
     if spec.container is not None and (spec.container.is_pod or _has_health(fleet, unit)):
         return

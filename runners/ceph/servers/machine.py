@@ -13,6 +13,7 @@ from pathlib import Path
 
 from fleet.storage.cluster import MONITOR_PORT, Member, Phase, StorageCluster
 from fleet.storage.daemons import CONFIG_VARIABLE, NAME_VARIABLE, Daemon
+from fleet.storage.judgement import removal_refusal
 from fleet.storage.packages import PACKAGES
 from fleet.storage.server_keys import derive_key
 from fleet.storage.server_port import Fitness, Setup, Survey
@@ -108,7 +109,7 @@ class Servers:
         if cluster.phase is Phase.CREATING and len(serving) == len(cluster.members) and not survey.serves_folders:
             _create_pools(ceph, cluster)
         for member in cluster.members:
-            if member.phase is Phase.REMOVING:
+            if member.phase is Phase.REMOVING and not removal_refusal(cluster, survey, member.machine):
                 try:
                     _forget(ceph, member)
                 except Failed as error:  # its daemons are still stopping

@@ -1,0 +1,43 @@
+"""Keeps commands about units and machines from taking the replicated storage down."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from fleet.storage.cluster import CLUSTER, StorageCluster
+from fleet.storage.daemons import STORAGE_UNITS
+from fleet.storage.judgement import reboot_blocker
+from fleet.storage.status import STATUS
+from kernel.errors import BadRequest
+
+from ...storage.access import cluster_of, status_of
+from ..call import Call
+
+#: Seconds between two looks at the copies.
+POLL_S = 0.2
+
+
+async def own_storage(call: Call) -> StorageCluster | None:
+    """The storage, if this cluster's machines serve it."""
+    cluster = cluster_of(await call.read(lambda store: store.live.get(CLUSTER), linearizable=False))
+    return cluster if cluster is not None and cluster.members else None
+
+
+async def refuse_storage_units(call: Call, units: Collection[str]) -> None:
+    """A change of such a unit would stop its daemons on all machines."""
+    if (named := [unit for unit in STORAGE_UNITS if unit in units]) and await own_storage(call):
+        remedy = "drain and reboot one machine at a time to restart it, or run 'argosy storage disable'"
+        raise BadRequest(f"{named[0]} serves all replicated volumes, and cannot be changed; {remedy}")
+
+
+async def await_copies(call: Call, machine: str, deadline: float) -> str:
+    """Wait until the storage lets a machine reboot, given by id or name; returns why it still does not."""
+    while (cluster := await own_storage(call)) is not None:
+        own = next((one.machine for one in cluster.members if machine in (one.machine, one.name)), "")
+        status = status_of(await call.read(lambda store: store.live.get(STATUS)))
+        alive = [one.machine for one in cluster.members if call.fleet.is_alive(one.machine)]
+        blocker = reboot_blocker(cluster, status, own, alive)
+        if not blocker or call.actor.now() >= deadline:
+            return blocker
+        await call.actor.sleep(POLL_S)
+    return ""
