@@ -1,0 +1,1 @@
+"""The clients of replicated volumes, against a Ceph that runs without Argosy."""

@@ -1,0 +1,61 @@
+"""One Ceph in a network namespace of its own, and machines that are ports with separate folders."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import shutil
+import subprocess
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from cli.demo.lab.network import in_network
+from kernel.replicated import Stored
+from runners.ceph.clients.volumes import CephVolumes
+
+from ..standalone_ceph import StandaloneCeph, install
+
+
+@pytest.fixture(scope="module")
+def ceph(tmp_path_factory: pytest.TempPathFactory) -> Iterator[StandaloneCeph]:
+    """The tests of a module run in its namespace."""
+    if os.geteuid():
+        pytest.skip("mounts need root")
+    install()
+    folder = tmp_path_factory.mktemp("ceph")
+    cluster = StandaloneCeph(folder)
+    apart = ["unshare", "--net", "sh", "-c", "ip link set lo up && echo && cat"]
+    with subprocess.Popen(apart, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        assert holder.stdout.readline()
+        try:
+            with in_network(Path(f"/proc/{holder.pid}")):
+                cluster.start()
+                yield cluster
+        finally:
+            cluster.stop()
+            shutil.rmtree(folder / "osd", ignore_errors=True)
+
+
+@pytest.fixture
+def machine(ceph: StandaloneCeph, tmp_path: Path) -> Iterator[Callable[[str], CephVolumes]]:
+    """Starts a host process's port on the machine with this name."""
+    ports: list[CephVolumes] = []
+
+    def start(name: str) -> CephVolumes:
+        ports.append(CephVolumes(tmp_path / name / "mounts, odd", tmp_path / name / "run"))
+        ports[-1].configure(ceph.connection)
+        return ports[-1]
+
+    yield start
+    for port in reversed(ports):
+        for attachment in port.attachments():
+            port.detach(attachment.volume, force=True)
+            port.fence([attachment.client])
+        port.close()
+
+
+@pytest.fixture(params=["block", "shared"])
+def volume(request: pytest.FixtureRequest) -> Stored:
+    return Stored(f"v-{secrets.token_hex(4)}", request.param)

@@ -1,0 +1,218 @@
+"""The port for replicated volumes, with the clients that this kernel allows; test_kernel.py repeats it in another."""
+
+from __future__ import annotations
+
+import errno
+import os
+import signal
+import subprocess
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from kernel.replicated import Attachment, StorageError, StorageTimeout, Stored
+from runners.ceph import helper
+from runners.ceph.clients import block, shared
+from runners.ceph.clients.mount_table import mount_at
+from runners.ceph.clients.volumes import CephVolumes
+
+from ...waiting import wait_until
+
+pytestmark = pytest.mark.thorough
+MIB = 1 << 20
+only_block = pytest.mark.parametrize("volume", ["block"], indirect=True)
+
+
+def mounted(port: CephVolumes, volume: Stored, sync: bool = True) -> Path:
+    port.create(volume, 32 * MIB)
+    port.attach(volume)
+    return Path(port.mount(volume, sync))
+
+
+def assert_guarded(path: Path) -> None:
+    with pytest.raises(OSError, match="Too many levels"):
+        os.listdir(path)
+    assert subprocess.run(["mkdir", "-p", path], capture_output=True, check=False).returncode
+
+
+def test_a_volume_is_adopted_moved_and_deleted(machine, volume, tmp_path) -> None:
+    first, second = machine("a"), machine("b")
+    assert first.missing() == ""
+    first.create(volume, 32 * MIB)
+    client = first.attach(volume)
+    assert_guarded(Path(first.path(volume)))
+    path = Path(first.mount(volume, sync=False))
+    assert os.listdir(path) == []
+    (path / "file").write_text("not synced")
+    (tmp_path / "bound").mkdir()
+    subprocess.run(["mount", "--bind", path, tmp_path / "bound"], check=True)
+    first.close()
+
+    restarted = machine("a")
+    assert restarted.attachments() == [Attachment(volume, client, is_mounted=True)]
+    assert restarted.attach(volume) == client
+    with pytest.raises(StorageError, match="still attached"):
+        second.delete(volume)
+    restarted.detach(volume)
+    assert restarted.attachments() == []
+    assert mount_at(tmp_path / "bound") is None
+    assert_guarded(path)
+
+    assert (mounted(second, volume) / "file").read_text() == "not synced"
+    second.take_snapshot(volume, "last")
+    second.detach(volume)
+    second.delete(volume)
+    second.delete(volume)
+    with pytest.raises(StorageError, match="could not be attached"):
+        second.attach(volume)
+
+
+def test_a_fenced_machine_cannot_write_and_can_return(machine, volume) -> None:
+    old, new = machine("a"), machine("b")
+    with (mounted(old, volume) / "file").open("wb", buffering=0) as file:
+        file.write(b"before")
+        new.fence([old.attach(volume)])
+        path = mounted(new, volume)
+        with pytest.raises(OSError, match="Errno"):
+            file.write(b", too late")
+        assert old.attachments()[0].problem == "the storage has fenced its client"
+        old.detach(volume, force=True)
+        assert (path / "file").read_text() == "before"
+        (path / "file").write_text("after")
+        new.detach(volume)
+        assert (mounted(old, volume) / "file").read_text() == "after"
+        with suppress(OSError):
+            file.close()
+
+
+def test_a_volume_that_a_container_holds_is_not_called_detached(machine, volume, tmp_path, monkeypatch) -> None:
+    port = machine("a")
+    path = mounted(port, volume)
+    (tmp_path / "inside").mkdir()
+    apart = ["unshare", "--mount", "sh", "-c"]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen([*apart, "echo; cat"], **pipes) as bystander:
+        bystander.stdout.readline()
+        holding = [*apart, 'mount --bind "$0" "$1"; echo; cat', path, tmp_path / "inside"]
+        with subprocess.Popen(holding, **pipes) as container, monkeypatch.context() as patch:
+            container.stdout.readline()
+            patch.setattr(block if volume.kind == "block" else shared, "END_S", 0.5)
+            with pytest.raises(StorageError, match="still in use"):
+                port.detach(volume)
+        port.detach(volume)
+    assert port.attachments() == []
+
+
+def test_snapshots_are_read_elsewhere_and_rolled_back(machine, volume) -> None:
+    home, other = machine("a"), machine("b")
+    path, snapshot = mounted(home, volume), volume._replace(snapshot="before")
+    content = os.urandom(MIB) + bytes(MIB) + b"end"
+    (path / "table").write_bytes(content)
+    (path / "same").write_text("same")
+    os.chown(path / "table", 70, 70)
+    before = (path / "table").stat()
+    subprocess.run(["sync", "-f", path], check=True)
+    other.take_snapshot(volume, "before")
+    (path / "table").write_bytes(os.urandom(len(content)))
+    os.utime(path / "table", ns=(before.st_atime_ns, before.st_mtime_ns))
+    (path / "new").touch()
+    other.take_snapshot(volume, "before")
+    assert [one.name for one in other.snapshots(volume)] == ["before"]
+
+    other.attach(snapshot)
+    copy = Path(other.mount(snapshot))
+    assert (copy / "table").read_bytes() == content
+    with pytest.raises(OSError, match="Read-only"):
+        (copy / "new").touch()
+    with pytest.raises(StorageError, match="@absent"):
+        home.roll_back(volume, "absent")
+    home.roll_back(volume, "before")
+    assert sorted(os.listdir(path)) == ["same", "table"]
+    assert ((path / "table").read_bytes(), (path / "table").stat().st_uid) == (content, 70)
+    assert "sync" in mount_at(path.parent).options
+    assert [one.volume for one in home.attachments()] == [volume]
+    home.delete_snapshot(volume, "before")
+    assert home.snapshots(volume) == []
+
+
+def test_a_full_volume_refuses_writes(machine, volume) -> None:
+    port = machine("a")
+    path = mounted(port, volume)
+    command = ["dd", "if=/dev/zero", f"of={path}/big", "bs=1M", "count=500"]
+    complaint = subprocess.run(command, capture_output=True, text=True, check=False).stderr
+    assert os.strerror(errno.ENOSPC if volume.kind == "block" else errno.EDQUOT) in complaint
+    assert 24 * MIB < port.usage(volume).size <= 32 * MIB
+    wait_until("it shows as full", lambda: port.usage(volume).used > 22 * MIB)
+
+
+@only_block
+def test_trimming_gives_room_back(machine, volume) -> None:
+    port = machine("a")
+    path = mounted(port, volume)
+    (path / "big").write_bytes(os.urandom(20 * MIB))
+    port.take_snapshot(volume, "full")
+    (path / "big").unlink()
+    subprocess.run(["sync", "-f", path], check=True)
+    port.trim(volume)
+    port.take_snapshot(volume, "trimmed")
+    full, trimmed = port.snapshots(volume)
+    assert trimmed.size < full.size - 10 * MIB
+
+
+@only_block
+def test_a_damaged_volume_is_never_formatted(machine, volume) -> None:
+    port = machine("a")
+    device = mount_at(mounted(port, volume).parent).source
+    with open(device, "rb"):  # keeps a loop device
+        subprocess.run(["umount", device], check=True)
+        subprocess.run(["dd", "if=/dev/zero", f"of={device}", "bs=4096", "count=1", "oflag=direct"], check=True)
+    assert port.attachments()[0].problem == "it was unmounted"
+    with pytest.raises(StorageError, match="bad superblock"):
+        mounted(port, volume)
+    assert_guarded(Path(port.path(volume)))
+
+
+def test_a_mount_that_hangs_is_forced_off(machine, volume, ceph) -> None:
+    port = machine("a")
+    path = mounted(port, volume)
+    client = port.attach(volume)
+    (path / "file").write_text("kept")
+    with ceph.frozen("osd"), ceph.frozen("mon"), ceph.frozen("mds"):
+        writer = subprocess.Popen(["sh", "-c", 'echo; echo lost >"$0"/other', path], stdout=subprocess.PIPE)
+        writer.stdout.readline()
+        assert port.attachments() == [Attachment(volume, client, is_mounted=True)]
+        assert writer.poll() is None
+        port.detach(volume, force=True)
+        assert port.attachments() == []
+        assert_guarded(path)
+    port.fence([client])
+    writer.communicate()
+    assert (mounted(port, volume) / "file").read_text() == "kept"
+
+
+def test_a_helper_that_hangs_is_replaced(ceph, monkeypatch) -> None:
+    connected = helper.Helper()
+    connected.configure(ceph.connection)
+    try:
+        connected.mon({"prefix": "fsid"}, 60)
+        connected._process._child.send_signal(signal.SIGSTOP)
+        with pytest.raises(StorageTimeout):
+            connected.mon({"prefix": "fsid"}, 0.1)
+        monkeypatch.setattr(helper, "HUNG_S", 0)
+        assert ceph.connection.fsid.encode() in connected.mon({"prefix": "fsid"}, 60)
+    finally:
+        connected.close()
+
+
+def test_mistakes_are_refused(machine, ceph) -> None:
+    port = machine("a")
+    with pytest.raises(StorageError, match="not a valid name"):
+        port.create(Stored("../other", "shared"), MIB)
+    with pytest.raises(StorageError, match="not the address of one client"):
+        port.fence(["10.77.0.1:0/0"])
+    port.configure(replace(ceph.connection, user="nobody"))
+    with pytest.raises(StorageError, match="cannot connect to the storage at") as refusal:
+        port.create(Stored("new"), MIB)
+    assert ceph.connection.key not in str(refusal.value)
