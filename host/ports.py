@@ -11,6 +11,7 @@ from actors.ports import Ports
 from fleet.ingress.address import Address
 from runners.backup.port import HostBackups
 from runners.boot import SLOTS
+from runners.ceph.lazy import LazyVolumes
 from runners.ceph.servers.port import HostStorageServers
 from runners.containers.port import Containers
 from runners.figures.port import HostMeter
@@ -63,6 +64,7 @@ class HostPorts:
         self._containers = Containers(config.engine, loop, folder, machine, membership.cluster, prefix=prefix)
         self._volumes = MachineVolumes(self._containers.engine, loop)
         self._backups = HostBackups(folder, config.engine)
+        self._replicated = LazyVolumes(folder / "mounts")
         self._storage_servers = HostStorageServers(folder)
         self._files = ShippedFiles(root_of(folder), self._processes.boot_id)
         self._events = SqliteArchive(folder / "events" / "events.db", machine)
@@ -91,6 +93,7 @@ class HostPorts:
             keyring=keyring,
             volumes=self._volumes,
             backups=self._backups,
+            replicated=self._replicated.port,
             storage_servers=self._storage_servers,
             files=self._files,
             meter=self._meter,
@@ -110,6 +113,7 @@ class HostPorts:
     def close(self) -> None:
         """Close the ports after the actors have stopped; units keep running."""
         self._volumes.close()
+        self._replicated.close()
         self._storage_servers.close()
         self._files.close()
         self._meter.close()
