@@ -446,6 +446,9 @@ class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
     application: str = ""  # whose restore it is a part of
     is_held: bool = False  # it stops no unit until that restore lets it proceed,
     is_staged: bool = False  # although its data has arrived
+    stored: str = ""  # the name in the replicated storage of the volume that a restore in place reads or writes
+    #: that restore takes the volume's own data from one kind of storage to the other
+    conversion: Literal["", "replicate", "localize"] = ""
 
 
 # -- machines ---------------------------------------------------------------------------------------

@@ -170,6 +170,17 @@ class Volumes(Protocol):
     def interrupt(self, volume: str) -> None:
         """At once: end the streams of a volume, and make a :meth:`fetch` fail."""
 
+    def copy_to(self, volume: str, operation: str, mount: str, is_live: bool = False) -> None:
+        """Make a replicated volume's folder equal to the staged data, or without ``operation`` to the volume.
+
+        ``is_live``: units still write to that.
+        """
+        raise VolumeError(f"volume {volume} cannot be replicated on this machine")
+
+    def copy_from(self, volume: str, operation: str, mount: str, is_live: bool = False) -> None:
+        """Stage the files in a replicated volume's folder; if ``is_live``, only as a start for the next call."""
+        raise VolumeError(f"volume {volume} cannot be localized on this machine")
+
     def switch(self, volume: str, operation: str, replaces: bool) -> None:
         """Exchange the data of a volume for the staged data."""
 

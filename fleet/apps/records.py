@@ -143,6 +143,9 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     fetch_on: dict[str, str] = {}
     #: the parts that an unfinished rollback has left to this release; they return, too, if it fails
     inherited: tuple[str, ...] = ()
+    #: the replicated volumes that still need a snapshot, and since when nothing else is waited for
+    snapshots: tuple[str, ...] = ()
+    snapshots_due: float = 0.0
 
 
 class Checkout(Record, frozen=True, omit_defaults=True):

@@ -38,6 +38,8 @@ from .records import (
 EDITS_MAX, EDIT_CHARS_MAX = 30, 256 * 1024
 #: Seconds after which a release fails whose images have not arrived.
 FETCH_S = 1800.0
+#: Seconds after which a release fails whose volumes have no snapshots.
+SNAPSHOT_S = 300.0
 #: Automatic restarts after which a unit has failed: an updated one, and a new one, which may be waiting for others.
 RESTARTS_MAX, FIRST_RESTARTS_MAX = 5, 10
 #: The most seconds that a unit gets to recover once a service is healthy that it has not waited for.
@@ -125,17 +127,23 @@ def begin(
     waits: dict[str, tuple[str, ...]],
     fetch_on: dict[str, str],
     rolling_back: Collection[str] = (),
+    snapshots: tuple[str, ...] = (),
 ) -> AppRecord:
     """The record of an application whose next release is to be deployed.
 
     It takes over from a release that is being rolled back, and from the rollouts of the parts ``rolling_back``.
+    ``snapshots``: the volumes of which one is taken before any unit changes.
     """
     record, inherited = record or AppRecord(()), set(rolling_back)
     if record.deployment is not None:
         inherited.update(_unreturned(record.deployment.progress))
         record = _ended(record, release.began)
     deployment = Deployment(
-        Phase.FETCHING, waits, fetch_on=fetch_on, inherited=tuple(sorted(inherited & release.changes.keys()))
+        Phase.FETCHING,
+        waits,
+        fetch_on=fetch_on,
+        inherited=tuple(sorted(inherited & release.changes.keys())),
+        snapshots=snapshots,
     )
     return replace(record, releases=(*record.releases, release), deployment=deployment)
 
@@ -231,8 +239,17 @@ class _Turn:
             raise _Failure(min(waiting), f"it has no machine with its image after {FETCH_S:g} s")
         if waiting or self._edits:
             return self._step()
+        if self._deployment.snapshots:
+            return self._await_snapshots()
         self._deployment = replace(self._deployment, phase=Phase.ROLLING)
         return self._roll()
+
+    def _await_snapshots(self) -> Step:
+        self._deployment = replace(self._deployment, snapshots_due=self._deployment.snapshots_due or self._now)
+        if self._now - self._deployment.snapshots_due <= SNAPSHOT_S:
+            return self._step()
+        why = f"no snapshot of {self._deployment.snapshots[0]} was taken within {SNAPSHOT_S:g} s"
+        return Step(fail(self._record, f"{why}; see 'argosy storage status', or deploy with --no-snapshot"))
 
     def _roll(self) -> Step:
         """Advance each part whose turn it is; the release is live when all are done."""

@@ -1,6 +1,6 @@
 """Snapshots of replicated volumes: their names, their record, and how long they are kept.  Pure.
 
-A name says why and when a snapshot was taken.  So the storage alone knows all about them, and the record only mirrors it.
+A name says why and when a snapshot was taken, so the record only mirrors what the storage knows.
 """
 
 from __future__ import annotations

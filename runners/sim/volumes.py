@@ -9,7 +9,10 @@ from typing import TypeVar
 from kernel.backups import Repository, Snapshot
 from kernel.findings import Finding, Findings, Question
 from kernel.ports import Room, VolumeError, Volumes
+from kernel.replicated import Stored
 from kernel.sim import SimMachine
+
+from .replicated import SimStorage
 
 T = TypeVar("T")
 #: Bytes of one piece of a stream, and seconds of one step.
@@ -31,10 +34,12 @@ class SimVolumes(Volumes):
         machine: SimMachine,
         data: dict[str, bytes],
         repositories: dict[str, list[tuple[Snapshot, bytes]]] | None = None,
+        storage: SimStorage | None = None,
     ) -> None:
         """``data``: by volume; ``repositories``: by address.  Both outlive the host."""
         self._machine = machine
         self._data = data
+        self._storage = storage or SimStorage()
         self._repositories = repositories if repositories is not None else {}
         self._streams: dict[str, _Stream] = {}
 
@@ -108,6 +113,20 @@ class SimVolumes(Volumes):
         if self._data.get(source, b"").hex() != stamp:
             raise VolumeError(f"volume {source} was changed meanwhile")
         self._data[f"{operation}:{volume}:new"] = self._data[source]
+
+    def copy_to(self, volume: str, operation: str, mount: str, is_live: bool = False) -> None:
+        data = self._data[f"{operation}:{volume}:new" if operation else volume]
+        if not self._storage.write(self._machine.name, self._mounted(mount), data):
+            raise VolumeError("rsync: Input/output error")
+
+    def copy_from(self, volume: str, operation: str, mount: str, is_live: bool = False) -> None:
+        self._data[f"{operation}:{volume}:new"] = self._storage.volumes[self._mounted(mount).name].data
+
+    def _mounted(self, path: str) -> Stored:
+        for stored, client in self._storage.clients.get(self._machine.name, {}).items():
+            if stored.label in path.split("/") and client.is_mounted and self._storage.answers(self._machine.name):
+                return stored
+        raise VolumeError(f"rsync: {path} cannot be opened")
 
     def fetched(self, volume: str) -> int:
         return 0

@@ -33,6 +33,7 @@ from ..containers import engine_volumes
 from ..containers.engine import Engine, EngineUnavailable, Refused
 from . import restic
 from .duplicates import copy_folder
+from .mounted import mirror
 from .paths import NoVolume, VolumeDirectory, VolumeLocator, path_of, remove_entry, size_of
 from .search import search
 from .staging import NotStaged, Staging, check_empty, copy_attributes, entries
@@ -103,12 +104,16 @@ class _Fetch:
             self.measure_at = began + 10 * (time.monotonic() - began)
         return not self.is_interrupted
 
+    def reached(self, size: int) -> bool:
+        """Whether to continue, after so many bytes."""
+        self.size = max(self.size, size)
+        return not self.is_interrupted
+
 
 class MachineVolumes:
     """Implements :class:`kernel.ports.Volumes`.  Its methods block, so ``call`` runs them in threads."""
 
     def __init__(self, engine: Engine, loop: asyncio.AbstractEventLoop, state_root: str = STATE_ROOT) -> None:
-        self._engine = engine
         self._engine = engine
         self._locator = VolumeLocator(engine, state_root)
         self._loop = loop
@@ -285,6 +290,24 @@ class MachineVolumes:
             if stamp and stamp_of(path_of(old.folder)) != stamp:
                 raise VolumeError(f"volume {source} was changed meanwhile; stop what writes to it, and try again")
             staging.seal(part)
+
+    def copy_to(self, volume: str, operation: str, mount: str, is_live: bool = False) -> None:
+        with self._fetching(volume) as fetch, self._open(volume) as directory:
+            if operation:
+                with Staging.open(directory, operation) as staging, staging.ready() as folder:
+                    mirror(path_of(folder), mount, fetch.reached)
+                return
+            if not is_live:
+                self._locator.check_unused(volume)
+            mirror(path_of(directory.folder), mount, fetch.reached, is_live)
+
+    def copy_from(self, volume: str, operation: str, mount: str, is_live: bool = False) -> None:
+        with self._fetching(volume) as fetch, self._staging(volume, operation) as staging:
+            if not staging.is_complete:
+                part = staging.resume()
+                mirror(mount, f"{path_of(staging.folder)}/{part}", fetch.reached, is_live)
+                if not is_live:
+                    staging.seal(part)
 
     @contextmanager
     def _fetching(self, volume: str) -> Iterator[_Fetch]:

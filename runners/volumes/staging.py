@@ -17,7 +17,7 @@ import shutil
 import stat
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 
 from fleet.volumes.backups import STAGING_PREFIX
 from kernel.ports import VolumeError
@@ -83,6 +83,16 @@ class Staging:
                 remove_entry(name, self.folder)
         os.mkdir(_PART + attempt, 0o700, dir_fd=self.folder)
         return _PART + attempt
+
+    def resume(self) -> str:
+        """The name of a directory that keeps what earlier attempts have written."""
+        if not self._has(_PART):
+            os.mkdir(_PART, 0o700, dir_fd=self.folder)
+        return _PART
+
+    def ready(self) -> AbstractContextManager[int]:
+        """Open the complete data."""
+        return self.entry(_READY)
 
     def seal(self, part: str) -> None:
         """Mark an attempt as complete, once its data is on the disk."""

@@ -240,7 +240,7 @@ class Fleet:
     def _ports(self, machine: SimMachine) -> tuple[Ports, Identity, Callable[[BaseException], None]]:
         processes = SimProcesses(machine, machine.place)
         slots = self.slots_of(machine) if self.slots_of is not None else None
-        volumes = SimVolumes(machine, self.data.setdefault(machine.name, {}), self.repositories)
+        volumes = SimVolumes(machine, self.data.setdefault(machine.name, {}), self.repositories, self.storage)
         containers = SimContainers(machine, machine.place) if self.has_engines else None
         ports = Ports(
             machine, machine, machine.disk, machine.net, processes, containers, slots, machine.keyring, volumes
