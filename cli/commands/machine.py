@@ -81,6 +81,8 @@ def machine_drain(session: ClientSession, name: str, deadline: str, reason: str,
     As many instances of a template leave at once as its MaxUnavailable= allows; global units go last.  A unit
     that can run nowhere else stays until the deadline; when only such units are left, the command names them
     and ends, and the machine goes on draining.
+
+    On a machine with replicated storage, the command also waits until all copies are current.
     """
     try:
         seconds = syntax.duration(deadline)

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from fleet.records import ORDERS, VOLUMES, Drain, key_of
 from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements
+from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import movable
 from kernel.errors import BadRequest, Failed
@@ -81,6 +82,10 @@ async def _wait_until_empty(call: Call, machine: str, revision: int, deadline: f
 def is_occupied(fleet: FleetMirror, machine: str) -> bool:
     """Whether units or their volumes have yet to leave a machine."""
     return fleet.has_units(machine) or bool(_moving(fleet, machine))
+
+
+def _left(fleet: FleetMirror, machine: str) -> set[str]:
+    return fleet.units_on(machine) - STORAGE_UNITS.keys()
 
 
 def _moving(fleet: FleetMirror, machine: str) -> list[str]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import uuid
 from functools import partial
 
 from msgspec import Struct
@@ -99,7 +98,7 @@ def _rows(cluster: StorageCluster, known: StorageStatus) -> list[MemberRow]:
 async def enable(call: Call, args: EnableArguments) -> StorageReport:
     """Make a new storage or add machines to it, and wait until their servers run."""
     item, draw = await _begin(call), call.host.ports.rng.token
-    cluster = cluster_of(item) or StorageCluster(str(uuid.UUID(draw()[:32], version=4)))
+    cluster = cluster_of(item) or StorageCluster(_fsid(draw()))
     if cluster.is_external:
         raise Failed("this cluster uses a Ceph of yours; 'argosy storage disable' ends that")
     devices = _new_members(call, cluster, args)
@@ -178,7 +177,7 @@ def _external(args: ConnectArguments) -> tuple[StorageCluster, str]:
     if args.size < membership.GIB:
         raise BadRequest("--size: at least 1G")
     monitors = tuple(match[1] + (match[2] or f":{MONITOR_PORT}") for match in found if match)
-    cluster = StorageCluster(str(uuid.UUID(int=0)), Phase.READY, user, args.pool, args.file_system)
+    cluster = StorageCluster(_fsid("0" * 32), Phase.READY, user, args.pool, args.file_system)
     return replace(cluster, external_monitors=monitors, external_room=args.size), args.value.strip().decode()
 
 
@@ -211,6 +210,10 @@ async def check_removal(call: Call, machine: str) -> None:
         refusal = f"the monitors do not answer ({error})"
     if refusal:
         raise Failed(f"the replicated storage needs {member.name}: {refusal}; see 'argosy storage status'")
+
+
+def _fsid(digits: str) -> str:
+    return "-".join((digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:32]))
 
 
 def _members(call: Call) -> Members:

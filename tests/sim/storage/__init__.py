@@ -1,0 +1,1 @@
+"""Replicated storage in the simulator."""
