@@ -31,6 +31,7 @@ class DeployArguments(FilesArguments, frozen=True):
     is_named: bool = True
     search: Search | None = None
     checkout: Checkout | None = None
+    no_snapshot: bool = False
 
     def named_application(self) -> str:
         """The application in the arguments."""
