@@ -74,7 +74,8 @@ debian-demo:
 debian-test:
 	@deploy/debian-packages haproxy prometheus etcd-server etcd-client iproute2 docker.io busybox-static iptables \
 		systemd dbus curl openssl pebble e2fsprogs mount procps chromium restic wireguard-tools wireguard-go openssh-client \
-		squashfs-tools cryptsetup-bin fdisk dosfstools mtools nftables conntrack kmod gcc libc6-dev musl-tools $(if $(CI),,|| true)
+		squashfs-tools cryptsetup-bin fdisk dosfstools mtools nftables conntrack kmod gcc libc6-dev musl-tools \
+		ceph-mon ceph-osd ceph-mds ceph-common ceph-fuse qemu-block-extra qemu-system-common qemu-utils rsync $(if $(CI),,|| true)
 
 debian-qemu: debian-test
 	@test "$$(id -u)" = 0 || { echo "the network of the machines needs root: sudo make $(MAKECMDGOALS)" >&2; exit 1; }

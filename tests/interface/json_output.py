@@ -30,6 +30,7 @@ from ..sim.ingress.edge import add_proxies
 from ..sim.notify.senders import add_senders
 from ..sim.shell import Shell, open_shell
 from ..sim.slots import Publisher
+from ..sim.storage.servers import SimCeph
 from .commands import walk
 
 _SERVICE = "[Service]\nExecStart=/bin/serve {}\n"
@@ -117,6 +118,11 @@ machine show m1
 network enable
 network status
 network check
+storage enable
+storage status
+storage disable
+storage connect --monitor 127.0.0.1 --key-file ceph.key --pool p --size 1G
+storage disable
 service list
 image push web:1 --input image.tar
 image list
@@ -216,6 +222,7 @@ def _cluster() -> Iterator[tuple[Shell, Path]]:
             (folder / path).write_text(content)
         own = pki.make("own", "own.test", days=(-20_000, 90))  # valid by the simulator's clock, too
         (folder / "own.pem").write_bytes(own.pem + own.key_pem)
+        (folder / "ceph.key").write_text("A" * 40)
         add_proxies(shell.fleet, patch)
         add_issuers(shell.fleet, patch)
         add_senders(shell.fleet)
@@ -231,13 +238,14 @@ def _cluster() -> Iterator[tuple[Shell, Path]]:
 
 
 def _equip(shell: Shell, folder: Path) -> None:
-    """Give the machines slots for releases and a network, and the first one a certificate authority."""
+    """Give the machines slots for releases, a network and storage, and the first one a certificate authority."""
     Publisher(shell.fleet, folder)
-    shell.fleet.add_networks()
+    SimCeph(shell.fleet)
     shell.fleet.images_of = lambda machine: SimImages(machine, Disk(folder / machine.name / "images"), SimEngine())
     for machine in shell.fleet.machines:
         (folder / machine.name / "slots").mkdir(parents=True)
         machine.crash()
+        machine.offset, machine.rate = 0.0, 1.0
         machine.start()
     shell.world.run(3)
     authority, key = ca.make_authority("cluster")

@@ -9,12 +9,22 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
-from brain.commands import Operation
-from brain.store import Item
+from brain.commands import Compare, Operation
+from brain.store import Item, prefix_end
 from fleet.network.records import CONFIG as NETWORK_CONFIG
-from fleet.records import SECRETS, UNITS, key_of
+from fleet.records import SECRETS, UNITS, key_of, name_in
 from fleet.storage import judgement, membership
-from fleet.storage.cluster import CLIENT_KEY, CLUSTER, COPIES, FAILURE, MONITOR_PORT, SERVER_SEED, Phase, StorageCluster
+from fleet.storage.cluster import (
+    CLIENT_KEY,
+    CLUSTER,
+    COPIES,
+    FAILURE,
+    MONITOR_PORT,
+    SERVER_SEED,
+    VOLUME_RECORDS,
+    Phase,
+    StorageCluster,
+)
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.storage.server_keys import derive_key
 from fleet.storage.server_port import StorageServers
@@ -194,8 +204,17 @@ async def disable(call: Call, args: DisableArguments) -> StorageReport:
         await check_removal(call, machine)
         await _store(call, item, replace(membership.with_phase(cluster, [machine], Phase.REMOVING), failure=""), [])
     else:
-        await _store(call, item, replace(membership.dissolve(cluster), failure=""), [])
+        await _store(call, item, replace(membership.dissolve(cluster), failure=""), [], await _holds_no_volume(call))
     return await _settled(call, args.within)
+
+
+async def _holds_no_volume(call: Call) -> Compare:
+    """The condition that the storage is still empty; raises :class:`Failed` if it is not now."""
+    end = prefix_end(VOLUME_RECORDS)
+    if keys := await call.read(lambda store: [key for key, _ in store.range(VOLUME_RECORDS, end, 0, 1)]):
+        remedy = "'argosy volume list' shows all volumes, and 'argosy volume localize' takes one out"
+        raise Failed(f"the storage still holds the volume {name_in(VOLUME_RECORDS, keys[0])}; {remedy}")
+    return commands.compare_range(VOLUME_RECORDS, end, "version", "=", 0)
 
 
 async def check_removal(call: Call, machine: str) -> None:
@@ -242,9 +261,12 @@ async def _secret(call: Call, name: str, value: str) -> Operation:
     return commands.put(key_of(SECRETS, name), stored)
 
 
-async def _store(call: Call, item: Item | None, cluster: StorageCluster, more: list[Operation]) -> None:
+async def _store(
+    call: Call, item: Item | None, cluster: StorageCluster, more: list[Operation], *guards: Compare
+) -> None:
     guard = commands.modified_at(CLUSTER, item.mod if item is not None else 0)
-    if not await call.transaction([guard], [commands.put(CLUSTER, cluster.dump()), commands.delete(FAILURE), *more]):
+    steps = [commands.put(CLUSTER, cluster.dump()), commands.delete(FAILURE), *more]
+    if not await call.transaction([guard, *guards], steps):
         raise Failed("the storage has changed meanwhile, so nothing was done; try again")
 
 

@@ -175,7 +175,7 @@ def test_system_updates_always_leave_two_current_copies(world: World, tmp_path: 
     """With five voters and two slots, the lock alone would let two members reboot."""
     site = Site(world, 5, slots=tmp_path)
     site.ask("storage.enable", machines=THREE)
-    site.ceph.repair_s = 20.0
+    site.ceph.repair_s = 12.0
     site.ask("lock.set-max", max=2)
     site.ask("release.policy", policy={"commit_after": 2.0})
     site.publisher.publish("2.0", 1)
