@@ -8,6 +8,7 @@ import msgspec
 
 from actors.operator.access import Forbidden
 from actors.operator.command import Command
+from actors.operator.commands.operations import Operations
 from actors.operator.verbs import app, cluster, deploy, lock, machine, trouble, unit
 from fleet.events.rows import EventRow
 from fleet.troubles.trouble import Subject, Trouble, Troubles, id_of
@@ -24,6 +25,7 @@ VERBS = frozenset(
     for verb in (
         app.LIST,
         cluster.EVENTS,
+        cluster.OPERATIONS,
         cluster.STATUS,
         deploy.ROLLOUTS,
         lock.STATUS,
@@ -77,6 +79,9 @@ class PublicViews:
         elif verb == cluster.EVENTS.name and error is None:
             found = msgspec.convert(value, dict[str, object])
             value = {**found, "rows": without_quotes(msgspec.convert(found["rows"], list[EventRow]))}
+        elif verb == cluster.OPERATIONS.name and error is None:  # the other kinds may name sites, or quote programs
+            rollouts = [one for one in msgspec.convert(value, Operations).operations if one.kind == "rollout"]
+            value = Operations(rollouts, len(rollouts))
         reply = page_calls.result(value) if error is None else page_calls.failure(error)
         self._answers.pop(key, None)
         self._answers[key] = self._now(), reply

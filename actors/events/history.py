@@ -19,6 +19,7 @@ from fleet.apps.records import APPS, AppRecord, owner_of
 from fleet.deploy.restart import RESTARTS, RestartRecord
 from fleet.events import machines, operations, units
 from fleet.events.rows import COMMAND, EventRow, Level, Note, template_of
+from fleet.ingress import certificates
 from fleet.operations import SOURCES
 from fleet.records import ALIVE, AUDIT, MACHINES, STATES, UNITS, AuditEntry, MachineRecord, UnitRecord, key_of
 from kernel._aliases import keep_old_names
@@ -183,7 +184,8 @@ _KINDS: dict[bytes, tuple[Callable[[bytes], Any], Callable[..., Descriptions]]] 
     APPS: (AppRecord.load, operations.of_app),
     records.VOLUME_OPERATIONS: (records.VolumeOperation.load, operations.of_volume),
 }
-_OTHER_OPERATIONS = tuple(prefix for prefix in SOURCES if prefix not in _KINDS)
+#: Certificate orders have no events: a host's open port shows those, and must not name sites.
+_OTHER_OPERATIONS = tuple(prefix for prefix in SOURCES if prefix not in _KINDS and prefix != certificates.ORDERS)
 
 
 keep_old_names(globals())

@@ -34,6 +34,7 @@ VIEWS = frozenset(
         app.STATUS,
         certificate.LIST,
         cluster.EVENTS,
+        cluster.OPERATIONS,
         cluster.STATUS,
         deploy.ROLLOUTS,
         deploy.VERSIONS,

@@ -6,13 +6,19 @@ import json
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from msgspec import to_builtins
 
+from actors.operator.verbs.cluster import OPERATIONS
+from actors.replica.messages import Propose
+from brain import commands
 from fleet.ingress.certificates import ORDERS, OrderRecord
-from fleet.operations import SOURCES
+from fleet.operations import SOURCES, Operation
 from fleet.records import UPDATES, VOLUME_OPERATIONS, UpdateStatus, VolumeOperation, VolumePhase
+from gateway.public_views import PublicViews
 
 from ..files.site import until
 from ..shell import Shell, open_shell
@@ -100,3 +106,16 @@ def update(state: str) -> bytes:
 def test_a_cancellation_is_offered_only_while_it_works(prefix: bytes, value: bytes, expected: object) -> None:
     found = SOURCES[prefix]("name", value)
     assert (found and (found.subject, found.phase, found.deadline, found.cancel)) == expected
+
+
+def test_the_open_port_learns_no_name_of_a_site(shell: Shell) -> None:
+    order = commands.put(ORDERS + b"hidden.example", OrderRecord("", "").dump())
+    shell.fleet.machines[0].host.raft.ask(Propose(order), block=False)
+    shell.world.run(2)
+    assert "hidden.example" not in shell.ok("events")
+
+    rows = [Operation("certificate-order", "hidden.example", "waiting"), Operation("rollout", "web.service", "rolling")]
+    control = SimpleNamespace(ask_back=lambda _, then: then({"operations": to_builtins(rows), "total": 2}, None))
+    replies: list[object] = []
+    PublicViews(control, lambda: 0.0).get(OPERATIONS(), replies.append)
+    assert "web.service" in str(replies) and "hidden.example" not in str(replies)
