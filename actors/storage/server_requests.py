@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from brain.store import Store
-from fleet.network.plan import bridge_address
+from fleet.network.ranges import bridge_address
 from fleet.network.records import SUBNETS, SubnetRecord
 from fleet.records import MachineRecord, key_of
 from fleet.storage.cluster import Member, Phase, StorageCluster

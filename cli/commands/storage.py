@@ -121,4 +121,5 @@ def _shown(report: dict[str, Any]) -> Answer:
         | {key: format_size(row[key]) for key in ("size", "used")}
         for row in report["machines"]
     ]
-    return Answer(report, *lines, *(["", Table(rows, _COLUMNS)] if rows else []), warnings=warnings)
+    table: list[str | Table] = ["", Table(rows, _COLUMNS)] if rows else []
+    return Answer(report, *lines, *table, warnings=warnings)
