@@ -145,6 +145,7 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     withdraws: bool = False  # it leaves the traffic, but runs on until the units after it have stopped
     writes: tuple[str, ...] = ()  # the storage that it may be started with; see ``fleet/volumes/writes.py``
     is_done: bool = False  # this run of a job has completed, perhaps on another machine or before a reboot
+    mounts: tuple[str, ...] = ()  # those of its volumes that are replicated
 
     def __post_init__(self) -> None:
         """Placements of units with the same file share its text in memory."""
@@ -483,6 +484,7 @@ class MachineRecord(Record, frozen=True):
     manages_network: bool = False  # its host may change its network, and so take part in the private one
     reads_compact: bool = False  # its version reads the compact format of snapshots
     shuts_down: bool = False  # from the beginning of an orderly shutdown until its host is back
+    cannot_mount: str | None = None  # why it cannot mount replicated volumes; None: its version does not know them
 
 
 class AliveRecord(Record, frozen=True):

@@ -42,7 +42,7 @@ _OPEN = {
         "X-Argosy": """
             DumpCommand DumpOf
             Application Service Port WithdrawDelay Update Cpu Memory MaxPerMachine MaxUnavailable Spread Placement
-            OnPartition LostAfter Reschedule MovableVolumes OnVolumeLoss
+            OnPartition LostAfter Reschedule MovableVolumes OnVolumeLoss VolumeStorage
             WithVolumes File FileVersion SecretVersion HealthInterval HealthTimeout
             HealthRetries HealthStartPeriod Reachable StartAfter StartRequires RestartWith""",
     }.items()
@@ -60,6 +60,7 @@ _NAMING = (
     *RELATIONS,
     *SERVICE_RELATIONS,
     *"Unit MachineOf Secret Network VolumeName NetworkName ContainerName WithVolumes MovableVolumes".split(),
+    "VolumeStorage",
 )
 #: What an operator's own lines must not have.  The name of an instance may contain a colon, which would turn
 #: ``Volume=/etc%i/a`` into a path of the machine, and ``Port=a%i`` into a fixed port.
@@ -199,6 +200,7 @@ def _named(spec: UnitSpec, inner: ContainerSpec) -> Iterator[tuple[str, str]]:
             yield "the volume {}, which it would change,", source
     yield from (("the volume {} in WithVolumes=", name) for name in spec.with_volumes)
     yield from (("the volume {} in MovableVolumes=", name) for name in spec.movable_volumes)
+    yield from (("the volume {} in VolumeStorage=", one.volume) for one in spec.volume_storage)
     if spec.on_volume_loss == "start-empty":
         yield from (("the volume {}, which OnVolumeLoss= would give up,", name) for name in spec.movable_volumes)
     if spec.dump_command and (dumped := dumped_volume(spec)):

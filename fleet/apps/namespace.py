@@ -118,6 +118,8 @@ class Namespace:
             return _WORD.sub(lambda word: self._unit(word[0]), value)
         if section == "X-Argosy" and key in ("WithVolumes", "SharedVolumes", "MovableVolumes"):
             return _WORD.sub(lambda word: self.volume(word[0]), value)
+        if section == "X-Argosy" and key == "VolumeStorage":
+            return _WORD.sub(lambda word: self.volume(word[0]), value, count=1)
         if section == "X-Argosy" and key == "Secret":
             return self._secret(value)
         if section not in companions.SECTIONS:

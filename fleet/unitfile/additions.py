@@ -16,7 +16,7 @@ SINCE_0_4: frozenset[str] = frozenset(
     """
     RestartWith StartAfter StartRequires
     DumpCommand DumpOf
-    MovableVolumes OnVolumeLoss
+    MovableVolumes OnVolumeLoss VolumeStorage
     """.split()
 )
 #: The sections that it reads.

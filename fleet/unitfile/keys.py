@@ -11,7 +11,7 @@ from .. import unit_identity
 from ..deploy import rollout
 from ..scheduling import constraints
 from ..scheduling.dependencies import RELATIONS, SERVICE_RELATIONS
-from . import command_lines, conditions, files, ignored, names, quoting, routes, secrets, syntax, values
+from . import command_lines, conditions, files, ignored, names, quoting, routes, secrets, syntax, values, volume_storage
 from .draft import Draft
 from .quoting import Backslash
 from .spec import DIRECTORY_ROOTS, UnitSpec
@@ -522,6 +522,7 @@ KEYS: dict[str, dict[str, Handler]] = {
         "SharedVolumes": _words("shared_volumes"),
         "DumpCommand": lambda draft, value: setattr(draft.spec, "dump_command", tuple(draft.words(value))),
         "DumpOf": _text("dump_of"),
+        "VolumeStorage": _list("volume_storage", lambda draft, value: [volume_storage.parse(draft.words(value))]),
         "WithVolumes": _words("with_volumes"),
     },
 }

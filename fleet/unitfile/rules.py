@@ -71,7 +71,7 @@ def _finish_type(draft: Draft[UnitSpec], given: Collection[str]) -> Problems:
         spec.type = "simple"  # there is no console whose messages could be mixed up
     if spec.type == "dbus":
         spec.type = "exec"
-    if spec.type == "simple" and (spec.secrets or spec.files):
+    if spec.type == "simple" and (spec.secrets or spec.files or spec.volume_storage):
         spec.type = "exec"  # its start may wait for them, and TimeoutStartSec= ends that
     if spec.notify_access == "none" and (spec.notifies or spec.watchdog_sec):
         spec.notify_access = "main"
@@ -191,4 +191,18 @@ def _finish_volumes(spec: UnitSpec, given: Collection[str]) -> Problems:
     problems = [("SharedVolumes", f"{name!r} is not a volume of this unit: {known}") for name in missing]
     unmounted = sorted(set(spec.movable_volumes).difference(of_images.mounts(spec).values()))[: syntax.PROBLEMS_MAX]
     problems += [("MovableVolumes", f"{name!r} is in no Volume=NAME:PATH of this unit") for name in unmounted]
-    return problems
+    return problems + _finish_storage(spec, set(own), known)[: syntax.PROBLEMS_MAX]
+
+
+def _finish_storage(spec: UnitSpec, own: set[str], known: str) -> Problems:
+    """Of several lines of VolumeStorage= for one volume, the last counts."""
+    spec.volume_storage = list({one.volume: one for one in spec.volume_storage}.values())
+    problems, bound = [], set(spec.volumes)
+    for one in spec.volume_storage:
+        if one.volume not in own:
+            problems.append(f"{one.volume!r} is not a volume of this unit: {known[:500]}")
+        elif one.kind == "block" and one.volume not in bound:
+            problems.append(f"{one.volume} is used on several machines (Global=, SharedVolumes=): make it shared")
+        elif one.kind != "local" and spec.has_dynamic_user:
+            problems.append("excludes DynamicUser=: the files need the same owner on every machine")
+    return [("VolumeStorage", problem) for problem in problems]

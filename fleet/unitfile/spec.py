@@ -16,6 +16,7 @@ from ..unit_identity import KeyRight
 from . import legacy, names, syntax, variables
 from .files import ShippedFile
 from .secrets import Secret
+from .volume_storage import VolumeStorage
 
 
 @dataclass(frozen=True, slots=True)
@@ -264,6 +265,8 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     #: what prints a dump for a backup, and the path at which the unit sees the volume that this replaces
     dump_command: tuple[str, ...] = ()
     dump_of: str = ""
+    #: how its volumes are stored if they are new
+    volume_storage: list[VolumeStorage] = msgspec.field(default_factory=list)
 
     def renamed(self, name: names.UnitName) -> UnitSpec:
         """The spec of another unit with the same file.  Both share their lists: neither may be changed."""

@@ -13,6 +13,7 @@ from contextlib import contextmanager
 
 from ..container.section import named_volumes
 from ..records import VolumeCopy, VolumeOperation, VolumePhase
+from ..storage.volumes import ReplicatedVolume
 from ..unitfile import names
 from ..unitfile.spec import DIRECTORY_ROOTS, UnitSpec
 from . import old_copies
@@ -35,10 +36,20 @@ def check_name(volume: str) -> None:
 
 def used(spec: UnitSpec) -> list[str]:
     """The named volumes and state directories of a unit, including shared ones."""
+    return list(dict.fromkeys([*mounted(spec), *spec.with_volumes]))
+
+
+def mounted(spec: UnitSpec) -> list[str]:
+    """As :func:`used`, without those that the unit only runs beside."""
     found = [f"{STATE_ROOT}/{name}" for name in spec.directories.get("state", ())]
     if spec.container is not None:
         found += named_volumes(spec.container)
-    return list(dict.fromkeys([*found, *spec.with_volumes]))
+    return list(dict.fromkeys(found))
+
+
+def asked_for(spec: UnitSpec) -> list[str]:
+    """The volumes that a unit's file wants replicated."""
+    return [one.volume for one in spec.volume_storage if one.kind != "local"]
 
 
 def contains(outer: str, inner: str) -> bool:
@@ -56,6 +67,27 @@ class Volumes:
         self._operations_on: dict[str, list[VolumeOperation]] = {}  # by machine
         self._all_operations: list[VolumeOperation] = []
         self._outdated: dict[tuple[str, str], str] = {}  # by volume and machine: the old copy that still has its name
+        #: the active replicated volumes
+        self.replicated: dict[str, ReplicatedVolume] = {}
+
+    def set_replicated(self, volume: str, record: ReplicatedVolume | None) -> None:
+        """Set the record of a replicated volume, or remove it (None)."""
+        if record is not None and record.is_active:
+            self.replicated[volume] = record
+        else:
+            self.replicated.pop(volume, None)
+
+    def kind(self, volume: str) -> str:
+        """``block``, ``shared`` or ``local``."""
+        record = self.replicated.get(volume)
+        return record.kind if record is not None else "local"
+
+    def mounts(self, spec: UnitSpec) -> tuple[str, ...]:
+        """The replicated volumes that a unit needs mounted.  A global unit has local ones, unless it asks."""
+        if not self.replicated or not (spec.volumes or spec.volume_storage):
+            return ()
+        own = {*spec.volumes, *asked_for(spec)}
+        return tuple([volume for volume in mounted(spec) if volume in own and volume in self.replicated])
 
     def copies(self, volume: str) -> dict[str, VolumeCopy]:
         """A volume's copies by machine; callers must not modify the result."""
@@ -73,7 +105,10 @@ class Volumes:
         """Whether a unit without data in a volume has to use a machine's copy of it."""
         copies = self.copies(volume)
         is_new = not self.home(volume, spec.name.full)
-        return is_new and list(copies) == [machine] and not _is_of_instances(spec, volume, copies)
+        return is_new and list(copies) == [machine] and self._must_join(spec, volume, copies)
+
+    def _must_join(self, spec: UnitSpec, volume: str, copies: dict[str, VolumeCopy]) -> bool:
+        return volume in self.replicated or not _is_of_instances(spec, volume, copies)
 
     def set(self, volume: str, machine: str, copy: VolumeCopy | None) -> set[str]:
         """Set a machine's copy of a volume, or remove it (None); returns the units that have data in it."""
@@ -112,7 +147,7 @@ class Volumes:
         """Give a unit's volumes a home on a machine of this name, unless they have one; returns the changed copies."""
         unit, bound = spec.name.full, {}
         for volume in spec.volumes:
-            if not self.home(volume, unit):
+            if not self.home(volume, unit) and self.kind(volume) != "shared":
                 bound[volume] = (self.copies(volume).get(machine) or VolumeCopy(name, ())).with_unit(unit)
                 self.set(volume, machine, bound[volume])
         return bound
@@ -166,10 +201,14 @@ class Volumes:
 
     def refusal(self, spec: UnitSpec, machine: str) -> str:
         """Why a unit may not run on a machine: its data is elsewhere, or is being written; empty if it may."""
+        if why := self._replicated_refusal(spec):
+            return why
         for volume in spec.volumes:
+            if self.kind(volume) == "shared":
+                continue
             copies = self.copies(volume)
             home = self.home(volume, spec.name.full)
-            if copies and (home or not _is_of_instances(spec, volume, copies)):
+            if copies and (home or self._must_join(spec, volume, copies)):
                 homes = {home: copies[home]} if home else copies
                 if machine not in homes:
                     there = sorted(copy.machine for copy in homes.values())[:_NAMED_MAX]
@@ -178,9 +217,19 @@ class Volumes:
                 return f"its volume {volume} {why}"
         return ""
 
+    def _replicated_refusal(self, spec: UnitSpec) -> str:
+        for volume in self.mounts(spec):
+            if self.replicated[volume].held_by:
+                return f"its volume {volume} is being restored or converted"
+            if self.kind(volume) == "block" and volume not in spec.volumes:
+                return f"its volume {volume} is a block volume, which only one machine can mount"
+        return ""
+
     def departure(self, spec: UnitSpec, machine: str) -> str:
         """Which of a unit's volumes on a machine is being moved or restored; empty if none is."""
         for volume in spec.volumes:
+            if self.kind(volume) == "block" and self.home(volume, spec.name.full) not in ("", machine):
+                return f"its volume {volume} has moved"
             if self.home(volume, spec.name.full) == machine and (why := self._busy(volume, machine)):
                 return f"its volume {volume} {why}"
         return ""

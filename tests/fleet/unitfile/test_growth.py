@@ -157,7 +157,14 @@ def test_the_keys_with_lists_are_found(list_keys: ListKeys) -> None:
     grown = set().union(*list_keys.values())
     lists = {f".{name}" for name, kind in UnitSpec.__annotations__.items() if str(kind).startswith(("list", "dict"))}
     versions = {".file_versions", ".secret_versions"}  # only the command line writes their forms
-    assert lists - grown == {".directory_modes", ".native", ".shared_volumes", ".movable_volumes", *versions}
+    assert lists - grown == {
+        ".directory_modes",
+        ".native",
+        ".shared_volumes",
+        ".movable_volumes",
+        ".volume_storage",
+        *versions,
+    }
     assert {".container.publish", ".container.environment", ".container.secrets", ".calendars"} <= grown
 
 

@@ -1,0 +1,56 @@
+"""Messages of the actor that mounts replicated volumes on a machine."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+#: The actor's path.
+MOUNTER = "mounter"
+#: Seconds to wait for its answer.
+HOLD_S = 120.0
+
+
+@dataclass(frozen=True, slots=True)
+class Hold:
+    """Ask: mount a volume, or a snapshot of it, and keep it until :class:`Release`.  Answer: the folder with its data.
+
+    An active block volume is mounted only at its home.  Holds end with the host process; a snapshot then stays for a
+    minute, in which it can be held again.  Units give no holder: their placements keep their volumes.
+    """
+
+    volume: str
+    holder: str = ""
+    snapshot: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Release:
+    """Ask or tell: end a hold.  Unless others use the volume, it is written out and unmounted before the answer."""
+
+    volume: str
+    holder: str
+    snapshot: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeUsers:
+    """Published: by replicated volume, the units that are placed on this machine with it, or are still ending."""
+
+    units: Mapping[str, tuple[str, ...]]
+    is_complete: bool  # otherwise units may run whose volumes are not known
+
+
+@dataclass(frozen=True, slots=True)
+class MountAbility:
+    """Published: why this machine cannot mount replicated volumes; empty if it can."""
+
+    problem: str
+
+
+@dataclass(frozen=True, slots=True)
+class MountBroke:
+    """Ask a unit's manager to end its run at once, and to begin another.  Answer: whether it could."""
+
+    volume: str
+    problem: str

@@ -1,0 +1,116 @@
+"""The records of replicated volumes, and the budget of room.  Pure.
+
+The record alone makes a volume replicated, so no change of a unit file can swap its data for an empty volume.  A block
+volume also has a :class:`~fleet.records.VolumeCopy` on one machine, its *home*: only that machine may mount it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Collection, Iterable
+from enum import StrEnum
+
+from kernel.replicated import Kind, Stored
+
+from ..records import Record
+from ..sizes import format_size
+from .cluster import STORAGE, StorageCluster
+from .snapshots import Snapshots
+
+#: :class:`ReplicatedVolume`, by the name that units use.
+REPLICATED = STORAGE + b"volumes/"
+#: :class:`Clients` and :class:`VolumeUsage`, by the name in the storage.
+CLIENTS, USAGE = STORAGE + b"clients/", STORAGE + b"usage/"
+
+DEFAULT_SIZE = 1024**3
+REPLICATED_MAX = 1_000
+_STEM_CHARS_MAX = 70
+
+
+class VolumeState(StrEnum):
+    """Units use only an active volume; in the other states its name stands for a local one."""
+
+    PENDING = "pending"  # an operation is filling it
+    ACTIVE = "active"
+    DELETING = "deleting"
+
+
+class ReplicatedVolume(Record, frozen=True):
+    """A volume in the replicated storage."""
+
+    name: str  # in the storage; never used again
+    kind: Kind = "block"
+    size: int = DEFAULT_SIZE
+    sync: bool = True  # every write waits for its copies
+    state: VolumeState = VolumeState.ACTIVE
+    held_by: str = ""  # the operation for which no unit may use it
+
+    @property
+    def stored(self) -> Stored:
+        """The volume as the port takes it."""
+        return Stored(self.name, self.kind)
+
+    @property
+    def is_active(self) -> bool:
+        """Whether units have their data in it."""
+        return self.state is VolumeState.ACTIVE
+
+
+class Client(Record, frozen=True):
+    """A client of the storage that may be able to write to a volume."""
+
+    machine: str  # its id; empty once that machine has abandoned it
+    address: str
+
+
+class Clients(Record, frozen=True):
+    """The clients of a volume that are neither detached nor fenced.
+
+    The record exists from the first mount on.  Until then, the storage may not have the volume.
+    """
+
+    entries: tuple[Client, ...] = ()
+
+
+class VolumeUsage(Record, frozen=True):
+    """The bytes of a volume, as ``df`` last showed them."""
+
+    size: int
+    used: int
+
+
+def new_volume(volume: str, unique: str, kind: Kind = "block", size: int = 0, sync: bool = True) -> ReplicatedVolume:
+    """The record of a new volume; ``unique`` must differ from that of every earlier volume of this name."""
+    stem = re.sub(r"[^A-Za-z0-9_.-]+", "-", volume).lstrip("_.-")[:_STEM_CHARS_MAX]
+    suffix = hashlib.sha256(f"{volume}\0{unique}".encode()).hexdigest()[:10]
+    return ReplicatedVolume(f"{stem}-{suffix}", kind, size or DEFAULT_SIZE, sync)
+
+
+def free_room(cluster: StorageCluster, volumes: Iterable[ReplicatedVolume], snapshots: Iterable[Snapshots]) -> int:
+    """The bytes that are promised to no volume and no snapshot."""
+    return max(0, cluster.room - sum(one.size for one in volumes) - sum(one.size for one in snapshots))
+
+
+def creation_refusal(
+    cluster: StorageCluster | None,
+    volumes: Collection[ReplicatedVolume],
+    snapshots: Iterable[Snapshots],
+    new: Collection[ReplicatedVolume],
+) -> str:
+    """Why new volumes cannot be added to those that exist; empty if they can."""
+    if cluster is None:
+        return "replicated storage is not enabled; see 'argosy storage enable'"
+    if not cluster.is_ready:
+        return "replicated storage is not ready; see 'argosy storage status'"
+    if not cluster.file_system and any(one.kind == "shared" for one in new):
+        return "the connected Ceph has no file system for shared volumes"
+    if len(volumes) + len(new) > REPLICATED_MAX:
+        return f"replicated_max: a cluster has at most {REPLICATED_MAX} replicated volumes"
+    needed, free = sum(one.size for one in new), free_room(cluster, volumes, snapshots)
+    if needed > free:
+        return (
+            f"{format_size(needed)} of replicated storage are needed, and {format_size(free)} of "
+            f"{format_size(cluster.room)} are free; choose a smaller size, or delete a volume"
+        )
+    return ""
