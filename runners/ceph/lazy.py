@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import threading
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
@@ -11,12 +12,16 @@ from kernel.replicated import Connection, Replicated
 if TYPE_CHECKING:
     from .clients.volumes import CephVolumes
 
+#: Not in the data directory: whoever deletes that must not delete every copy of the volumes with it.
+MOUNTS = Path("/run/argosy-mounts")
+
 
 class LazyVolumes:
     """Stands for :class:`runners.ceph.clients.volumes.CephVolumes`."""
 
     def __init__(self, folder: Path) -> None:
-        self._folder = folder
+        """``folder``, of the data directory, only tells the hosts of one machine apart."""
+        self._folder = MOUNTS / hashlib.sha256(bytes(folder.resolve())).hexdigest()[:12]
         self._lock = threading.Lock()
         self._volumes: CephVolumes | None = None
 

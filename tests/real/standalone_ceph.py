@@ -15,6 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from kernel.replicated import Connection
+from runners.ceph.clients.fences import Fences
 from runners.ceph.helper import Helper
 
 from ..waiting import wait_until
@@ -72,6 +73,7 @@ mds_tick_interval = 1
 [osd]
 public_addr = {address}
 cluster_addr = {address}
+crush_location = "root=default host=only"
 [mds]
 public_addr = {address}
 """
@@ -99,7 +101,7 @@ class StandaloneCeph:
         self.connection = Connection(fsid, monitors, "argosy", self._keys["client.argosy"], "volumes", "shared")
         self.admin = Helper()
 
-    def start(self) -> None:
+    def start(self, lost_clients: Sequence[str] = ()) -> None:
         """Create the cluster unless its folder has one, and wait until it serves."""
         if self._is_new:
             self._create_monitor()
@@ -108,6 +110,7 @@ class StandaloneCeph:
         if self._is_new:
             self._create_pools()
         else:
+            Fences(self.admin).add(lost_clients)
             self.command("mds fail", role_or_gid="a")
         self._start("osd", "0")
         self._start("mds", "a")

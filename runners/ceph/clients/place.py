@@ -27,6 +27,7 @@ class ClientRecord(msgspec.Struct):
     pid: int = 0  # of a FUSE client,
     started: str = ""  # and its start time
     was_mounted: bool = False
+    sync: bool = True
 
 
 @cache
@@ -36,17 +37,14 @@ def boot_id() -> str:
 
 
 class Place:
-    """``mount/data`` has the files, and ``source`` is the client's own mount.
+    """``mount/data`` has the files; ``runtime`` lasts as long as the client, and ``source`` is its own mount."""
 
-    What holds the key, or must be written while the disk is full, is in the directory ``runtime``.
-    """
-
-    def __init__(self, folder: Path, runtime: Path) -> None:
+    def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.runtime = runtime
+        self.runtime = folder / "client"
         self.mount = folder / "mount"
         self.data = self.mount / "data"
-        self.source = runtime / "source"
+        self.source = self.runtime / "source"
         self.programs = Programs()
         #: held while the attachment changes
         self.lock = threading.RLock()
@@ -61,8 +59,7 @@ class Place:
 
     def save(self, record: ClientRecord) -> None:
         """Replace the record."""
-        for folder in (self.runtime.parent, self.runtime):
-            folder.mkdir(0o700, parents=True, exist_ok=True)
+        self.runtime.mkdir(0o700, exist_ok=True)
         write_atomically(self.runtime / "client.json", msgspec.json.encode(record))
 
     def guard(self) -> None:

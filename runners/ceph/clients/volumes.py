@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import hashlib
 import re
 import secrets
 import shutil
@@ -54,10 +53,9 @@ _RSYNC = ("rsync", "-aHAXS", "--numeric-ids", "--delete-before", "--checksum", "
 class CephVolumes(Replicated):
     """Implements :class:`kernel.replicated.Replicated`."""
 
-    def __init__(self, folder: Path, runtime: Path | None = None) -> None:
-        """``folder`` gets the mount points, and ``runtime`` what need not outlast a boot."""
+    def __init__(self, folder: Path) -> None:
+        """``folder`` gets the mount points and the clients' keys; it need not outlast a boot."""
         self._folder = folder.resolve()
-        self._runtime = runtime or Path("/run/argosy-mounts", hashlib.sha256(bytes(self._folder)).hexdigest()[:16])
         self._helper = Helper()
         self._fences = Fences(self._helper)
         self._places: dict[str, Place] = {}
@@ -83,7 +81,11 @@ class CephVolumes(Replicated):
         self._helper.configure(connection)
 
     def path(self, volume: Stored) -> str:
-        return str(self._place(volume).data)
+        place = self._place(volume)
+        with suppress(OSError):  # ``attach`` reports it
+            if not place.folder.exists() and not volume.snapshot:
+                place.guard()
+        return str(place.data)
 
     def missing(self) -> str:
         return requirements.missing()
@@ -98,7 +100,7 @@ class CephVolumes(Replicated):
                 raise StorageError("it is a snapshot", errno.EINVAL)
             self._helper.do(volume.kind, "delete", volume.name, timeout_s=10 * PROGRAM_S)
             self._detach(place, force=True)
-            shutil.rmtree(place.folder, ignore_errors=True)
+            self._forget(place)
 
     def grow(self, volume: Stored, size: int) -> None:
         with self._changing(volume, "enlarged") as place:
@@ -125,6 +127,9 @@ class CephVolumes(Replicated):
                 record.address = _CLIENTS[volume.kind, record.in_kernel](self._helper, place, record).connect()
                 place.save(record)
             except (StorageError, OSError):
+                with suppress(StorageError):  # nobody can fence it, so let it close its session
+                    if volume.kind == "shared" and mount_at(place.source):
+                        self._detach(place, force=False)
                 self._detach(place, force=True)
                 raise
             return record.address
@@ -133,7 +138,7 @@ class CephVolumes(Replicated):
         with self._changing(volume, "mounted") as place:
             client = self._working(place)
             client.mount(sync)
-            client.record.was_mounted = True
+            client.record.was_mounted, client.record.sync = True, sync
             place.save(client.record)
             return str(place.data)
 
@@ -143,10 +148,10 @@ class CephVolumes(Replicated):
         with self._changing(volume, "detached") as place:
             self._detach(place, force)
             if volume.snapshot:
-                shutil.rmtree(place.folder, ignore_errors=True)
+                self._forget(place)
 
     def attachments(self) -> list[Attachment]:
-        places = [Place(self._folder / one.name, one) for one in sorted(self._runtime.glob("*"))]
+        places = [place for place in map(Place, sorted(self._folder.glob("*"))) if place.load()]
         fenced = self._fences.fenced() if places else frozenset()
         clients = [client for client in map(self._client, places) if client and client.record.address]
         mounts = mount_table()
@@ -186,13 +191,12 @@ class CephVolumes(Replicated):
         snapshot = volume._replace(snapshot=_checked(name))
         with self._changing(volume, "rolled back") as place, self._reading(snapshot) as source:
             target, client = self._mounted(place), self._working(place)
-            was_sync = "sync" in mount_table()[str(place.mount)].options
             client.mount(sync=False)
             try:
                 place.programs.run(*_RSYNC, f"{source}/", f"{target}/", timeout_s=LONG_S)
                 place.programs.run("sync", "--file-system", target, timeout_s=10 * PROGRAM_S)
             finally:
-                client.mount(was_sync)
+                client.mount(client.record.sync)
 
     @contextmanager
     def _reading(self, snapshot: Stored) -> Iterator[str]:
@@ -218,14 +222,17 @@ class CephVolumes(Replicated):
             place.programs.run("sync", "--file-system", place.mount)
         place.unmount(place.mount, force)
         if client:
-            with suppress(OSError):  # a full disk must not keep the volume here
-                place.drop_copies()
+            place.drop_copies()
             client.disconnect(force)
         place.unmount(place.source, force)
         place.drop_source()
         shutil.rmtree(place.runtime, ignore_errors=True)
         if force:  # what hangs now belongs to the old client
             place.programs = Programs()
+
+    def _forget(self, place: Place) -> None:
+        shutil.rmtree(place.folder, ignore_errors=True)
+        self._places.pop(place.folder.name, None)
 
     def _client(self, place: Place) -> Client | None:
         record = place.load()
@@ -248,7 +255,7 @@ class CephVolumes(Replicated):
         _checked(volume.name)
         if volume.snapshot:
             _checked(volume.snapshot)
-        return self._places.setdefault(volume.label, Place(self._folder / volume.label, self._runtime / volume.label))
+        return self._places.setdefault(volume.label, Place(self._folder / volume.label))
 
     @contextmanager
     def _about(self, volume: Stored, action: str) -> Iterator[Place]:

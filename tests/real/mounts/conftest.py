@@ -44,7 +44,7 @@ def machine(ceph: StandaloneCeph, tmp_path: Path) -> Iterator[Callable[[str], Ce
     ports: list[CephVolumes] = []
 
     def start(name: str) -> CephVolumes:
-        ports.append(CephVolumes(tmp_path / name / "mounts, odd", tmp_path / name / "run"))
+        ports.append(CephVolumes(tmp_path / name))
         ports[-1].configure(ceph.connection)
         return ports[-1]
 

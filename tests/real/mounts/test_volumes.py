@@ -40,14 +40,15 @@ def assert_guarded(path: Path) -> None:
 def test_a_volume_is_adopted_moved_and_deleted(machine, volume, tmp_path) -> None:
     first, second = machine("a"), machine("b")
     assert first.missing() == ""
+    assert_guarded(Path(first.path(volume)))
     first.create(volume, 32 * MIB)
     client = first.attach(volume)
     assert_guarded(Path(first.path(volume)))
     path = Path(first.mount(volume, sync=False))
     assert os.listdir(path) == []
     (path / "file").write_text("not synced")
-    (tmp_path / "bound").mkdir()
-    subprocess.run(["mount", "--bind", path, tmp_path / "bound"], check=True)
+    (tmp_path / "bound here").mkdir()
+    subprocess.run(["mount", "--bind", path, tmp_path / "bound here"], check=True)
     first.close()
 
     restarted = machine("a")
@@ -57,7 +58,7 @@ def test_a_volume_is_adopted_moved_and_deleted(machine, volume, tmp_path) -> Non
         second.delete(volume)
     restarted.detach(volume)
     assert restarted.attachments() == []
-    assert mount_at(tmp_path / "bound") is None
+    assert mount_at(tmp_path / "bound here") is None
     assert_guarded(path)
 
     assert (mounted(second, volume) / "file").read_text() == "not synced"
