@@ -10,8 +10,6 @@ from ..records import Record
 STORAGE = b"/_argosy/storage/"
 #: :class:`StorageCluster`; it exists from ``storage enable`` or ``storage connect`` until ``storage disable``.
 CLUSTER = STORAGE + b"cluster"
-#: The records of replicated volumes; the storage cannot be disabled while there is one.
-VOLUME_RECORDS = STORAGE + b"volumes/"
 #: Text: why the last ``storage enable`` was rolled back, once its record is gone.
 FAILURE = STORAGE + b"failure"
 #: Secrets: the key of the clients' user, and the seed from which the members derive all keys.

@@ -14,21 +14,12 @@ from brain.store import Item, prefix_end
 from fleet.network.records import CONFIG as NETWORK_CONFIG
 from fleet.records import SECRETS, UNITS, key_of, name_in
 from fleet.storage import judgement, membership
-from fleet.storage.cluster import (
-    CLIENT_KEY,
-    CLUSTER,
-    COPIES,
-    FAILURE,
-    MONITOR_PORT,
-    SERVER_SEED,
-    VOLUME_RECORDS,
-    Phase,
-    StorageCluster,
-)
+from fleet.storage.cluster import CLIENT_KEY, CLUSTER, COPIES, FAILURE, MONITOR_PORT, SERVER_SEED, Phase, StorageCluster
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.storage.server_keys import derive_key
 from fleet.storage.server_port import StorageServers
 from fleet.storage.status import STATUS, Health, MemberStatus, StorageStatus
+from fleet.storage.volumes import REPLICATED
 from fleet.version import REPLICATES_STORAGE
 from kernel.errors import BadRequest, Failed
 from transport.handshake import AGENT
@@ -210,11 +201,11 @@ async def disable(call: Call, args: DisableArguments) -> StorageReport:
 
 async def _holds_no_volume(call: Call) -> Compare:
     """The condition that the storage is still empty; raises :class:`Failed` if it is not now."""
-    end = prefix_end(VOLUME_RECORDS)
-    if keys := await call.read(lambda store: [key for key, _ in store.range(VOLUME_RECORDS, end, 0, 1)]):
+    end = prefix_end(REPLICATED)
+    if keys := await call.read(lambda store: [key for key, _ in store.range(REPLICATED, end, 0, 1)]):
         remedy = "'argosy volume list' shows all volumes, and 'argosy volume localize' takes one out"
-        raise Failed(f"the storage still holds the volume {name_in(VOLUME_RECORDS, keys[0])}; {remedy}")
-    return commands.compare_range(VOLUME_RECORDS, end, "version", "=", 0)
+        raise Failed(f"the storage still holds the volume {name_in(REPLICATED, keys[0])}; {remedy}")
+    return commands.compare_range(REPLICATED, end, "version", "=", 0)
 
 
 async def check_removal(call: Call, machine: str) -> None:

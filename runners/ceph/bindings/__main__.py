@@ -46,7 +46,7 @@ class Server:
     def __init__(self, user: str, options: dict[str, str], pool: str, file_system: str) -> None:
         cluster = rados.Rados(rados_id=user, conf=options)
         cluster.connect()
-        if cluster.get_fsid() != options["fsid"]:
+        if options["fsid"].strip("0-") and cluster.get_fsid() != options["fsid"]:  # all zeros: not known yet
             raise OSError(errno.EINVAL, f"the monitors belong to the cluster {cluster.get_fsid()}")
         self._subjects = {
             "commands": Commands(cluster),

@@ -10,6 +10,8 @@ import pytest
 
 from actors.agent.rights import uses_secret
 from actors.operator.command import Command
+from actors.replica.messages import Propose
+from brain import commands
 from fleet.scheduling.stop_order import stop_order
 from fleet.storage import membership
 from fleet.storage.cluster import SERVER_SEED
@@ -17,6 +19,7 @@ from fleet.storage.daemons import ROLE_KEY, STORAGE_UNITS, Daemon
 from fleet.storage.membership import GIB
 from fleet.storage.server_port import Fitness
 from fleet.storage.status import Health, StorageStatus
+from fleet.storage.volumes import REPLICATED, new_volume
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
 
@@ -86,6 +89,15 @@ def test_storage_is_enabled_and_leaves_nothing_when_it_is_disabled(site: Site) -
     assert site.ask("secret.list") == []
     assert site.ask("storage.disable")["state"] == "disabled"
     site.wait(lambda: not site.leftovers())
+
+
+def test_a_storage_that_holds_a_volume_is_not_disabled(site: Site) -> None:
+    record = commands.put(REPLICATED + b"rows", new_volume("rows", "1").dump())
+    written = site.fleet.leader().host.raft.ask(Propose(record), block=False)
+    site.wait(lambda: written.done)
+    with pytest.raises(ArgosyError, match="still holds the volume rows"):
+        site.ask("storage.disable")
+    assert site.ask("storage.status")["state"] == "healthy"
 
 
 def test_all_obstacles_are_named_before_anything_changes(world: World) -> None:
