@@ -409,6 +409,14 @@ class VolumePhase(StrEnum):
         return self in (VolumePhase.DONE, VolumePhase.FAILED)
 
 
+class StorageChoice(Record, frozen=True):
+    """The settings of a volume that is to be replicated."""
+
+    kind: Literal["block", "shared"] = "block"
+    size: int = 0  # 0: the cluster chooses one, and raises it as the volume fills
+    sync: bool = True
+
+
 class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
     """A move, restore or import; see ``fleet/volumes/operations.py``.  Machines by id, times in seconds since 1970."""
 
@@ -447,9 +455,10 @@ class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
     application: str = ""  # whose restore it is a part of
     is_held: bool = False  # it stops no unit until that restore lets it proceed,
     is_staged: bool = False  # although its data has arrived
-    stored: str = ""  # the name in the replicated storage of the volume that a restore in place reads or writes
-    #: that restore takes the volume's own data from one kind of storage to the other
+    stored: str = ""  # the name in the replicated storage of the volume that it reads or writes
+    #: a restore in place that takes the volume's own data from one kind of storage to the other
     conversion: Literal["", "replicate", "localize"] = ""
+    creates: StorageChoice | None = None  # the replicated volume is new
 
 
 # -- machines ---------------------------------------------------------------------------------------

@@ -43,6 +43,11 @@ class _Mount(msgspec.Struct):
     type: str = ""
     source: str = ""
     target: str = ""
+    extension: object = msgspec.field(default=None, name=EXTENSION)
+
+
+class _Volume(msgspec.Struct):
+    extension: object = msgspec.field(default=None, name=EXTENSION)
 
 
 class _Service(msgspec.Struct):
@@ -60,6 +65,7 @@ class _Document(msgspec.Struct):
 
     name: str = ""
     services: dict[str, _Service] = {}
+    volumes: dict[str, _Volume] = {}
     secrets: dict[str, _Content] = {}
     configs: dict[str, _Content] = {}
 
@@ -106,7 +112,8 @@ def read_compose(
     known, active = listed.decode().split(), _active_profiles(config)
     if unknown := [profile for profile in profiles if profile not in (*known, "*")]:
         raise ProjectError(f"{file}: it has no profile {unknown[0]!r}; its profiles are: {', '.join(known) or 'none'}")
-    services, variables = _left_out(program, config, written)
+    document, variables = _left_out(program, config, written)
+    services = document.services
     mounts = [(key, mount) for key, service in services.items() for mount in service.volumes]
     source = Source(
         str(file),
@@ -123,6 +130,8 @@ def read_compose(
         sorted({*known} - active),
         [*warnings, *(_unread_overrides(file) if len(named) == 1 else ())],
         is_upgraded,
+        {key: one.extension for key, one in document.volumes.items() if one.extension is not None},
+        {(key, one.target): one.extension for key, one in mounts if one.extension is not None},
     )
     project = translate(source, name, _text(origin.resolve()) if origin else "")
     return replace(
@@ -159,15 +168,15 @@ def _active_profiles(config: bytes) -> set[str]:
     return {profile for service in services.values() for profile in service.get("profiles", ())}
 
 
-def _left_out(program: _Program, config: bytes, written: bytes) -> tuple[dict[str, _Service], dict[str, str]]:
-    """What Compose's JSON lacks: the services as they are written, and the variables of secrets and configs.
+def _left_out(program: _Program, config: bytes, written: bytes) -> tuple[_Document, dict[str, str]]:
+    """What Compose's JSON lacks: the project as it is written, and the variables of secrets and configs.
 
-    Its YAML has the extensions of services.  It gives a variable without a value the one from the environment or
+    Its YAML has the extensions.  It gives a variable without a value the one from the environment or
     ``.env``.
     """
     document = program.decode(config)
     names = {one.environment for one in (*document.secrets.values(), *document.configs.values())} - {""}
-    as_written = program.decode(written, is_yaml=True).services
+    as_written = program.decode(written, is_yaml=True)
     if not names:
         return as_written, {}
     services = msgspec.json.encode({"values": {"image": "none", "environment": sorted(names)}}).decode()

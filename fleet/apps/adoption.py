@@ -19,6 +19,7 @@ from ..scheduling.placement import Placements, lasting_refusal
 from ..unitfile.spec import UnitSpec
 from .data_search import Copy, Search
 from .project import scoped
+from .replication import Replication
 from .storage import Use, groups, mounts, uses
 
 #: The most machines that one message names.
@@ -48,6 +49,7 @@ class Adoption:
     notes: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     refusals: list[str] = field(default_factory=list)
+    replication: Replication = field(default_factory=Replication)
 
 
 class _Candidate(NamedTuple):
@@ -105,6 +107,8 @@ class Adopter:
 
     def decide(self, specs: Sequence[UnitSpec], wanted: Sequence[Use], live: Sequence[UnitSpec] = ()) -> Adoption:
         """Choose a machine for each group of units that shares storage."""
+        volumes = self._state.volumes
+        wanted = [use for use in wanted if volumes.kind(use.source) == "local" or volumes.copies(use.source)]
         by_unit: dict[str, list[Use]] = {}
         for use in wanted:
             by_unit.setdefault(use.unit, []).append(use)

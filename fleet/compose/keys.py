@@ -72,7 +72,7 @@ IGNORED: _Table = {
 }
 #: Keys that cannot work, each with the reason and the remedy.
 REFUSED: _Table = {
-    model.Model: {"models": _NO_MODELS, model.EXTENSION: "it belongs in a service"},
+    model.Model: {"models": _NO_MODELS, model.EXTENSION: "it belongs in a service or a volume"},
     model.Service: {
         "env_file": _UNRESOLVED,
         "external_links": "containers of one engine have no names in the cluster; share an external network",
@@ -108,7 +108,9 @@ def check(document: object, report: Report) -> None:
         elif key in IGNORED.get(owner, ()):
             if is_set:
                 report.note((*path, key), f"has no effect: {IGNORED[owner][key]}")
-        elif key not in SILENT.get(owner, ()) and (not key.startswith("x-") or owner is model.Extension):
+        elif key not in SILENT.get(owner, ()) and (
+            not key.startswith("x-") or owner in (model.Extension, model.VolumeExtension)
+        ):
             report.refuse((*path, key), f"is unknown to this version of Argosy{syntax.nearest(key, known(owner))}")
 
 

@@ -184,6 +184,14 @@ class TmpfsOptions(Struct):
     mode: int | str | None = None  # a text is octal
 
 
+class VolumeExtension(Struct, frozen=True):
+    """``x-argosy`` in a volume, or in the mount of a folder that becomes one."""
+
+    storage: str = ""
+    size: str | int = ""
+    sync: bool | None = None
+
+
 class Mount(Struct):
     """An entry of a service's ``volumes``."""
 
@@ -194,6 +202,7 @@ class Mount(Struct):
     bind: BindOptions | None = None
     volume: VolumeOptions = field(default_factory=VolumeOptions)
     tmpfs: TmpfsOptions = field(default_factory=TmpfsOptions)
+    extension: VolumeExtension | None = field(default=None, name=EXTENSION)
 
 
 class Service(Struct):
@@ -292,6 +301,7 @@ class Volume(Struct):
     driver_opts: dict[str, str] = {}
     external: bool = False
     labels: dict[str, str] = {}
+    extension: VolumeExtension | None = field(default=None, name=EXTENSION)
 
 
 class Content(Struct):

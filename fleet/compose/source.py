@@ -11,8 +11,8 @@ import msgspec
 
 from ..apps.project import ProjectError
 from . import keys
-from .model import EXTENSION, Model
-from .report import Report
+from .model import EXTENSION, Model, VolumeExtension
+from .report import Place, Report
 
 #: The most services of a project.
 SERVICES_MAX = 500
@@ -72,6 +72,9 @@ class Source:
     warnings: Sequence[str] = ()
     #: whether all machines can read the keys of ``additions.SINCE_0_4``
     is_upgraded: bool = True
+    #: ``x-argosy`` by volume, and by service and target of a mount
+    volume_extensions: Mapping[str, object] = field(default_factory=dict)
+    mount_extensions: Mapping[tuple[str, str], object] = field(default_factory=dict)
 
 
 def unescaped(output: bytes) -> bytes:
@@ -87,6 +90,14 @@ def read(source: Source, report: Report) -> Model:
         for name in services.keys() & source.extensions.keys():
             services[name][EXTENSION] = source.extensions[name]
         document["services"] = services
+        document["volumes"] = volumes = msgspec.convert(document.get("volumes") or {}, dict[str, dict[str, object]])
+        for name, volume in volumes.items():
+            _extend(volume, source.volume_extensions.get(name), ("volumes", name), report)
+        for name, service in services.items():
+            service["volumes"] = mounts = msgspec.convert(service.get("volumes") or [], list[dict[str, object]])
+            for mount in mounts:
+                extension = source.mount_extensions.get((name, str(mount.get("target"))))
+                _extend(mount, extension, ("services", name, "volumes"), report)
         keys.check(document, report)
         for name, service in services.items():
             _check_types(name, service, report)
@@ -100,6 +111,14 @@ def read(source: Source, report: Report) -> Model:
     if len(model.services) > SERVICES_MAX:
         raise ProjectError(f"{source.file}: services_max: a project has at most {SERVICES_MAX} services")
     return model
+
+
+def _extend(entry: dict[str, object], extension: object, place: Place, report: Report) -> None:
+    """Give a volume or a mount its ``x-argosy``, and check the types in it."""
+    try:
+        msgspec.convert(entry.setdefault(EXTENSION, extension), VolumeExtension | None, strict=False)
+    except msgspec.ValidationError:
+        report.refuse((*place, EXTENSION), "expected keys like 'storage: shared', 'size: 10G' and 'sync: false'")
 
 
 def _check_types(name: str, service: dict[str, object], report: Report) -> None:

@@ -15,10 +15,11 @@ from msgspec.structs import replace
 
 from ..apps.data_search import Search
 from ..apps.project import Import, scoped
+from ..unitfile.volume_storage import KINDS
 from ..volumes import of_images
 from . import contents, folders
 from .context import Context, Unit, is_within, slug
-from .model import BindOptions, Mount, Volume
+from .model import EXTENSION, BindOptions, Mount, Volume, VolumeExtension
 from .passwords import Passwords
 from .source import Kind
 
@@ -54,7 +55,12 @@ class Storage:
         self._users: dict[str, set[str]] = {}  # by local path
         self._data: set[str] = set()  # the local paths that become volumes
         self._writers = Counter[str]()  # by path of the machine
+        #: by the key of a volume, or by local path
+        self._extensions = {key: one.extension for key, one in context.model.volumes.items() if one.extension}
         for name in context.units:
+            for mount in self._mounts(name):
+                if mount.extension and self._extensions.setdefault(mount.source, mount.extension) != mount.extension:
+                    context.units[name].text.refuse(_ORIGIN, f"{mount.target}: its volume has another {EXTENSION}")
             self._writers.update({one.source for one in self._mounts(name) if one.type == "bind" and not one.read_only})
             for mount in (mount for mount in self._mounts(name) if mount.type == _LOCAL):
                 self._users.setdefault(mount.source, set()).add(name)
@@ -144,6 +150,8 @@ class Storage:
         for mount in self._mounts(unit.name):
             if ":" in mount.target or (mount.type == "bind" and ":" in mount.source):
                 text.refuse(_ORIGIN, f"{mount.source}:{mount.target}: a mounted path has no colon")
+            elif mount.extension and mount.source not in self._data and not (mount.type == "volume" and mount.source):
+                text.refuse(_ORIGIN, f"{mount.target}: {EXTENSION} is for named volumes, and folders that become one")
             elif mount.type == _LOCAL:
                 self._add_local(unit, mount)
             elif mount.type == "bind":
@@ -217,7 +225,7 @@ class Storage:
             elif kind is Kind.EMPTY_FOLDER:
                 for key, number in zip(("User", "Group"), self._owner(path), strict=True):
                     text.add(_ORIGIN, key, number)
-        self.needs[unit.name].volumes.add(name)
+        self._keep_in(unit, name, path)
         _add_mount(unit, f"{name}.volume", mount, [])
         became = f"{context.shown(path)} becomes the volume {name}"
         if kind is not Kind.FOLDER:
@@ -258,14 +266,36 @@ class Storage:
         volume, name = model.volumes.get(key, Volume()), self._name(unit, key, key)
         if f"{name}.volume" not in self._context.companions:
             self._write_volume(key, name, volume)
+        if key in self._extensions and (model.has_own_name(key, volume) or volume.driver_opts):
+            why = "has a name or a driver of its own; 'argosy volume replicate' converts an existing volume"
+            unit.text.refuse(_ORIGIN, f"{EXTENSION} is for the project's own volumes, and {key} {why}")
         if "/" in key:
             unit.text.note(_ORIGIN, f"the volume at {mount.target} is named {name}, so that it keeps its data")
         if volume.driver in ("", "local") and volume.driver_opts.get("type") not in ("nfs", "nfs4", "cifs"):
-            self.needs[unit.name].volumes.add(name)
+            self._keep_in(unit, name, key)
             self.needs[unit.name].external.update([name] if model.has_own_name(key, volume) else ())
         elif not mount.read_only:
             self.needs[unit.name].writes_remotely = True
         _add_mount(unit, f"{name}.volume", mount, ["nocopy" * mount.volume.nocopy])
+
+    def _keep_in(self, unit: Unit, name: str, source: str) -> None:
+        """Note that a service has data in a volume, and translate its ``x-argosy``."""
+        extension, origin = self._extensions.get(source, VolumeExtension()), f"{_ORIGIN}.{name}.{EXTENSION}"
+        kind = extension.storage or "block"
+        if kind != "shared":
+            self.needs[unit.name].volumes.add(name)
+        elif not unit.is_global:  # if it is ever local, no replica starts a copy of its own
+            unit.text.add(_ORIGIN, "X-Argosy.WithVolumes", name)
+        if extension == VolumeExtension():
+            return
+        if kind not in KINDS:
+            unit.text.refuse(origin, f"storage: {kind[:80]!r} is not one of {', '.join(KINDS)}")
+        elif self._context.source.is_upgraded:
+            options = [f"size={str(extension.size).upper().removesuffix('B')}"] * (extension.size != "")
+            options += [f"sync={'yes' if extension.sync else 'no'}"] * (extension.sync is not None)
+            unit.text.add_words(origin, "X-Argosy.VolumeStorage", [name, kind, *options])
+        elif kind != "local":
+            unit.text.refuse(origin, "needs Argosy 0.4.0 on all machines; finish the upgrade first")
 
     def _add_unnamed(self, unit: Unit, mount: Mount) -> None:
         """Each replica has its own, which does not tie it to a machine."""

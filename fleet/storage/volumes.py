@@ -45,6 +45,7 @@ class ReplicatedVolume(Record, frozen=True):
     sync: bool = True  # every write waits for its copies
     state: VolumeState = VolumeState.ACTIVE
     held_by: str = ""  # the operation for which no unit may use it
+    grows: bool = False  # by itself, as it fills
 
     @property
     def stored(self) -> Stored:

@@ -11,7 +11,9 @@ from fleet.apps import adoption, storage
 from fleet.apps.adoption import Adopter, Adoption, Survey
 from fleet.apps.data_search import Search
 from fleet.apps.records import Contents
+from fleet.apps.replication import Replicator
 from fleet.records import VOLUMES, VolumeCopy, key_of
+from fleet.storage.ledger import Ledger
 from fleet.unitfile import limits, parser
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import GUARDS_DATA, is_older
@@ -19,6 +21,7 @@ from kernel.errors import BadRequest, Failed
 from kernel.findings import Findings, Question
 
 from ...leader.inventory import placements
+from ...leader.storage_ledger import put_volume
 from ...pace import Pace
 from ..access import Forbidden
 from ..call import Call
@@ -33,7 +36,9 @@ SEARCH_S = 10.0
 PROJECTS_MAX = 4
 
 
-async def plan_data(call: Call, name: str, new: Contents, old: Contents, search: Search | None) -> Adoption:
+async def plan_data(
+    call: Call, name: str, new: Contents, old: Contents, search: Search | None, ledger: Ledger = Ledger()
+) -> Adoption:
     """What a release does to data; raises whatever prevents that.  Without ``search``, no machine is asked."""
     fleet, specs, live = call.fleet, await _specs(call, new), await _specs(call, old)
     wanted, untied, survey = adoption.new_uses(specs, live), adoption.untied_uses(specs, live), Survey({})
@@ -53,6 +58,14 @@ async def plan_data(call: Call, name: str, new: Contents, old: Contents, search:
             f"copying Compose's volume {result.copies[0].source} needs Argosy {GUARDS_DATA} on every machine; "
             f"upgrade {', '.join(older[:5])}, or start without the data with --no-adopt"
         )
+    found = {volume for answer in survey.answers.values() for volume, one in answer.found.items() if not one.is_empty}
+    unique = call.host.ports.rng.token() if ledger.cluster is not None else ""
+    result.replication = replication = Replicator(specs, ledger, state.volumes, found).decide(unique)
+    shared = {volume for volume, one in {**ledger.volumes, **replication.records}.items() if one.kind == "shared"}
+    result.homes = {volume: machine for volume, machine in result.homes.items() if volume not in shared}
+    result.notes += limits.shortened(replication.notes, MESSAGES_MAX)
+    result.warnings += replication.warnings
+    result.refusals += replication.refusals
     if result.refusals:
         raise Failed("\n".join(limits.shortened(result.refusals, MESSAGES_MAX)))
     result.warnings = limits.shortened(storage.warnings(specs, live, state.volumes) + result.warnings, MESSAGES_MAX)
@@ -60,14 +73,16 @@ async def plan_data(call: Call, name: str, new: Contents, old: Contents, search:
 
 
 def homes_transaction(call: Call, data: Adoption) -> tuple[list[Compare], list[Operation]]:
-    """What ties the units of a release to the machines with their data, before the first of them is placed."""
+    """What ties the units of a release to the machines or the storage with their data, before any is placed."""
     for copy in data.copies:
         raise Failed(f"Compose's volume {copy.source} on {copy.machine} is not copied yet; repeat 'argosy app deploy'")
     records = {
         key_of(VOLUMES, machine, volume): VolumeCopy(call.fleet.machine_name(machine), ()).dump()
         for volume, machine in data.homes.items()
     }
-    return [commands.absent(key) for key in records], [commands.put(key, value) for key, value in records.items()]
+    steps = [commands.put(key, value) for key, value in records.items()]
+    steps += [put_volume(volume, record) for volume, record in data.replication.records.items()]
+    return [commands.absent(key) for key in records], steps
 
 
 async def search_here(call: Call, args: SearchArguments) -> Findings:

@@ -40,6 +40,7 @@ from fleet.volumes.usage import Volumes
 from fleet.volumes.writes import second_writers
 from kernel.errors import BadRequest, Failed, Missing
 
+from ...leader import storage_ledger
 from ...leader.inventory import placements
 from ...pace import Pace
 from ...stored_units import StoredUnits
@@ -97,6 +98,7 @@ class _Draft:
     #: by part that gets a new file: the ids of the machines that could take it
     machines: dict[str, list[str]] = field(default_factory=dict)
     data: Adoption = field(default_factory=Adoption)
+    room: storage_ledger.StoredLedger | None = None
 
     @property
     def is_new(self) -> bool:
@@ -329,8 +331,9 @@ async def _draft(
     waits = parts.order(new, changes, seen, record is None or not record.current, {one.giver for one in changing})
     given = [unit for unit in waits if changes[unit] in (Change.CREATE, Change.UPDATE) and not is_timer(unit)]
     machines = await _qualified(call, {unit: new.parts[unit] for unit in given}, volumes)
-    data = await plan_data(call, name, new, old, search) if changes else Adoption()
-    return _Draft(name, record, revision, new, seen, changes, reservation, waits, machines, data)
+    room = await call.read(storage_ledger.read, linearizable=False)
+    data = await plan_data(call, name, new, old, search, room.ledger) if changes else Adoption()
+    return _Draft(name, record, revision, new, seen, changes, reservation, waits, machines, data, room)
 
 
 def _refuse_during_deployment(fleet: FleetMirror, name: str, record: AppRecord | None, new: Contents) -> None:
@@ -403,6 +406,7 @@ async def _begin(
         begun = replace(begun, checkout=checkout or begun.checkout)
         guards, steps = homes_transaction(call, draft.data)
         guards += [commands.modified_at(key, draft.revision)]
+        guards += draft.room.guards if draft.room is not None and draft.data.replication.records else []
         steps += [commands.put(key, begun.dump()), commands.put(release_key(name, draft.number), new.dump())]
         dropped = draft.record.kept - begun.kept if draft.record is not None else set()
         steps += [commands.delete(release_key(name, number)) for number in sorted(dropped)]

@@ -1,0 +1,56 @@
+"""Reads the ledger of the replicated storage, with the conditions under which room may be promised."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
+
+from brain import commands
+from brain.commands import Compare, Operation
+from brain.store import Item, Store, prefix_end
+from fleet.records import R, key_of, name_in
+from fleet.storage.cluster import CLUSTER, StorageCluster
+from fleet.storage.ledger import Ledger
+from fleet.storage.snapshots import SNAPSHOTS, Snapshots
+from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, ReplicatedVolume, VolumeUsage
+
+
+class StoredLedger(NamedTuple):
+    """The ledger, and the conditions that no room has been promised since."""
+
+    ledger: Ledger
+    guards: list[Compare]
+
+
+def read(store: Store) -> StoredLedger:
+    """The ledger in a store."""
+    return of_items(lambda prefix: dict(store.range(prefix, prefix_end(prefix))))
+
+
+def of_items(items: Callable[[bytes], Mapping[bytes, Item]]) -> StoredLedger:
+    """The ledger in mirrors."""
+    if (cluster := items(CLUSTER).get(CLUSTER)) is None:
+        return StoredLedger(Ledger(), [])
+
+    def records(kind: type[R], prefix: bytes) -> dict[str, R]:
+        return {name_in(prefix, key): kind.load(item.value) for key, item in items(prefix).items()}
+
+    def unchanged(prefix: bytes) -> Compare:
+        newest = max((item.mod for item in items(prefix).values()), default=0)
+        return commands.compare_range(prefix, prefix_end(prefix), "mod", "<", newest + 1)
+
+    ledger = Ledger(
+        StorageCluster.load(cluster.value),
+        records(ReplicatedVolume, REPLICATED),
+        records(Snapshots, SNAPSHOTS),
+        records(VolumeUsage, USAGE),
+        frozenset(name_in(CLIENTS, key) for key in items(CLIENTS)),
+    )
+    return StoredLedger(
+        ledger, [commands.modified_at(CLUSTER, cluster.mod), unchanged(REPLICATED), unchanged(SNAPSHOTS)]
+    )
+
+
+def put_volume(volume: str, record: ReplicatedVolume) -> Operation:
+    """Store the record of a replicated volume."""
+    return commands.put(key_of(REPLICATED, volume), record.dump())
