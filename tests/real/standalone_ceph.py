@@ -50,6 +50,7 @@ ms_async_op_threads = 1
 ms_max_backoff = 1
 mon_data_avail_crit = 0
 mon_tick_interval = 1
+mon_mgr_mkfs_grace = 1000000
 mon_memory_autotune = false
 rocksdb_cache_size = 16777216
 paxos_propose_interval = 0.05

@@ -7,14 +7,13 @@ from __future__ import annotations
 
 import secrets
 import signal
-from contextlib import suppress
 from typing import ClassVar
 
 from kernel.replicated import StorageError
 
 from .client import CONNECT_S, END_S, Client
 from .mount_table import mount_at
-from .programs import FORCED_S, SYSCALLS
+from .programs import SYSCALLS
 
 _IN_USE = "it is still in use: its client did not end"
 
@@ -61,9 +60,10 @@ class KernelShared(SharedClient):
         return self._address(self._connect_kernel(self._mount_source))
 
     def abort(self) -> None:
-        if mount_at(self.place.source):
-            with suppress(StorageError):  # it ends the requests even if the mount is busy
-                self.programs.run("umount", "-ic", "--force", self.place.source, timeout_s=FORCED_S)
+        """Requests wait for the fence.  ``umount --force`` would lose synced data.
+
+        It drops the sizes of files and closes the session, and Ceph recovers them only for a client that it evicts.
+        """
 
     def disconnect(self, force: bool) -> None:
         super().disconnect(force)

@@ -157,9 +157,9 @@ def test_trimming_gives_room_back(machine, volume) -> None:
     (path / "big").unlink()
     subprocess.run(["sync", "-f", path], check=True)
     port.trim(volume)
-    port.take_snapshot(volume, "trimmed")
-    full, trimmed = port.snapshots(volume)
-    assert trimmed.size < full.size - 10 * MIB
+    image = subprocess.check_output(["dd", f"if={mount_at(path.parent).source}", "bs=1M", "iflag=direct"])
+    assert image.count(0) > 30 * MIB
+    assert 20 * MIB <= port.snapshots(volume)[0].size <= 32 * MIB
 
 
 @only_block
