@@ -60,6 +60,8 @@ from .replica.messages import SnapshotChunk, StillMember
 from .replica.state import PeerSettings, Replica
 from .secret_keys import SecretKeys
 from .storage.keeper import StorageKeeper
+from .storage.messages import MOUNTER
+from .storage.mounter import Mounter
 from .storage.server import StorageServer
 from .storage.server_requests import SERVER
 from .update.updater import Updater
@@ -204,6 +206,8 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
         system.spawn(Ingress, identity, ports.proxy, raft, name=INGRESS, limit=LIMIT)
     if ports.storage_servers is not None:  # likewise
         system.spawn(StorageServer, identity.id, ports.storage_servers, ports.clock, raft, name=SERVER, limit=LIMIT)
+    if ports.replicated is not None:  # likewise
+        system.spawn(Mounter, identity.id, actors.desk is not None, ports.replicated, raft, name=MOUNTER, limit=LIMIT)
     if ports.images is not None:  # likewise
         is_member, router = actors.desk is not None, actors.router
         system.spawn(

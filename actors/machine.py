@@ -38,8 +38,10 @@ from .local.record import RecordWriter
 from .local.shutdown import Shutdown
 from .local.states import UnitStates
 from .local.store import StoreAccess
+from .local.volume_users import UsedVolumes
 from .ports import Ports
 from .secret_keys import Decrypt
+from .storage.messages import MountAbility
 from .store_client import StoreClient
 from .unit.messages import (
     Assign,
@@ -139,6 +141,8 @@ class Machine(StoreClient):
         self._predecessors = Predecessors(self._units, self._placements, self._states.of)
         self._pod_withdrawals = PodWithdrawals(self)
         self._shutdown = Shutdown(self, self._placements, self._units)
+        self._volumes = UsedVolumes(self.system.publish)
+        self._cannot_mount = ""
         self.show(self._lease)
 
     def on_start(self) -> None:
@@ -146,6 +150,7 @@ class Machine(StoreClient):
         self.mirror(self._places, self._on_places, self._on_place)
         self.system.subscribe(ProblemsChanged, self.actor_ref)
         self.system.subscribe(NetworkState, self.actor_ref)
+        self.system.subscribe(MountAbility, self.actor_ref, replay=True)
         self.start_task(self._lease.begin())
         if self._ports.containers is not None:
             self.start_task(self._follow_engine(self._ports.containers))
@@ -201,7 +206,14 @@ class Machine(StoreClient):
             cannot_write=problems.cannot_write,
             network=network,
             shuts_down=self._shutdown.has_begun,
+            cannot_mount=self._cannot_mount,
         )
+
+    @handles(MountAbility)
+    def _on_mount_ability(self, message: MountAbility) -> None:
+        if message.problem != self._cannot_mount:
+            self._cannot_mount = message.problem
+            self._writer.changed()
 
     @handles(RecordChanged, ProblemsChanged, NetworkState)
     def _on_record_changed(self, _: RecordChanged | ProblemsChanged | NetworkState) -> None:
@@ -254,10 +266,12 @@ class Machine(StoreClient):
             wanted.is_done,
             wanted.writes,
             item.mod if wanted.writes else 0,
+            wanted.mounts,
         )
         if self._placements.get(unit) == placement and unit in self._units:
             return
         self._placements[unit] = placement
+        self._volumes.on_placed(placement)
         if unit in self._units:
             self._units[unit].offer(Assign(placement))
         else:
@@ -294,6 +308,7 @@ class Machine(StoreClient):
                 logger.info("unit %s is not placed here: ending it", unit)
                 self._supervise(unit)
         self._predecessors.on_found(found, self.now())
+        self._volumes.on_found(unit for unit in self._units if unit not in self._placements)
         self._states.delete_stale(states)
         if self._ports.files is not None:
             self._ports.files.sweep(self._units)
@@ -345,6 +360,9 @@ class Machine(StoreClient):
     def _on_report(self, message: Report) -> None:
         if message.state.unit in self._units:  # otherwise the report was sent before the supervisor ended
             self._states.report(self._shutdown.shown(message.state))
+            placement = self._placements.get(message.state.unit)
+            if placement is not None and placement.hash == message.state.hash:
+                self._volumes.on_current(placement)
 
     @handles(AwaitWithdrawn)
     async def _on_await_withdrawn(self, message: AwaitWithdrawn) -> str:
@@ -371,6 +389,7 @@ class Machine(StoreClient):
         if ref is not None:
             ref.offer(ActorStop())
         self._states.remove(unit)
+        self._volumes.on_gone(unit, self._placements.get(unit))
         if self._ports.files is not None:
             self._ports.files.drop(unit)
         while unit in self._placements:  # it was placed here again meanwhile

@@ -26,6 +26,7 @@ from kernel.actor import Actor, Ref, handles
 from metrics.sample import Sample
 
 from .ports import Ports
+from .storage.messages import MountBroke
 from .unit import messages
 from .unit.context import UnitContext
 from .unit.drivers import driver_of
@@ -88,6 +89,7 @@ class UnitManager(Actor):
     def target(self) -> Target:
         """What the machine's monitor needs to measure the unit."""
         workload, service = self.workload, self.service
+        volumes, replicated = service.spec.volumes if service is not None else (), dict(workload.notes.mounts)
         return Target(
             self.unit,
             is_running=not workload.empty or bool(workload.main_pid),
@@ -95,7 +97,7 @@ class UnitManager(Actor):
             container=workload.container,
             restarts=service.restarts if service is not None else 0,
             ends=tuple(run.ended for run in workload.notes.runs),
-            volumes=service.spec.volumes if service is not None else (),
+            volumes=tuple(volume for volume in volumes if volume not in replicated),
         )
 
     def metrics(self) -> Iterator[Sample]:
@@ -149,7 +151,7 @@ class UnitManager(Actor):
     @property
     def _obeys_lease(self) -> bool:
         """Whether the unit must stop when the machine loses its lease."""
-        if self._spec is None or self.placement is None:
+        if self._spec is None or self.placement is None or self.placement.mounts:
             return True
         return self._spec.on_partition != "keep" and not self.placement.keeps_running
 
@@ -221,6 +223,25 @@ class UnitManager(Actor):
     def _retry_after_fence(self) -> None:
         self.after(SHIM_RETRY_S, self._restart_after_fence)
 
+    @handles(MountBroke)
+    def _on_mount_broke(self, message: MountBroke) -> bool:
+        """As after the fence, the unit starts again whatever its Restart= says; so does one that has just failed."""
+        service, executor = self.service, self._executor
+        if self.workload.link is not Link.UP:
+            return False
+        if service is None or message.volume not in dict(self.workload.notes.mounts):
+            return True
+        if not self.workload.empty:
+            self.workload.kill_all()
+        elif service.active == "activating" and service.sub is not Sub.AUTO_RESTART:
+            self._stop_now()
+        elif service.active != "failed" or service.spec.type == "oneshot":
+            return True
+        executor.was_fenced = True
+        self._status.problem = f"the mount of its volume {message.volume} broke: {message.problem}"
+        self._retry_after_fence()
+        return True
+
     @handles(Halt)
     def _on_halt(self, _: Halt) -> bool:
         service = self.service
@@ -273,7 +294,7 @@ class UnitManager(Actor):
             return
         if is_idle and workload.notes.invocation and workload.notes.start != placement.start:
             self._load(placement)
-        if (is_idle and workload.fenced != self._obeys_lease) or self._runner is not workload.runner:
+        if (is_idle and self._needs_new_shim(placement)) or self._runner is not workload.runner:
             workload.quit()  # ``Lost`` follows, then a new connection to the right shim or container
         elif self.service is None:
             self._executor.report()
@@ -286,6 +307,12 @@ class UnitManager(Actor):
         elif is_idle and not self.service.wanted and self._may_ask_to_start():
             self.start_task(self._start(placement))
         self._decline_start(placement)
+
+    def _needs_new_shim(self, placement: Placement) -> bool:
+        """One that has run the unit without replicated volumes may be of a version that would not mount them."""
+        workload = self.workload
+        gains_mounts = bool(placement.mounts and workload.notes.invocation and not workload.notes.mounts)
+        return workload.fenced != self._obeys_lease or (gains_mounts and workload.runner is self._ports.processes)
 
     def _may_ask_to_start(self) -> bool:
         is_busy = self._is_starting or self._permission.is_asked
@@ -398,6 +425,7 @@ class UnitManager(Actor):
             began=round(self._ports.clock.wall(), 3),
             runs=self.workload.notes.runs,
             content=content if needs_stop and len(content) <= CONTENT_CHARS_MAX else "",
+            mounts=self.placement.mounts,
         )
         self.workload.note(self._executor.hooks.allocate(service.spec, notes))
 

@@ -145,7 +145,7 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     withdraws: bool = False  # it leaves the traffic, but runs on until the units after it have stopped
     writes: tuple[str, ...] = ()  # the storage that it may be started with; see ``fleet/volumes/writes.py``
     is_done: bool = False  # this run of a job has completed, perhaps on another machine or before a reboot
-    mounts: tuple[str, ...] = ()  # those of its volumes that are replicated
+    mounts: tuple[tuple[str, str], ...] = ()  # its replicated volumes, each with its name in the storage
 
     def __post_init__(self) -> None:
         """Placements of units with the same file share its text in memory."""

@@ -60,6 +60,7 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
     since: float = 0.0
     #: the file of a unit with traffic or storage: the run can be stopped properly even if its placement is gone
     content: str = ""
+    mounts: tuple[tuple[str, str], ...] = ()  # the replicated volumes of its placement
 
     @property
     def start(self) -> tuple[str, int, int]:

@@ -65,12 +65,12 @@ from fleet.records import (
     names_in,
     names_in_endpoint_key,
 )
-from fleet.storage.cluster import STORAGE
+from fleet.storage.cluster import CLIENT_KEY, STORAGE
 from fleet.unitfile import names, parser, secrets
 from transport.handshake import AGENT
 
 from ..store_client import to_json
-from . import ingress_rights, storage_keys
+from . import ingress_rights, storage_keys, volume_rights
 from .errors import NotAllowed
 
 #: Ranges that every agent may read: leases of machines, endpoints, releases, the reboot lock, storage, the network.
@@ -185,6 +185,8 @@ def uses_secret(store: Store, agent: str, name: str) -> bool:
     """Whether the file of a unit that is placed on a machine names a secret, or an image of a login's registry."""
     if ingress_rights.uses_secret(store, agent, name) or storage_keys.serves_with(store, agent, name):
         return True
+    if name == CLIENT_KEY:
+        return volume_rights.is_client(store, agent)
     prefix, machine = key_of(PLACES, agent) + b"/", _machine(store, agent)
     placed = {key[len(prefix) :].decode(): item.value for key, item in store.range(prefix, prefix_end(prefix))}
     if any(
@@ -363,6 +365,8 @@ def _may_write(store: Store, agent: str, write: Operation, granted: int) -> bool
         return bool(lease) and ingress_rights.may_put(store, agent, key)
     if is_put and key.startswith(MEMBERS):
         return _may_put_member(store, agent, PutView(write))
+    if key.startswith(volume_rights.PREFIXES):
+        return volume_rights.may_write(store, agent, write)
     if key.startswith(OWN_PREFIX):
         return True  # check_command has accepted the key
     if is_put:
@@ -419,7 +423,7 @@ def _check_write(agent: str, name_of_agent: str, write: Operation) -> None:
     key = commands.key_of(write)
     may_be_announcement = not key.startswith(OWN_PREFIX) and not key.startswith(locks.SEMAPHORES)
     is_of_ingress = ingress_rights.is_own(agent, key)
-    is_of_unit = is_own_endpoint(agent, key) or is_own_member(agent, key)
+    is_of_unit = is_own_endpoint(agent, key) or is_own_member(agent, key) or key.startswith(volume_rights.PREFIXES)
     if not (may_be_announcement or is_own(agent, key) or is_of_unit or is_of_ingress):
         raise NotAllowed(f"machine {agent} may not change {key.decode('utf-8', 'replace')}")
     kind = next((kind for prefix, kind in _RECORDS.items() if key.startswith(prefix)), None)

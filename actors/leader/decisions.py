@@ -101,10 +101,17 @@ class Pass:
         self.final: set[str] = set()
         #: whether it has begun to move volumes; only one operation begins at a time
         self.moves_volumes = False
+        #: replicated volumes that do not exist yet, and what their units wait for
+        self.uncreated: dict[str, str] = {}
         self.placed = 0
         #: the machines on which units were placed
         self.targets: set[str] = set()
         self.moved = Counter[Reason]()  # units that left machines, by reason
+
+    def awaited_volume(self, unit: str) -> str:
+        """Why a unit's file cannot be given to a machine before a volume is created; empty if it can."""
+        users = self.view.volume_users
+        return next((why for volume, why in self.uncreated.items() if unit in users.get(volume, ())), "")
 
     def leave(self, unit: str, machine: str, why: str, reason: Reason) -> None:
         """Take a unit off a live machine; it is placed elsewhere once it has ended there."""
@@ -130,6 +137,7 @@ class Pass:
             view.stored.guard(unit),
             commands.created_at(key_of(ALIVE, machine), view.alive[machine].create),
             *view.data_guards(unit, machine),
+            *view.kind_guards(unit),
         ]
         changes: list[Operation] = [commands.put(key, place_value(view, unit, machine))]
         for lost in instead_of or ():
@@ -146,5 +154,10 @@ class Pass:
         """Write a unit's placement if its value has changed."""
         value = place_value(self.view, unit, machine, item)
         if item.value != value:
+            if why := self.awaited_volume(unit):
+                self.leave(unit, machine, why, "constraint")
+                return
             key = key_of(PLACES, machine, unit)
-            self.steps.add([commands.modified_at(key, item.mod)], [commands.put(key, value)])
+            self.steps.add(
+                [commands.modified_at(key, item.mod), *self.view.kind_guards(unit)], [commands.put(key, value)]
+            )

@@ -29,6 +29,7 @@ from fleet.records import (
 )
 from fleet.scheduling.members import keep
 from fleet.scheduling.placement import Candidate, Placements
+from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.unitfile.spec import UnitSpec
 
 #: Why units left machines, where that matters for later decisions.
@@ -127,6 +128,7 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         about.network,
         has_store=about.role != "agent",
         shuts_down=about.shuts_down,
+        cannot_mount=about.cannot_mount if about.cannot_mount is not None else "its version of Argosy is too old",
     )
 
 
@@ -154,5 +156,7 @@ def placements(items: Items, specs: Mapping[str, UnitSpec | None], now: float) -
     for key, item in items(VOLUMES).items():
         machine, volume = names_in(VOLUMES, key)
         found.volumes.set(volume, machine, VolumeCopy.load(item.value))
+    for key, item in items(REPLICATED).items():
+        found.volumes.set_replicated(name_in(REPLICATED, key), ReplicatedVolume.load(item.value))
     found.volumes.set_operations(volume_operations(items))
     return found

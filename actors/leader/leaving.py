@@ -45,7 +45,12 @@ def leave_halted(turn: Pass) -> None:
         spec, state = view.specs.get(unit), view.states(unit).get(machine)
         if machine not in view.shutting_down or spec is None or state is None or not state.is_halted:
             continue
-        stays = spec.is_global or spec.lost_after or spec.volumes or spec.type == "oneshot"
+        stays = (
+            spec.is_global
+            or spec.lost_after
+            or view.placements.volumes.is_home(spec, machine)
+            or spec.type == "oneshot"
+        )
         if not stays and not must_stay(view, unit, machine):
             turn.leave(unit, machine, "its machine is shutting down", "drain")
 
@@ -67,7 +72,7 @@ def drain(turn: Pass) -> None:
             if is_late or not must_stay(view, unit, machine):
                 reason = f"its machine is drained ({order.reason})" if order.reason else "its machine is drained"
                 turn.leave(unit, machine, reason, "drain")
-            elif not _too_many_down(view, unit):
+            elif not too_many_down(view, unit):
                 move_along(turn, view.specs[unit], machine)
         leaving = here.leaving.get(machine, set())
         if not movable and all((spec := view.specs.get(unit)) is not None and spec.is_global for unit in leaving):
@@ -75,7 +80,7 @@ def drain(turn: Pass) -> None:
                 turn.remove(unit, machine)
 
 
-def _too_many_down(view: View, unit: str) -> str:
+def too_many_down(view: View, unit: str) -> str:
     """Why MaxUnavailable= keeps a unit running for now; empty if it does not."""
     spec = view.specs[unit]
     if spec.name.template and view.units[unit].desired is Desired.LAUNCHED and view.is_well(unit):
@@ -89,7 +94,7 @@ def _too_many_down(view: View, unit: str) -> str:
 
 def must_stay(view: View, unit: str, machine: str) -> str:
     """Why a unit cannot leave a machine yet; empty if it can."""
-    if why := _too_many_down(view, unit):
+    if why := too_many_down(view, unit):
         return why
     view.unassume(unit, machine)
     target, refusals = placement.choose(view.specs[unit], view.placements)

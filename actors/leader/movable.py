@@ -7,7 +7,6 @@ import logging
 from msgspec.structs import replace
 
 from brain import commands
-from brain.commands import Compare
 from fleet.container.section import named_volumes
 from fleet.records import ALIVE, LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VOLUMES, VolumePhase, key_of
 from fleet.scheduling import placement
@@ -50,7 +49,7 @@ def move_along(turn: Pass, spec: UnitSpec, source: str) -> bool:
         commands.put(LAST_VOLUME_OPERATION, operation.id.encode()),
     ]
     for volume in operation.volumes:
-        guards.append(_unchanged(view, VOLUMES, f"{source}/{volume}"))
+        guards.append(view.unchanged(VOLUMES, f"{source}/{volume}"))
         if not operation.placed:  # no unit keeps the machine from rebooting meanwhile
             held = replace(state.volumes.copies(volume)[source], target=operation.target_name)
             steps.append(commands.put(key_of(VOLUMES, source, volume), held.dump()))
@@ -68,10 +67,10 @@ def _leave_behind(turn: Pass, spec: UnitSpec, machine: str, volumes: list[str]) 
         return False
     if not all(_is_dispensable(view, volume, machine) for volume in volumes) or not _target(view, spec, may_evict=True):
         return False
-    guards, steps = [commands.absent(key_of(ALIVE, machine)), _unchanged(view, LAST_VOLUME_OPERATION, "")], []
+    guards, steps = [commands.absent(key_of(ALIVE, machine)), view.unchanged(LAST_VOLUME_OPERATION, "")], []
     for volume in volumes:
         name, old = old_copies.of(volume, known.copies(volume)[machine], view.now)
-        guards.append(_unchanged(view, VOLUMES, f"{machine}/{volume}"))
+        guards.append(view.unchanged(VOLUMES, f"{machine}/{volume}"))
         steps += [
             commands.delete(key_of(VOLUMES, machine, volume)),
             commands.put(key_of(VOLUMES, machine, name), old.dump()),
@@ -108,8 +107,3 @@ def _target(view: View, spec: UnitSpec, may_evict: bool = False) -> str:
     for machine in places:
         view.assume(unit, machine)
     return target
-
-
-def _unchanged(view: View, prefix: bytes, name: str) -> Compare:
-    item = view.kept(prefix, name)
-    return commands.modified_at(key_of(prefix, name), item.mod if item is not None else 0)

@@ -9,7 +9,7 @@ from fleet.scheduling.placement import Placements, matching
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile.spec import UnitSpec
 
-from . import movable
+from . import movable, replicated
 from .decisions import Pass
 from .relations import has_lost_its_work
 from .view import View
@@ -20,7 +20,7 @@ def keep_data(turn: Pass) -> None:
     view = turn.view
     for machine, unit, item in view.places_of(turn.units):
         spec = view.specs.get(unit)
-        if spec is not None and spec.volumes and machine in view.alive:
+        if spec is not None and spec.volumes and machine in view.alive and not turn.awaited_volume(unit):
             if PlaceRecord.load(item.value).hash == view.units[unit].hash:  # it runs with this version of the file
                 view.keep_data(unit, machine)
 
@@ -38,7 +38,7 @@ def place_globals(turn: Pass, is_due: bool) -> None:
     units = view.globals if is_due else view.globals.intersection(turn.units)
     for unit, spec in view.wanted(units).items():
         for machine in sorted(view.alive):
-            if (machine, unit) not in view.places:
+            if (machine, unit) not in view.places and not turn.awaited_volume(unit):
                 if not placement.refusal(spec, view.placements.machines[machine], view.placements):
                     turn.place(unit, machine)
         if not turn.losses.braking:
@@ -72,7 +72,7 @@ def place_missing(turn: Pass, stuck: int = 0) -> None:
                 for machine in places:
                     turn.delete_place(unit, machine)
             continue
-        why = _must_wait(turn, unit, spec, places)
+        why = _must_wait(turn, unit, spec, places) or turn.awaited_volume(unit) or replicated.awaited_user(view, spec)
         if why:
             turn.unplaced[unit] = why
             continue

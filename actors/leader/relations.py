@@ -54,17 +54,20 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
         writes = written(spec) if wanted.next is None else written_by(unit, wanted.content)
     if writes and (handover := _handover_hold(view, unit, machine, writes, item)) is not None:
         hold, writes = handover, ()
+    known = view.placements.volumes
+    mounts = tuple([(one, known.replicated[one].name) for one in known.mounts(spec)]) if spec is not None else ()
     keeps_running = spec is not None and spec.keeps_running(wanted.on_partition, view.timers_of[unit] > 0)
     record = PlaceRecord(
         wanted.content,
         wanted.hash,
         wanted.desired is Desired.LAUNCHED and hold is None and not is_skipped,
         wanted.run,
-        "keep" if keeps_running else None,
+        "keep" if keeps_running and not mounts else None,
         hold.reason if hold is not None else None,
         hold.blocked if hold is not None else None,
         writes=writes,
         is_done=end is not None and view.runs_once(unit),
+        mounts=mounts,
     )
     return dumped(record)
 
@@ -118,7 +121,7 @@ def has_lost_its_work(view: View, unit: str) -> bool:
     if end is None or not end.machine or view.units[unit].desired is not Desired.LAUNCHED:
         return False
     spec, volumes = view.graph.specs[unit], view.placements.volumes
-    return not all(volumes.home(volume, unit) for volume in spec.volumes if volume not in spec.movable_volumes)
+    return not all(volumes.home(volume, unit) for volume in volumes.fixed(spec))
 
 
 def _has_stopping_client(view: View, unit: str) -> bool:

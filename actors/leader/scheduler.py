@@ -41,6 +41,9 @@ from fleet.records import (
 )
 from fleet.scheduling.backlog import Backlog
 from fleet.scheduling.unconfirmed import Unconfirmed
+from fleet.storage.cluster import CLUSTER
+from fleet.storage.snapshots import SNAPSHOTS
+from fleet.storage.volumes import REPLICATED
 from fleet.version import KEEPS_VOLUMES, lacking
 from kernel.actor import Timer, handles
 from kernel.stats import Histogram
@@ -54,6 +57,7 @@ from .leaving import drain, drop_unwanted, leave_failed, leave_halted, rebalance
 from .losses import Losses
 from .placing import is_stranded, keep_data, place_globals, place_missing, update_places
 from .reactions import finish_jobs, forget_destroyed, react
+from .replicated import create_volumes, move_volumes
 from .view import View, spec_of
 
 logger = logging.getLogger("argosy.scheduler")
@@ -114,6 +118,9 @@ class Scheduler(LeaderActor):
         VOLUMES,
         VOLUME_OPERATIONS,
         LAST_VOLUME_OPERATION,
+        REPLICATED,
+        CLUSTER,
+        SNAPSHOTS,
     )
     STANDS_BY: ClassVar[bool] = True
 
@@ -208,7 +215,7 @@ class Scheduler(LeaderActor):
             return
         if key.startswith((MACHINES, ALIVE, ORDERS)):
             self._machines_changed = self._room_changed = True
-        elif key.startswith(VOLUME_OPERATIONS) or (item is None and key.startswith((PLACES, VOLUMES))):
+        elif key.startswith((VOLUME_OPERATIONS, REPLICATED)) or (item is None and key.startswith((PLACES, VOLUMES))):
             self._room_changed = True
         is_own = self._is_own(key, item, touched)
         if self._final and not is_own and not (before is None and key.startswith(UNITS)):
@@ -310,6 +317,7 @@ class Scheduler(LeaderActor):
         self._losses.brake(view, silent)
         machines_changed, self._machines_changed = self._machines_changed, False
         turn = Pass(view, units, self._losses)
+        create_volumes(turn)
         keep_data(turn)
         drop_unwanted(turn)
         drain(turn)
@@ -319,6 +327,7 @@ class Scheduler(LeaderActor):
         update_places(turn)
         place_globals(turn, machines_changed)
         place_missing(turn, len(self.unplaced))
+        move_volumes(turn)
         react(turn, self._upheld)
         finish_jobs(turn)
         forget_destroyed(turn)

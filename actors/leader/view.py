@@ -43,9 +43,12 @@ from fleet.scheduling.host_ports import fixed_ports
 from fleet.scheduling.members import Members, keep
 from fleet.scheduling.specs import Specs
 from fleet.scheduling.start_order import Instance
+from fleet.storage.cluster import CLUSTER
+from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import UNNAMED, version_of
+from fleet.volumes.usage import asked_for
 from fleet.volumes.writes import writes_to_memory
 from kernel._aliases import keep_old_names
 
@@ -181,8 +184,12 @@ class View:
         self.watched: set[str] = set()
         self._targets: dict[str, str] = {}  # the service that each timer starts
         self.timers_of = Counter[str]()  # the number of timers that start a service
+        #: the units of each volume, and those with VolumeStorage=
+        self.volume_users: Members = {}
+        self.asking: set[str] = set()
         for unit in self.units:
             self._classify(unit, self.specs.shared.get(unit))
+            self._note_volumes(unit, self.specs.shared.get(unit), True)
             self._note_target(unit)
             self._note_missing(unit)
         #: computed on first use, and again after a change that concerns it; the two sets belong to it
@@ -272,6 +279,8 @@ class View:
             return self._update_unit(name_in(UNITS, key), self._items(UNITS).get(key))
         if key.startswith(VOLUMES):
             return self._update_volume(*names_in(VOLUMES, key))
+        if key.startswith(REPLICATED):
+            return self._update_replicated(name_in(REPLICATED, key), self._items(REPLICATED).get(key))
         if key.startswith(VOLUME_OPERATIONS):
             self.placements.volumes.set_operations(volume_operations(self._items))
             return set()
@@ -317,6 +326,8 @@ class View:
                 keep(self.missing, before.name.template, unit, False)
             self.placements.set_spec(unit, spec)
             self._classify(unit, spec)
+            self._note_volumes(unit, before, False)
+            self._note_volumes(unit, spec, True)
             is_named = bool(self._named) and (unit in self._named or template_of(unit) in self._named)
             if is_named or unit in self.related or (before is not None and before.related):
                 self._graph = None
@@ -331,6 +342,12 @@ class View:
         _mark(self.followers, unit, spec is not None and bool(spec.machine_of))
         _mark(self.globals, unit, spec is not None and spec.is_global)
         _mark(self.watched, unit, spec is not None and bool(spec.reschedule or spec.is_job))
+
+    def _note_volumes(self, unit: str, spec: UnitSpec | None, is_user: bool) -> None:
+        if spec is not None and (spec.volumes or spec.volume_storage):
+            _mark(self.asking, unit, is_user and bool(spec.volume_storage))
+            for volume in {*spec.volumes, *asked_for(spec)}:
+                keep(self.volume_users, volume, unit, is_user)
 
     def _note_missing(self, unit: str) -> None:
         spec, record = self.specs.shared.get(unit), self.units.get(unit)
@@ -444,6 +461,10 @@ class View:
         units = self.placements.volumes.set(volume, machine, VolumeCopy.load(item.value) if item is not None else None)
         return units | self.placements.pods_of(units)
 
+    def _update_replicated(self, volume: str, item: Item | None) -> set[str]:
+        self.placements.volumes.set_replicated(volume, ReplicatedVolume.load(item.value) if item is not None else None)
+        return set(self.volume_users.get(volume, ()))
+
     # -- decisions that are not written yet ---------------------------------------------------------
 
     def assume(self, unit: str, machine: str) -> None:
@@ -487,6 +508,11 @@ class View:
             for volume, copy in self.placements.volumes.bind(spec, machine, name).items():
                 self._assumed_data[machine, volume] = copy
 
+    def unbind(self, volume: str, machine: str) -> None:
+        """Take back what this pass has bound to a volume on a machine."""
+        self._assumed_data.pop((machine, volume), None)
+        self._update_volume(machine, volume)
+
     def data_steps(self) -> Iterator[tuple[Compare, Operation]]:
         """A condition and a step for each volume that this pass bound to a machine."""
         for (machine, volume), copy in self._assumed_data.items():
@@ -497,10 +523,24 @@ class View:
         spec = self.specs.get(unit)
         return [self._volume_guard(machine, volume) for volume in (spec.volumes if spec is not None else ())]
 
+    def kind_guards(self, unit: str) -> list[Compare]:
+        """Conditions that a unit's volumes are of the known kinds: its record may have overtaken theirs."""
+        spec = self.specs.shared.get(unit)
+        if spec is None or not spec.volumes or not self._items(CLUSTER):
+            return []
+        return [self.unchanged(REPLICATED, volume) for volume in spec.volumes]
+
     def _volume_guard(self, machine: str, volume: str) -> Compare:
-        key = key_of(VOLUMES, machine, volume)
-        item = self._items(VOLUMES).get(key)
-        return commands.modified_at(key, item.mod if item is not None else 0)
+        return self.unchanged(VOLUMES, f"{machine}/{volume}")
+
+    def unchanged(self, prefix: bytes, name: str) -> Compare:
+        """The condition that a record is as this view has it, or still absent."""
+        item = self.kept(prefix, name)
+        return commands.modified_at(key_of(prefix, name), item.mod if item is not None else 0)
+
+    def items(self, prefix: bytes) -> Mapping[bytes, Item]:
+        """The stored items below a prefix."""
+        return self._items(prefix)
 
     # -- machines and places ------------------------------------------------------------------------
 

@@ -39,7 +39,10 @@ from fleet.records import (
     names_in,
 )
 from fleet.scheduling.placement import Placements
+from fleet.storage.cluster import CLUSTER
 from fleet.storage.daemons import STORAGE_UNITS
+from fleet.storage.snapshots import SNAPSHOTS
+from fleet.storage.volumes import REPLICATED
 from fleet.unitfile import names
 from fleet.version import Feature, is_older, lacking, require
 from kernel.errors import BadRequest, Missing
@@ -72,6 +75,9 @@ MIRRORED = (
     VOLUMES,
     VOLUME_OPERATIONS,
     RELEASES,
+    REPLICATED,
+    CLUSTER,
+    SNAPSHOTS,
     APPS,
 )
 #: Decoded placements and states that are kept, and other records; all of a kind are dropped when there are more.

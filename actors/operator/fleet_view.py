@@ -13,6 +13,7 @@ from fleet.records import MACHINES, MOVES, PLACES, STATES, UNITS, VOLUMES, Volum
 from fleet.scheduling.members import keep
 from fleet.scheduling.placement import Placements
 from fleet.scheduling.specs import Specs
+from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
 
@@ -67,6 +68,8 @@ class FleetView:
             machine, volume = names_in(VOLUMES, key)
             state.volumes.set(volume, machine, VolumeCopy.load(item.value))
             await self._pace.count()
+        for key, item in fleet.items(REPLICATED).items():
+            state.volumes.set_replicated(name_in(REPLICATED, key), ReplicatedVolume.load(item.value))
         state.volumes.set_operations(inventory.volume_operations(fleet.items))
 
     async def _read_machines(self) -> None:

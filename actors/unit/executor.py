@@ -259,7 +259,10 @@ class Executor:
         def is_current() -> bool:
             return self.service is service and service.sub is sub and self._workload.notes.invocation == invocation
 
-        return await self.hooks.prepare(service.spec, invocation, is_current)
+        is_prepared = await self.hooks.prepare(service.spec, invocation, is_current)
+        if is_prepared and self._workload.notes.mounts and service.active == "activating":
+            self._timers.apply(Arm(service.spec.timeout_start_sec))
+        return is_prepared
 
     def _on_hook_problem(self, problem: str) -> None:
         self.status.problem = problem
@@ -280,6 +283,10 @@ class Executor:
         if kind == "state" and service.sub is Sub.AUTO_RESTART and not self._callbacks.begin_restart(service):
             self._timers.apply(Arm(ASK_AGAIN_S))
             return
+        if kind == "state" and service.active == "activating":
+            if self.hooks.waits_patiently(self._workload.notes.invocation):
+                self._timers.apply(Arm(service.spec.timeout_start_sec))
+                return
         self.act(service.timer(self._turns.now(), kind))
         self._callbacks.settle()
 

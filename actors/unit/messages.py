@@ -23,6 +23,7 @@ class Placement:
     is_done: bool = False  # this run has completed, perhaps before a reboot
     writes: tuple[str, ...] = ()  # the storage that the scheduler has given it
     revision: int = 0  # of the record, if it has storage: a later one may have taken that away
+    mounts: tuple[tuple[str, str], ...] = ()  # its replicated volumes, each with its name in the storage
 
     @property
     def start(self) -> tuple[str, int, int]:

@@ -207,6 +207,17 @@ def image_source(spec: ContainerSpec, kept: Mapping[str, bytes]) -> ImageSource:
 
 
 @dataclass(frozen=True, slots=True)
+class MountedFolder:
+    """The folder of a replicated volume, and where a container sees it."""
+
+    path: str
+    target: str
+    is_filled: bool  # while it is empty, it gets the image's files
+    owner: tuple[int, int]  # and these ids, unless they are -1
+    is_chowned: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Preparation:
     """What Podman does for a container and the engine does not; see the fields of ``ContainerSpec``."""
 
@@ -216,6 +227,7 @@ class Preparation:
     scratch: tuple[str, ...] = ()
     owned_volumes: tuple[VolumeSpec, ...] = ()
     chowned: tuple[str, ...] = ()
+    folders: tuple[MountedFolder, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

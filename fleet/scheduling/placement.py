@@ -96,6 +96,8 @@ class Candidate:
     has_store: bool = False
     #: whether it is stopping its units for a reboot or a power-off
     shuts_down: bool = False
+    #: why it cannot mount replicated volumes; empty if it can
+    cannot_mount: str = ""
 
     @property
     def facts(self) -> dict[str, str]:
@@ -239,7 +241,7 @@ class Placements:
     def beside_application(self, spec: UnitSpec) -> list[str]:
         """Live machines that have the other volumes of a unit's application, or will; the best first."""
         found: list[str] = []
-        for wanted in self._of_applications().machines(spec, self.volumes) if spec.volumes else []:
+        for wanted in self._of_applications().machines(spec, self.volumes) if self.volumes.fixed(spec) else []:
             found += (
                 [wanted] if wanted in self.machines else [m for m, one in self.machines.items() if one.name == wanted]
             )
@@ -320,6 +322,8 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
         return "it is shutting down"
     if spec.container is not None and machine.has_engine and machine.engine_version == "" and not is_here:
         return "its engine for containers does not answer"
+    if machine.cannot_mount and state.volumes.mounts(spec) and not state.volumes.is_home(spec, machine.id):
+        return f"it cannot mount replicated volumes: {machine.cannot_mount}"
     why = _rules_refusal(spec, machine, state)
     if why or is_here:
         return why or _pod_departure(spec, machine, state)
@@ -334,10 +338,8 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
 def lasting_refusal(spec: UnitSpec, machine: Candidate, volumes: Volumes) -> str:
     """Why a unit could not run on a machine even if it were alone there; empty if it could."""
     alone = Placements(volumes=volumes)
-    fixed = tuple([volume for volume in spec.volumes if volume not in spec.movable_volumes])
-    return _rules_refusal(replace(spec, machine_of=[], volumes=fixed), machine, alone) or room_refusal(
-        spec, machine, alone
-    )
+    rules = replace(spec, machine_of=[], volumes=volumes.fixed(spec), volume_storage=[])
+    return _rules_refusal(rules, machine, alone) or room_refusal(spec, machine, alone)
 
 
 def _pod_departure(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
@@ -568,6 +570,11 @@ class Series:
 
 def _has_preferences(spec: UnitSpec) -> bool:
     return bool(spec.affinity or spec.spread or spec.cpu or spec.memory or spec.placement == "pack")
+
+
+def ranked(spec: UnitSpec, state: Placements) -> list[str]:
+    """Machines from the best to the worst for a unit, whether they take it or not."""
+    return list(_best_first(spec, state))
 
 
 def _best_first(spec: UnitSpec, state: Placements) -> Iterable[str]:

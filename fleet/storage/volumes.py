@@ -57,6 +57,11 @@ class ReplicatedVolume(Record, frozen=True):
         """Whether units have their data in it."""
         return self.state is VolumeState.ACTIVE
 
+    @property
+    def is_deleted(self) -> bool:
+        """Whether it only waits for its deletion."""
+        return self.state is VolumeState.DELETING
+
 
 class Client(Record, frozen=True):
     """A client of the storage that may be able to write to a volume."""

@@ -50,6 +50,7 @@ class Setup(msgspec.Struct, frozen=True, omit_defaults=True):
     cgroup: ControlGroup | None = None
     resolv_conf: str = ""  # a file that the process sees as /etc/resolv.conf
     kill_signal: int = int(signal.SIGTERM)  # used by the fence, which stops the unit without the host process
+    binds: tuple[tuple[str, str], ...] = ()  # folders, each with the state directory as which the process sees it
 
 
 def arguments(spec: UnitSpec, command: ExecCommand, main: bool, group: str) -> Setup:

@@ -30,6 +30,8 @@ def by_machine(spec: UnitSpec, state: Placements) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
     for user in [spec, *state.in_pod(spec)]:
         for volume in user.movable_volumes:
+            if volume in state.volumes.replicated:
+                continue
             home = state.volumes.home(volume, user.name.full)
             for machine in [home] if home else state.volumes.copies(volume):
                 is_needed = home or state.volumes.would_join(user, volume, machine)

@@ -7,6 +7,7 @@ same machine; an instance of the same template may start a copy of its own elsew
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
@@ -57,6 +58,14 @@ def contains(outer: str, inner: str) -> bool:
     return inner == outer or inner.startswith(outer + "/")
 
 
+def folder_of(source: str, folders: Mapping[str, str]) -> str:
+    """Where a volume, or a path in a state directory, is mounted; empty if it is not replicated."""
+    source = outer = posixpath.normpath(source)
+    while outer and outer not in folders:
+        outer = outer.rpartition("/")[0]
+    return folders[outer] + source[len(outer) :] if outer else ""
+
+
 class Volumes:
     """Which machines have which volumes, and the operations on them."""
 
@@ -81,6 +90,10 @@ class Volumes:
         """``block``, ``shared`` or ``local``."""
         record = self.replicated.get(volume)
         return record.kind if record is not None else "local"
+
+    def fixed(self, spec: UnitSpec) -> tuple[str, ...]:
+        """The volumes that tie a unit to their machine."""
+        return tuple([one for one in spec.volumes if one not in spec.movable_volumes and one not in self.replicated])
 
     def mounts(self, spec: UnitSpec) -> tuple[str, ...]:
         """The replicated volumes that a unit needs mounted.  A global unit has local ones, unless it asks."""
@@ -221,7 +234,7 @@ class Volumes:
         for volume in self.mounts(spec):
             if self.replicated[volume].held_by:
                 return f"its volume {volume} is being restored or converted"
-            if self.kind(volume) == "block" and volume not in spec.volumes:
+            if self.kind(volume) == "block" and (spec.is_global or volume in spec.shared_volumes):
                 return f"its volume {volume} is a block volume, which only one machine can mount"
         return ""
 

@@ -6,14 +6,14 @@ import io
 import os
 import posixpath
 import tarfile
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
 
-from fleet.container.arguments import ContainerRun
+from fleet.container.arguments import ContainerRun, MountedFolder
 from fleet.container.section import VolumeSpec
 
-from . import owners, paths
+from . import folders, owners, paths
 from .engine import Engine, Missing
 
 #: Bytes of an archive that are read to find its second entry, and to read /etc/passwd or /etc/group.
@@ -33,7 +33,7 @@ class Preparer:
     @property
     def sets_owners(self) -> bool:
         """Whether :meth:`set_owners` has anything to do."""
-        return bool(self._wanted.owned_volumes or self._wanted.chowned)
+        return bool(self._wanted.owned_volumes or self._wanted.chowned or self._wanted.folders)
 
     def prepare(self) -> dict[str, Any]:
         """Create the unit's directories; returns the request that creates the container on this machine."""
@@ -59,21 +59,40 @@ class Preparer:
         except Missing:
             return True
 
-    def _filled(self, folders: tuple[str, ...]) -> list[str]:
+    def _filled(self, scratch: tuple[str, ...]) -> list[str]:
         """Those of the directories in which the image has files; a container that never starts shows them."""
-        if not folders:
+        if not scratch:
             return []
+        with self._probe() as probe:
+            return [path for path in scratch if _has_two_entries(self._engine.archive(probe, path, _HEAD_BYTES))]
+
+    @contextmanager
+    def _probe(self, *volumes: str) -> Iterator[str]:
+        """A container of the image that never starts, with new volumes at these paths."""
         body = {"Image": self._run.create["Image"], "Cmd": ["none"], "Labels": self._labels, "NetworkDisabled": True}
-        probe = self._engine.create(body, "", self._run.source.platform)
+        probe = self._engine.create(body | {"Volumes": {path: {} for path in volumes}}, "", self._run.source.platform)
         try:
-            return [path for path in folders if _has_two_entries(self._engine.archive(probe, path, _HEAD_BYTES))]
+            yield probe
         finally:
             self._engine.remove(probe, force=True)
+
+    def _prepare_folder(self, folder: MountedFolder, container: str, check: Callable[[], None]) -> None:
+        """The engine fills a volume of its own from the image, and that is copied."""
+        if (folder.is_filled or max(folder.owner) >= 0) and folders.is_new(folder.path, check):
+            target = posixpath.normpath(f"/{folder.target.lstrip('/')}")
+            with self._probe(target) as probe:
+                source = self._engine.user_and_mounts(probe)[1][target] if folder.is_filled else ""
+                folders.fill(folder.path, source, folder.owner, check)
+        if folder.is_chowned:
+            user, _ = self._engine.user_and_mounts(container)
+            folders.chown_tree(folder.path, *owners.ids_of(user, lambda path: self._text(container, path)), check)
 
     def set_owners(self, container: str, check: Callable[[], None]) -> None:
         """Set the owners of the volumes of a container that has not started.  ``check`` raises to end this early."""
         for volume in self._new_volumes or ():
             os.chown(self._engine.volume(volume.name, create=False), volume.uid, volume.gid)
+        for folder in self._wanted.folders:
+            self._prepare_folder(folder, container, check)
         if not self._wanted.chowned:
             return
         user, sources = self._engine.user_and_mounts(container)

@@ -10,6 +10,7 @@ import signal
 import stat
 from typing import NoReturn
 
+from .binds import bind_folders
 from .groups import Group
 from .resolver import use_resolv_conf
 
@@ -240,6 +241,9 @@ def become(command: dict, parent: int, group: Group | None, output: int, error_w
         owner = found or find_user(dict(zip(("user", "group"), command.get("owner") or (), strict=False)))
         status = DIRECTORY
         make_directories(command, owner)
+        if command.get("binds"):
+            bind_folders(libc, command["binds"])
+            make_directories(command, owner)  # now in the volumes
         status = STDOUT
         set_streams(command, output)
         set_resolver(command)

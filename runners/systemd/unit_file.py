@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 
 from fleet.unitfile.execution import Setup
 from fleet.unitfile.native import PERCENTAGES
+from fleet.volumes.usage import folder_of
 from fleet.workloads import Process
 from kernel._aliases import keep_old_names
 
@@ -210,8 +211,13 @@ def _execution(setup: Setup) -> list[tuple[str, str]]:
     for name, (soft, hard) in setup.limits.items():
         found.append((f"Limit{name}", ":".join("infinity" if n < 0 else str(n) for n in (soft, hard))))
     for root, name, mode, _ in setup.directories:
+        if folder := folder_of(f"{root}/{name}", {path: source for source, path in setup.binds}):
+            words = ["install", "-d", f"-m{mode:04o}", f"-o{user or 0}", *([f"-g{group}"] if group else []), folder]
+            found.append(("ExecStartPre", "+" + " ".join(map(quoted, words))))  # systemd would prepare the local one
+            continue
         kind = _DIRECTORIES[root]
         found += [(f"{kind}Directory", quoted(name)), (f"{kind}DirectoryMode", f"{mode:04o}")]
+    found += [("BindPaths", f"{quoted(source)}:{quoted(path)}") for source, path in setup.binds]
     if any(root == "/run" for root, *_ in setup.directories):
         found.append(("RuntimeDirectoryPreserve", "yes"))  # until the last command of the run has ended
     return [(key, value) for key, value in found if value]

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from fleet.records import ORDERS, VOLUMES, Drain, key_of
 from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements
+from fleet.storage import homes
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import movable
@@ -116,18 +117,21 @@ async def _staying(call: Call, machine: str) -> dict[str, str]:
 
 async def _why_stuck(spec: UnitSpec, unit: str, machine: str, snapshot: Placements, pace: Pace) -> str:
     """Why a unit can run on no other machine; empty if it can."""
-    for volume in spec.volumes:
-        if snapshot.volumes.home(volume, unit) == machine and volume not in spec.movable_volumes:
+    for volume in snapshot.volumes.fixed(spec):
+        if snapshot.volumes.home(volume, unit) == machine:
             how = f"'argosy volume move {volume} MACHINE' takes both to another machine"
             return f"stays with its volume {volume} ({how})"
     for volume in movable.by_machine(spec, snapshot).get(machine, ()):
         if why := movable.failure(volume, snapshot):
             return f"stays with its volume {volume}, whose move has failed and will be repeated ({why})"
-    refusals = []
+    refusals, following = [], movable.by_machine(spec, snapshot)
+    for volume in set(homes.block_volumes(spec, snapshot)):
+        for home in snapshot.volumes.copies(volume):
+            following.setdefault(home, []).append(volume)
     for other in snapshot.machines.values():
         if other.id != machine:
             await pace.count(len(snapshot.on.get(other.id, ())))
-            with snapshot.volumes.without(movable.by_machine(spec, snapshot)):
+            with snapshot.volumes.without(following):
                 refusal = placement.refusal(spec, other, snapshot)
             if not refusal:
                 return ""

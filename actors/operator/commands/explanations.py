@@ -10,11 +10,13 @@ from msgspec import Struct
 from fleet.records import TIMERS, Desired, PlaceRecord, TimerRecord, UnitRecord, VolumePhase
 from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements
+from fleet.storage import homes
 from fleet.unitfile import names, parser, timer
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import operations
 from fleet.volumes.movable import patience
 
+from ...leader import new_volumes
 from ...pace import Pace
 from ..call import Call
 from ..fleet_mirror import FleetMirror
@@ -168,6 +170,10 @@ def _why_nowhere(
         return SKIPPED
     if end is not None:
         return f"it has done its work on {fleet.machine_name(end.machine)} at {_utc(end.at)}"
+    if spec is not None and (asked := new_volumes.lacking(spec, snapshot.volumes)):
+        return new_volumes.plan(asked, fleet.items).reason
+    if spec is not None and (why := homes.obstacle(spec, snapshot)):
+        return why
     if spec is not None and (why := _lost_volume(spec, snapshot) or _split_volumes(spec, snapshot)):
         return why
     placed_on = fleet.placements_of(unit)
@@ -200,7 +206,7 @@ def _lost_volume(spec: UnitSpec, snapshot: Placements) -> str:
                 f"or start with an empty volume: argosy volume forget {volume}"
             )
         home = snapshot.volumes.home(volume, spec.name.full)
-        if home and home not in snapshot.machines:
+        if home and home not in snapshot.machines and volume not in snapshot.volumes.replicated:
             name = snapshot.volumes.copies(volume)[home].machine
             otherwise = ""
             if spec.on_volume_loss == "start-empty" and set(spec.volumes) <= set(spec.movable_volumes):
@@ -219,9 +225,9 @@ def _lost_volume(spec: UnitSpec, snapshot: Placements) -> str:
 def _split_volumes(spec: UnitSpec, snapshot: Placements) -> str:
     """What to do if no machine has all volumes of the unit."""
     copies = {volume: list(snapshot.volumes.copies(volume).values()) for volume in spec.volumes}
-    homes = [(volume, found[0].machine) for volume, found in copies.items() if len(found) == 1]
-    for volume, machine in homes[1:]:
-        first, home = homes[0]
+    where = [(volume, found[0].machine) for volume, found in copies.items() if len(found) == 1]
+    for volume, machine in where[1:]:
+        first, home = where[0]
         if machine != home:
             return (
                 f"its volume {first} is on {home}, and {volume} is on {machine}; "

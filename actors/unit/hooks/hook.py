@@ -36,6 +36,8 @@ class Hook:
 
     #: Limits the hook to the units that have this kind of driver; None for all units.
     driver: ClassVar[type[Driver] | None] = None
+    #: Whether TimeoutStartSec= excludes the time for which the hook waits.
+    is_patient: ClassVar[bool] = False
 
     def __init__(self, context: UnitContext) -> None:
         self.context = context

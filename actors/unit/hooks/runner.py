@@ -33,9 +33,14 @@ class HookRunner:
         self._turns = turns
         self._on_problem = on_problem
         self._prepared: dict[Hook, str] = {}  # the invocation that each hook has prepared
+        self._patient_for: str | None = None
 
     def _hooks_of(self, spec: UnitSpec) -> list[Hook]:
         return [hook for hook in self.hooks if hook.applies_to(spec)]
+
+    def waits_patiently(self, invocation: str) -> bool:
+        """Whether a run waits for a hook whose time TimeoutStartSec= excludes."""
+        return self._patient_for == invocation
 
     def allocate(self, spec: UnitSpec, notes: Notes) -> Notes:
         """Return the notes of a new run, completed by the hooks."""
@@ -51,10 +56,14 @@ class HookRunner:
         waiter = _Waiter(self._turns, lambda problem: self._end_attempt(is_current(), problem))
         for hook in self._hooks_of(spec):
             if self._prepared.get(hook) != invocation:
+                self._patient_for = invocation if hook.is_patient else None
                 try:
                     await hook.prepare(spec, waiter)
                 except _StartEndedError:
                     return False
+                finally:
+                    if self._patient_for == invocation:
+                        self._patient_for = None
                 self._prepared[hook] = invocation
         return True
 

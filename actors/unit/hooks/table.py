@@ -13,11 +13,13 @@ from .ports import PortsHook
 from .secrets import ContainerSecretsHook, ProcessSecretsHook
 from .storage_daemons import StorageDaemonHook
 from .token import TokenHook
+from .volumes import VolumesHook
 
 #: In the order of preparation; a hook may rely on those before it.  Clean-up runs in reverse.
 HOOKS: tuple[type[Hook], ...] = (
     TokenHook,
     PortsHook,
+    VolumesHook,
     DirectoriesHook,
     ProcessSecretsHook,  # writes the token too
     ContainerSecretsHook,

@@ -1,0 +1,63 @@
+"""What an agent may do with the records of replicated volumes.
+
+Ceph trusts every holder of its key, so these rules only decide who gets that, and keep the records readable.
+"""
+
+from __future__ import annotations
+
+import re
+
+import msgspec
+
+from brain import commands
+from brain.commands import Operation, PutView
+from brain.store import Item, Store, prefix_end
+from fleet.records import PLACES, VOLUME_OPERATIONS, VOLUMES, PlaceRecord, VolumeOperation, key_of, name_in
+from fleet.storage.cluster import CLIENT_KEY
+from fleet.storage.snapshots import SNAPSHOTS
+from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, Clients, ReplicatedVolume, VolumeUsage
+
+from .storage_keys import serves_with
+
+PREFIXES = (REPLICATED, CLIENTS, USAGE, SNAPSHOTS)
+_ADDRESS = re.compile(r"[\w.:\[\]-]{1,64}:\d{1,5}/[1-9]\d{0,19}", re.ASCII)
+
+
+def is_client(store: Store, agent: str) -> bool:
+    """Whether a machine is a member of the storage, or has a replicated volume to mount or to unmount."""
+    homes = key_of(VOLUMES, agent, "")
+    places = (item.value for _, item in _below(store, key_of(PLACES, agent, "")) if b'"mounts"' in item.value)
+    operations = (VolumeOperation.load(item.value) for _, item in _below(store, VOLUME_OPERATIONS))
+    return (
+        serves_with(store, agent, CLIENT_KEY)
+        or any(key_of(REPLICATED, name_in(homes, key)) in store.live for key, _ in _below(store, homes))
+        or any(PlaceRecord.load(value).mounts for value in places)
+        or any(one.stored and one.target == agent and not one.phase.is_over for one in operations)
+        or any(one.machine == agent for _, item in _below(store, CLIENTS) for one in Clients.load(item.value).entries)
+    )
+
+
+def may_write(store: Store, agent: str, write: Operation) -> bool:
+    """Clients record themselves and what they measure, and remove the records of a deleted volume."""
+    key = commands.key_of(write)
+    for own, item in _below(store, REPLICATED) if is_client(store, agent) else []:
+        record = ReplicatedVolume.load(item.value)
+        if key == own or key in [key_of(prefix, record.name) for prefix in (CLIENTS, USAGE, SNAPSHOTS)]:
+            return _is_valid(PutView(write)) if commands.name_of(write) == commands.PUT else record.is_deleted
+    return False
+
+
+def _is_valid(put: PutView) -> bool:
+    if put.lease or put.value is None:
+        return False
+    try:
+        if put.key.startswith(CLIENTS):
+            return all(_ADDRESS.fullmatch(one.address) for one in Clients.load(put.value).entries)
+        usage = VolumeUsage.load(put.value)
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        return False
+    return put.key.startswith(USAGE) and 0 <= usage.used <= usage.size < 2**63
+
+
+def _below(store: Store, prefix: bytes) -> list[tuple[bytes, Item]]:
+    return list(store.range(prefix, prefix_end(prefix)))

@@ -1,0 +1,306 @@
+"""The actor that mounts replicated volumes on a machine, and unmounts those that are unused or broken.
+
+It keeps nothing that it cannot find again: the port knows the attachments, and the store their clients.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from brain.store import Item
+from fleet.records import ALIVE, key_of, name_in
+from fleet.storage.cluster import StorageCluster
+from fleet.storage.status import STATUS, Health
+from fleet.storage.volumes import CLIENTS, REPLICATED, Client, Clients, ReplicatedVolume
+from kernel.actor import Ref, handles
+from kernel.errors import Missing
+from kernel.replicated import Attachment, Connection, Replicated, StorageError, Stored
+
+from ..store_client import Mirror, StoreClient
+from . import chores, takeover
+from .access import follow_cluster, read_key, status_of
+from .link import Link
+from .messages import Hold, MountAbility, MountBroke, Release, VolumeUsers
+
+logger = logging.getLogger("argosy.storage")
+
+#: Seconds between two looks at the attachments, at a volume's usage, and at this machine's access to the storage.
+LOOK_S, MEASURE_S, PROBE_S = 2.0, 5.0, 10.0
+TRIM_S = 6 * 3600.0
+#: Seconds for which a snapshot that an earlier host process has mounted waits for its holder.
+ADOPT_S = 60.0
+#: Probes in a row without an answer, while the storage serves others, after which the machine counts as cut off.
+SILENCES_MAX = 3
+CUT_OFF = "the replicated storage does not answer this machine; check its private network"
+_UNKNOWN = VolumeUsers({}, is_complete=False)
+
+
+class Mounter(StoreClient):
+    """Idle until storage is enabled.  An agent that is no member connects only when it has a volume."""
+
+    def __init__(self, machine: str, is_voter: bool, port: Replicated, raft_ref: Ref) -> None:
+        super().__init__(raft_ref)
+        self._link = Link(self, machine, port)
+        self._port = port
+        self._is_voter = is_voter
+        self._cluster: StorageCluster | None = None
+        self._key = ""
+        self._followed: dict[bytes, Mirror] = {}  # while it is connected
+        self._users = _UNKNOWN
+        self._holds: dict[Stored, set[Hold]] = {}
+        self._attached: dict[Stored, Attachment] | None = None  # None: they must be listed
+        self._sizes: dict[Stored, int] = {}  # to which mounted volumes have grown
+        self._due: dict[tuple[str, Stored | None], float] = {}  # by chore; infinite while it runs
+        self._failures: dict[tuple[str, Stored | None], str] = {}
+        self._problem = ""
+        self._silences = 0
+        self._began = 0.0
+        self._is_looking = self._is_outdated = self._is_ticking = False
+
+    def on_start(self) -> None:
+        """Wait for the storage."""
+        self._began = self.now()
+        self.system.subscribe(VolumeUsers, self.actor_ref, replay=True)
+        follow_cluster(self, self._on_cluster)
+
+    # -- the connection -------------------------------------------------------------------------
+
+    def _on_cluster(self, cluster: StorageCluster | None) -> None:
+        before, self._cluster = self._cluster, cluster if cluster is not None and cluster.is_ready else None
+        if before is not None and (self._cluster is None or self._cluster.fsid != before.fsid):
+            self._key, self._problem, self._silences = "", "", 0
+            self._port.configure(None)
+            self.system.publish(MountAbility(""))
+            while self._followed:
+                self.drop_mirror(self._followed.popitem()[1])
+        self._configure()
+        if self._cluster is not None and not self._is_ticking:
+            self._is_ticking = True
+            self.every(LOOK_S, self._wake)
+        self._wake()
+
+    def _configure(self) -> None:
+        if (cluster := self._cluster) is not None and self._key:
+            monitors = cluster.monitors_for(self._link.machine)
+            self._port.configure(
+                Connection(cluster.fsid, monitors, cluster.user, self._key, cluster.pool, cluster.file_system)
+            )
+
+    async def _connect(self) -> None:
+        while not self._key:
+            if (cluster := self._cluster) is None:
+                raise StorageError("replicated storage is not ready; see 'argosy storage status'")
+            key = await read_key(self)
+            if cluster is self._cluster and not self._key:
+                self._key = key
+                self._configure()
+                for prefix in (REPLICATED, CLIENTS, ALIVE):
+                    self._followed[prefix] = self.mirror(prefix, lambda _: self._wake(), lambda *_: self._wake())
+
+    async def _probe(self) -> None:
+        """Tell the scheduler whether this machine can mount.  If the storage serves nobody, a move does not help."""
+        link = self._link
+        missing = await link.call(self._port.missing)
+        if missing or not self._key or await chores.is_answered(link):
+            self._silences = 0
+        elif self._silences < SILENCES_MAX:
+            serves = status_of(await link.store.get(STATUS)).health not in (Health.BLOCKED, Health.UNKNOWN)
+            self._silences = self._silences + 1 if serves else 0
+        self._problem = missing or (CUT_OFF if self._silences >= SILENCES_MAX else "")
+        self.system.publish(MountAbility(self._problem))
+
+    # -- requests -------------------------------------------------------------------------------
+
+    @handles(Hold)
+    async def _on_hold(self, message: Hold) -> str:
+        link = self._link
+        await self._connect()
+        item = await link.store.get(key_of(REPLICATED, message.volume))
+        if item is None:
+            raise Missing(f"there is no replicated volume {message.volume}")
+        stored = ReplicatedVolume.load(item.value).stored._replace(snapshot=message.snapshot)
+        async with link.lock(stored):
+            try:
+                path = await self._mount(message.volume, stored)
+            finally:
+                self._attached = None
+            if message.holder:
+                self._holds.setdefault(stored, set()).add(message)
+        self._wake()
+        return path
+
+    async def _mount(self, volume: str, stored: Stored) -> str:
+        link = self._link
+        found = await self._working(volume, stored)
+        if found is not None and found.is_mounted:
+            return self._port.path(stored)
+        if not stored.snapshot:
+            return await takeover.take_over(link, volume, stored)
+        await link.call(self._port.attach, stored)
+        return await link.call(self._port.mount, stored)
+
+    @handles(Release)
+    async def _on_release(self, message: Release) -> None:
+        hold = Hold(message.volume, message.holder, message.snapshot)
+        for stored in [stored for stored, holds in self._holds.items() if hold in holds]:
+            self._holds[stored].discard(hold)
+            await self._settle(message.volume, stored)
+
+    @handles(VolumeUsers)
+    def _on_users(self, message: VolumeUsers) -> None:
+        self._users = message
+        self._wake()
+
+    # -- attachments ----------------------------------------------------------------------------
+
+    def _is_used(self, volume: str, stored: Stored) -> bool:
+        if self._holds.get(stored):
+            return True
+        if stored.snapshot:
+            return stored not in self._holds and self.now() < self._began + ADOPT_S
+        return volume in self._users.units or not self._users.is_complete
+
+    async def _working(self, volume: str, stored: Stored) -> Attachment | None:
+        """A volume's attachment.  A broken one is removed, after its units were killed."""
+        link = self._link
+        found = await link.attachment(stored)
+        if found is None or not (problem := await self._fault(volume, found)):
+            return found
+        if self._users is _UNKNOWN:
+            raise StorageError(f"its mount is broken ({problem}), and the units that use it are not known yet")
+        logger.warning("the mount of %s is broken: %s", stored.label, problem)
+        for unit in () if stored.snapshot else self._users.units.get(volume, ()):
+            manager = self.system.find(f"units/{unit}")
+            if manager is not None and not await self.ask(manager, MountBroke(volume, problem), LOOK_S):
+                raise StorageError(f"its mount is broken ({problem}), and {unit} cannot be stopped yet")
+        await link.call(self._port.detach, stored, force=True)
+        self._on_detached(stored)
+        await link.abandon(stored, found.client)
+        await chores.expel(link, stored, [found.client])  # until then, the kernel keeps processes waiting
+        return None
+
+    async def _fault(self, volume: str, found: Attachment) -> str:
+        link, stored = self._link, found.volume
+        if found.problem or stored.snapshot or not found.is_mounted:
+            return found.problem
+        if Client(link.machine, found.client) not in (await link.clients(stored))[0]:
+            return "another machine has fenced its client"
+        return CUT_OFF if self._problem == CUT_OFF and await link.home_guard(volume) is None else ""
+
+    async def _settle(self, volume: str, stored: Stored) -> None:
+        """Remove an attachment if it is broken or unused.  Unsynced data is given up only with a broken one."""
+        link = self._link
+        async with link.lock(stored):
+            found = await self._working(volume, stored)
+            if found is not None and not self._is_used(volume, stored):
+                try:
+                    await link.call(self._port.detach, stored)
+                except StorageError:
+                    if not stored.snapshot:
+                        raise
+                    await link.call(self._port.detach, stored, force=True)
+                self._on_detached(stored)
+                await link.forget(stored, [found.client])
+                logger.info("%s is unmounted", stored.label)
+
+    def _on_detached(self, stored: Stored) -> None:
+        self._holds.pop(stored, None)
+        self._sizes.pop(stored, None)
+        self._attached = None
+
+    async def _grow(self, record: ReplicatedVolume) -> None:
+        await self._link.call(self._port.grow, record.stored, record.size)
+        self._sizes[record.stored] = record.size
+        await chores.measure(self._link, record.stored)
+
+    # -- finding work; the mirrors only say where to look -----------------------------------------
+
+    def _wake(self) -> None:
+        self._is_outdated = True
+        if self._cluster is not None and not self._is_looking:
+            self._is_looking = True
+            self.start_task(self._look())
+
+    async def _look(self) -> None:
+        while self._is_outdated and (cluster := self._cluster) is not None:
+            self._is_outdated = False
+            self._due = {chore: at for chore, at in self._due.items() if at > self.now()}
+            self._begin("probe", None, self._probe, PROBE_S)
+            is_caretaker = self._is_voter or cluster.member(self._link.machine) is not None
+            attached = await self._attachments()
+            if not self._key and (is_caretaker or attached or self._users.units):
+                self._begin("connect", None, self._connect)
+            if self._followed and all(mirror.follows for mirror in self._followed.values()):
+                self._find_chores(attached, is_caretaker and not self._problem)
+        self._is_looking = False
+
+    async def _attachments(self) -> dict[Stored, Attachment]:
+        if self._attached == {}:
+            return {}
+        found = self._attached = {}  # a mount meanwhile discards this list
+        try:
+            found.update((one.volume, one) for one in await self._link.call(self._port.attachments))
+        except (StorageError, OSError) as error:
+            logger.warning("the mounted volumes cannot be listed: %s", error)
+            self._attached = None
+        return found
+
+    def _find_chores(self, attached: dict[Stored, Attachment], is_caretaker: bool) -> None:
+        link, others = self._link, dict(attached)
+        for key, item in self._followed[REPLICATED].items.items():
+            volume, record = name_in(REPLICATED, key), ReplicatedVolume.load(item.value)
+            stored, found = record.stored, others.pop(record.stored, None)
+            clients = _clients(self._followed[CLIENTS].items.get(key_of(CLIENTS, record.name)))
+            if found is not None:
+                self._tend(volume, record, found, Client(link.machine, found.client) in clients)
+            if record.is_deleted and is_caretaker:
+                self._begin("delete", stored, partial(chores.delete, link, volume))
+            elif any(self._is_left_over(one, stored, found, is_caretaker) for one in clients):
+                self._begin("fence", stored, partial(chores.fence_leftovers, link, stored))
+        for stored, found in others.items():
+            if found.problem or (stored.snapshot and not self._is_used("", stored)):
+                self._begin("unmount", stored, partial(self._settle, "", stored))
+
+    def _tend(self, volume: str, record: ReplicatedVolume, found: Attachment, is_recorded: bool) -> None:
+        link, stored = self._link, record.stored
+        if found.problem or self._problem or not is_recorded or not self._is_used(volume, stored):
+            self._begin("unmount", stored, partial(self._settle, volume, stored))
+        elif found.is_mounted:
+            if self._sizes.get(stored) != record.size:
+                self._begin("grow", stored, partial(self._grow, record))
+            self._begin("measure", stored, partial(chores.measure, link, stored), MEASURE_S)
+            if self.now() > self._began + TRIM_S:
+                self._begin("trim", stored, partial(link.call, self._port.trim, stored), TRIM_S)
+
+    def _is_left_over(self, client: Client, stored: Stored, found: Attachment | None, is_caretaker: bool) -> bool:
+        if client.machine == self._link.machine:
+            return found is None or found.client != client.address
+        is_lost = key_of(ALIVE, client.machine) not in self._followed[ALIVE].items
+        return is_lost and (stored.kind == "shared" or not client.machine) and (is_caretaker or found is not None)
+
+    def _begin(self, verb: str, stored: Stored | None, work: Callable[[], Awaitable[None]], rest_s: float = 0) -> None:
+        """Begin a chore, unless it is running or resting.  One that fails is found again."""
+        chore = verb, stored
+
+        async def run() -> None:
+            try:
+                await work()
+            except Exception as error:  # the storage or the store does not answer
+                if self._failures.get(chore) != str(error):
+                    logger.warning("cannot %s %s: %s", verb, stored.label if stored else "the storage", error)
+                self._failures[chore] = str(error)
+                self._due[chore] = self.now() + max(rest_s, LOOK_S / 2)
+            else:
+                self._failures.pop(chore, None)
+                self._due[chore] = self.now() + rest_s
+
+        if chore not in self._due:
+            self._due[chore] = math.inf
+            self.start_task(run())
+
+
+def _clients(item: Item | None) -> tuple[Client, ...]:
+    return Clients.load(item.value).entries if item is not None else ()

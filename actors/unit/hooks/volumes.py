@@ -1,0 +1,52 @@
+"""The replicated volumes of a unit."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+
+import msgspec
+
+from fleet.container.arguments import ContainerRun
+from fleet.container.replicated import with_folders
+from fleet.unitfile.spec import UnitSpec
+from fleet.volumes.usage import asked_for, mounted
+from fleet.workloads import Process
+from kernel.replicated import StorageError, Stored
+
+from ...storage.messages import HOLD_S, MOUNTER, Hold
+from .hook import Hook, Waiter
+
+
+class VolumesHook(Hook):
+    """Has them mounted before each run, and puts their folders in place of the local volumes of the same names."""
+
+    is_patient = True
+
+    def _folders(self) -> dict[str, str]:
+        port, mounts = self.context.ports.replicated, self.context.workload.notes.mounts
+        if port is None and mounts:
+            raise ValueError("this host cannot mount replicated volumes")
+        return {volume: port.path(Stored(name)) for volume, name in mounts} if port is not None else {}
+
+    async def prepare(self, spec: UnitSpec, waiter: Waiter) -> None:
+        folders = self._folders()
+        if absent := set(asked_for(spec)).intersection(mounted(spec)).difference(spec.volumes, folders):
+            raise ValueError(f"its volume {min(absent)} is not a shared one; see 'argosy volume list'")
+        if folders and spec.has_dynamic_user:
+            raise ValueError("DynamicUser= excludes replicated volumes: the files need one owner on all machines")
+        for volume in folders:
+            await waiter.retry(partial(self._hold, volume), f"its volume {volume} is not mounted yet")
+
+    async def _hold(self, volume: str) -> None:
+        if (mounter := self.context.system.find(MOUNTER)) is None:
+            raise StorageError("the host is starting")
+        await self.context.turns.ask(mounter, Hold(volume), HOLD_S)
+
+    def complete(self, spec: UnitSpec, run: ContainerRun) -> ContainerRun:
+        folders = self._folders()
+        return with_folders(run, folders) if folders else run
+
+    def complete_process(self, process: Process) -> Process:
+        binds = tuple((folder, path) for path, folder in sorted(self._folders().items()) if path.startswith("/"))
+        return replace(process, setup=msgspec.structs.replace(process.setup, binds=binds)) if binds else process
