@@ -64,6 +64,7 @@ from .storage.messages import MOUNTER
 from .storage.mounter import Mounter
 from .storage.server import StorageServer
 from .storage.server_requests import SERVER
+from .storage.upkeep import VolumeUpkeep
 from .update.updater import Updater
 from .volume_worker import WORKER, VolumeWorker
 
@@ -164,6 +165,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
         system.spawn(Notifier, environment.cluster, ports.sender, ports, raft, name="notifier", limit=LIMIT)
     if (servers := ports.storage_servers) is not None:
         system.spawn(StorageKeeper, identity.id, servers, ports, raft, router, name="storage-keeper", limit=LIMIT)
+    system.spawn(VolumeUpkeep, identity.id, ports, raft, router, name="volume-upkeep", limit=LIMIT)
     system.spawn(FileCollector, ports, raft, name="files", limit=LIMIT)
     system.spawn(SubnetAllocator, ports, raft, name="subnets", limit=LIMIT)
     return actors
@@ -225,7 +227,16 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
     if ports.names is not None:
         system.spawn(ServiceNames, ports, raft, actors.desk is not None, name="names", limit=LIMIT)
     if ports.volumes is not None:
-        system.spawn(VolumeWorker, identity.id, ports.volumes, ports.rng, actors.router, name=WORKER, limit=LIMIT)
+        system.spawn(
+            VolumeWorker,
+            identity.id,
+            ports.volumes,
+            ports.rng,
+            actors.router,
+            ports.replicated,
+            name=WORKER,
+            limit=LIMIT,
+        )
     if ports.network is not None:
         system.spawn(NetworkManager, identity.id, ports.network, raft, name=NETWORK_ACTOR, limit=LIMIT)
 

@@ -7,18 +7,20 @@ a quorum that the step is still due, so a request that was delayed or comes from
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Literal, TypeVar
 
 import msgspec
 from msgspec import Struct
 
+from fleet.storage.snapshots import Snapshots, of_storage
 from fleet.volumes import backups
 from kernel.actor import Actor, handles
 from kernel.backups import Repository, Snapshot
 from kernel.errors import ArgosyError, BadRequest, Failed
 from kernel.ports import Rng, Room, VolumeError, Volumes
+from kernel.replicated import Replicated, Stored
 from transport.router import Router
 
 from .blobs.kinds import VOLUME
@@ -26,6 +28,7 @@ from .blobs.pieces import Piece, Position
 from .blobs.remote import RemoteStore
 from .blobs.transfer import Transfer
 from .operator.command import Command
+from .storage.messages import HOLD_S, MOUNTER, Hold, Release
 
 T = TypeVar("T")
 #: The name of the actor on every machine.
@@ -53,9 +56,20 @@ Action = Literal[
     "delete",
     "create",
     "rename",
+    "mount",
+    "unmount",
+    "copy-live",
+    "copy-local",
+    "copy-staged",
+    "copy-back",
+    "keep",
+    "roll-back",
+    "put-back",
 ]
+#: The actions on the mount of a replicated volume.
+_ON_MOUNT = ("copy-live", "copy-local", "copy-staged", "copy-back", "keep", "roll-back", "put-back")
 #: The actions that need the volume's units to have stopped here, and those that belong to the stream of one ticket.
-_EXCLUSIVE, _OF_STREAM = ("send", "switch", "undo", "delete", "rename"), ("send", "stage", "finish")
+_EXCLUSIVE, _OF_STREAM = ("send", "switch", "undo", "delete", "rename", *_ON_MOUNT[1:]), ("send", "stage", "finish")
 
 
 class NotNow(ArgosyError):
@@ -68,6 +82,14 @@ class TakeTicket(Struct, frozen=True, tag=True):
     """Answer: a new ticket for a volume, which replaces the last one."""
 
     volume: str
+
+
+class Mounted(Struct, frozen=True):
+    """The replicated volume of an operation, and the name for a snapshot of the data that it replaces."""
+
+    volume: str
+    stored: Stored
+    kept_as: str
 
 
 class Step(Struct, frozen=True, tag=True):
@@ -84,6 +106,7 @@ class Step(Struct, frozen=True, tag=True):
     copy_of: str = ""
     stamp: str = ""
     new_name: str = ""
+    mounted: Mounted | None = None
 
 
 class StreamPiece(Struct, frozen=True, tag=True):
@@ -107,7 +130,15 @@ class ListBackups(Struct, frozen=True, tag=True):
     machine: str = ""
 
 
-Request = TakeTicket | Step | StreamPiece | ListBackups
+class ChangeSnapshots(Struct, frozen=True, tag=True):
+    """Take and delete snapshots of a replicated volume.  Answer: :class:`Snapshots`."""
+
+    volume: Stored
+    take: str = ""
+    delete: tuple[str, ...] = ()
+
+
+Request = TakeTicket | Step | StreamPiece | ListBackups | ChangeSnapshots
 
 
 class Progress(Struct, frozen=True):
@@ -157,6 +188,10 @@ class Workers:
         """The snapshots in a repository, as a machine sees them."""
         return await self.ask(machine, ListBackups(repository, create), list[Snapshot], LIST_S)
 
+    async def snapshots(self, machine: str, volume: Stored, take: str = "", delete: Iterable[str] = ()) -> Snapshots:
+        """The snapshots of a replicated volume, after a machine has taken and deleted some."""
+        return await self.ask(machine, ChangeSnapshots(volume, take, tuple(delete)), Snapshots, LIST_S)
+
     def streams(self, machine: str, ticket: str) -> RemoteStore:
         """The stream that was opened on a machine with a ticket, as a source or a sink."""
         return RemoteStore(self._actor, self._ref(machine, "control"), VOLUME, ticket)
@@ -200,9 +235,13 @@ class StreamStore:
 class VolumeWorker(Actor):
     """Runs one step at a time on each volume."""
 
-    def __init__(self, machine: str, volumes: Volumes, rng: Rng, router: Router) -> None:
+    def __init__(
+        self, machine: str, volumes: Volumes, rng: Rng, router: Router, replicated: Replicated | None = None
+    ) -> None:
         super().__init__()
         self._volumes = volumes
+        self._replicated = replicated
+        self._holding: set[str] = set()  # the operations whose volumes are mounted
         self._rng = rng
         self._others = Workers(self, router, machine)
         self._accesses: dict[str, _Access] = {}
@@ -216,13 +255,15 @@ class VolumeWorker(Actor):
             raise BadRequest(f"a request about a volume cannot be read: {error}") from None
         return msgspec.to_builtins(await self._answer(request), builtin_types=(bytes,))
 
-    async def _answer(self, request: Request) -> str | Progress | bytes | list[Snapshot]:
+    async def _answer(self, request: Request) -> str | Progress | bytes | list[Snapshot] | Snapshots:
         if isinstance(request, TakeTicket):
             return self._new_ticket(request.volume)
         if isinstance(request, Step):
             return await self._step(request)
         if isinstance(request, StreamPiece):
             return await self._piece(request)
+        if isinstance(request, ChangeSnapshots):
+            return await self._on_storage(lambda port: _change_snapshots(port, request))
         if request.machine:
             return await self._forward(request)
         return await self._call(lambda: self._volumes.snapshots(request.repository, request.create))
@@ -272,6 +313,8 @@ class VolumeWorker(Actor):
         running = [unit for unit in step.units if self.system.find(f"units/{unit}") is not None]
         if running and step.action in _EXCLUSIVE:
             raise NotNow(f"{running[0]} has not ended")
+        if step.action in _ON_MOUNT and step.operation not in self._holding:
+            raise NotNow("the volume is no longer mounted")
         if step.action != "finish":
             self._volumes.interrupt(step.volume)
         job = _Job(key)
@@ -279,8 +322,29 @@ class VolumeWorker(Actor):
         def ended(progress: Progress | None, error: BaseException | None) -> None:
             job.outcome = error or progress
 
-        self._volumes.call(lambda: _execute(self._volumes, step), self.in_turn(ended))
+        if step.mounted is not None and step.action in ("mount", "unmount", *_ON_MOUNT):
+            self.start_task(self._run_on_mount(job, step, step.mounted))
+        else:
+            self._volumes.call(lambda: _execute(self._volumes, step), self.in_turn(ended))
         return job
+
+    async def _run_on_mount(self, job: _Job, step: Step, mounted: Mounted) -> None:
+        try:
+            if step.action == "mount":
+                await self.ask(self.system.find(MOUNTER), Hold(mounted.volume, step.operation), HOLD_S)
+                self._holding.add(step.operation)
+            elif step.action == "unmount":
+                self._holding.discard(step.operation)
+                await self.ask(self.system.find(MOUNTER), Release(mounted.volume, step.operation), HOLD_S)
+            job.outcome = await self._on_storage(lambda port: _execute_on_mount(self._volumes, port, step, mounted))
+        except Exception as error:
+            job.outcome = error
+
+    async def _on_storage(self, work: Callable[[Replicated], T]) -> T:
+        if (port := self._replicated) is None:
+            raise VolumeError("this host cannot use replicated storage")
+        done: T = await self.outcome(lambda done: port.call(lambda: work(port), done))
+        return done
 
     async def _piece(self, piece: StreamPiece) -> bytes:
         access, data = self._access(piece.volume, piece.ticket), piece.data
@@ -341,3 +405,33 @@ def _execute(volumes: Volumes, step: Step) -> Progress:
         case "delete":
             volumes.delete(volume)
     return Progress()
+
+
+def _execute_on_mount(volumes: Volumes, storage: Replicated, step: Step, mounted: Mounted) -> Progress:
+    stored = mounted.stored
+    match step.action:
+        case "mount":
+            return Progress(size=storage.usage(stored).used)
+        case "copy-live" | "copy-local":
+            volumes.copy_to(step.volume, "", storage.path(stored), is_live=step.action == "copy-live")
+        case "copy-staged":
+            volumes.copy_to(step.volume, step.operation, storage.path(stored))
+        case "copy-back":
+            volumes.copy_from(step.volume, step.operation, storage.path(stored))
+        case "keep":
+            storage.take_snapshot(stored, mounted.kept_as)
+        case "roll-back":
+            storage.roll_back(stored, step.snapshot)
+        case "put-back" if any(
+            one.name == mounted.kept_as for one in storage.snapshots(stored)
+        ):  # else it is unchanged
+            storage.roll_back(stored, mounted.kept_as)
+    return Progress()
+
+
+def _change_snapshots(storage: Replicated, request: ChangeSnapshots) -> Snapshots:
+    for name in request.delete:
+        storage.delete_snapshot(request.volume, name)
+    if request.take:
+        storage.take_snapshot(request.volume, request.take)
+    return of_storage(storage.snapshots(request.volume))

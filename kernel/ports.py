@@ -177,8 +177,8 @@ class Volumes(Protocol):
         """
         raise VolumeError(f"volume {volume} cannot be replicated on this machine")
 
-    def copy_from(self, volume: str, operation: str, mount: str, is_live: bool = False) -> None:
-        """Stage the files in a replicated volume's folder; if ``is_live``, only as a start for the next call."""
+    def copy_from(self, volume: str, operation: str, mount: str) -> None:
+        """Stage the files in a replicated volume's folder."""
         raise VolumeError(f"volume {volume} cannot be localized on this machine")
 
     def switch(self, volume: str, operation: str, replaces: bool) -> None:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item, Store, prefix_end
-from fleet.records import R, key_of, name_in
+from fleet.records import ALIVE, MACHINES, MachineRecord, R, key_of, name_in
 from fleet.storage.cluster import CLUSTER, StorageCluster
 from fleet.storage.ledger import Ledger
 from fleet.storage.snapshots import SNAPSHOTS, Snapshots
@@ -24,7 +24,12 @@ class StoredLedger(NamedTuple):
 
 def read(store: Store) -> StoredLedger:
     """The ledger in a store."""
-    return of_items(lambda prefix: dict(store.range(prefix, prefix_end(prefix))))
+    return of_items(items_in(store))
+
+
+def items_in(store: Store) -> Callable[[bytes], Mapping[bytes, Item]]:
+    """A store, as mirrors show it."""
+    return lambda prefix: dict(store.range(prefix, prefix_end(prefix)))
 
 
 def of_items(items: Callable[[bytes], Mapping[bytes, Item]]) -> StoredLedger:
@@ -54,3 +59,17 @@ def of_items(items: Callable[[bytes], Mapping[bytes, Item]]) -> StoredLedger:
 def put_volume(volume: str, record: ReplicatedVolume) -> Operation:
     """Store the record of a replicated volume."""
     return commands.put(key_of(REPLICATED, volume), record.dump())
+
+
+def put_snapshots(record: ReplicatedVolume, found: Snapshots) -> tuple[list[Compare], list[Operation]]:
+    """The transaction that records a volume's snapshots, unless it has been deleted."""
+    exists = commands.compare(key_of(CLIENTS, record.name), "mod", ">", 0)
+    return [exists], [commands.put(key_of(SNAPSHOTS, record.name), found.dump())]
+
+
+def mounters(items: Callable[[bytes], Mapping[bytes, Item]]) -> dict[str, str]:
+    """The names of the live machines that can mount replicated volumes, by id; voters first."""
+    alive = items(ALIVE)
+    machines = {name_in(MACHINES, key): MachineRecord.load(item.value) for key, item in items(MACHINES).items()}
+    able = [one for one, record in machines.items() if record.cannot_mount == "" and key_of(ALIVE, one) in alive]
+    return {one: machines[one].name for one in sorted(able, key=lambda one: (machines[one].role == "agent", one))}

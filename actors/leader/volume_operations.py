@@ -15,7 +15,8 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
-from fleet.records import ALIVE, VOLUME_OPERATIONS, VOLUMES, VolumeOperation, VolumePhase, key_of, name_in
+from fleet.records import ALIVE, VOLUME_OPERATIONS, VOLUMES, VolumePhase, key_of, name_in
+from fleet.storage import conversions
 from fleet.volumes import operations
 from fleet.volumes.operations import KEPT_MAX, KEPT_S, Update, Work
 from fleet.volumes.usage import is_awaited
@@ -32,8 +33,8 @@ from . import volume_records
 from .inventory import volume_operations as stored_operations
 from .leader_actor import WRITE_S, LeaderActor, NotWritten, Round
 from .old_copies import OldCopies
+from .replicated_work import work_of
 from .volume_records import Stored
-from .volume_work import VolumeWork
 
 logger = logging.getLogger("argosy.volumes")
 
@@ -149,7 +150,7 @@ class _Run:
         if decision is Work.WAIT:
             is_for_units = stored.operation.phase is VolumePhase.STOPPING
             return POLL_S if is_for_units or operations.awaits_client(stored.operation) else RETRY_S
-        update = await self._attempt(stored.operation, decision) if isinstance(decision, Work) else (stored, decision)
+        update = await self._attempt(stored, decision) if isinstance(decision, Work) else (stored, decision)
         if update is None:
             return RETRY_S
         await self._write(*update)
@@ -157,13 +158,15 @@ class _Run:
         logger.info("volume %s: %s", stored.operation.volume, operations.summary(update[1].operation))
         return 0.0
 
-    async def _attempt(self, operation: VolumeOperation, work: Work) -> tuple[Stored, Update] | None:
+    async def _attempt(self, stored: Stored, work: Work) -> tuple[Stored, Update] | None:
         """Have the machines work; returns what follows from it, or None if it is to be tried again."""
-        problem = ""
+        operation, problem = stored.operation, ""
         try:
-            reads_backup = operation.kind == "restore" and work in (Work.CHECK, Work.COPY)
+            reads_backup = operation.repository and work in (Work.CHECK, Work.COPY)
             repository = await open_repository(self._actor, operation.repository) if reads_backup else None
-            attempt = VolumeWork(operation, self._actor.workers, lambda size: self._report(work, size), repository)
+            attempt = work_of(operation)(
+                operation, self._actor.workers, lambda size: self._report(work, size), repository, stored.room.ledger
+            )
             learned = await attempt.do(work)
         except (NotWritten, _Outdated):
             raise
@@ -177,7 +180,10 @@ class _Run:
         stored = await self._still_due(work)
         if operation.phase.is_over:
             machine = operation.target if work is Work.TIDY_TARGET else operation.source
+            machine = operation.leftovers[0] if work is Work.TIDY_FORMER else machine
             return stored, operations.tidied(stored.operation, machine, problem)
+        if work is Work.CHECK and not problem:
+            problem = conversions.refusal(learned, stored.room.ledger)
         if problem:
             failure = operations.fail(stored.operation, stored.facts, problem)
             return (stored, failure) if failure is not None else None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
@@ -23,12 +23,16 @@ from fleet.records import (
     VolumeOperation,
     VolumePhase,
     key_of,
+    name_in,
     names_in,
 )
+from fleet.storage import conversions
+from fleet.storage.ledger import Ledger
 from fleet.unitfile import parser
 from fleet.volumes import backups
 from fleet.volumes.operations import Facts, Update, holds
 
+from . import storage_ledger
 from .leader_actor import Transaction
 
 
@@ -39,6 +43,7 @@ class Stored:
     operation: VolumeOperation
     facts: Facts
     items: dict[bytes, Item | None]  # the keys that a step may write
+    room: storage_ledger.StoredLedger = field(default_factory=lambda: storage_ledger.StoredLedger(Ledger(), []))
 
     def transaction(self, update: Update) -> Transaction:
         """Store an update, unless any of these keys has changed."""
@@ -49,6 +54,10 @@ class Stored:
             changes.append(commands.put(key, copy.dump()) if copy is not None else commands.delete(key))
         if update.operation.phase is VolumePhase.DONE and not self.operation.phase.is_over:
             changes += [commands.put(key, record.dump()) for key, record in self._relocated_backups().items()]
+        record = conversions.record_after(self.operation, update.operation, self.room.ledger)
+        if record is not None and record != conversions.record_of(self.operation, self.room.ledger):
+            guards += self.room.guards
+            changes.append(storage_ledger.put_volume(self.operation.volume, record))
         return guards, changes
 
     def _relocated_backups(self) -> dict[bytes, UnitRecord]:
@@ -70,21 +79,29 @@ def read(store: Store, operation_id: str, now: float) -> Stored | None:
     if own not in store.live:
         return None
     operation = VolumeOperation.load(store.live[own].value)
-    machines = sorted({operation.source, operation.target} - {""})
+    machines = sorted({operation.source, operation.target, *operation.leftovers} - {""})
     keys = {(machine, volume): key_of(VOLUMES, machine, volume) for machine in machines for volume in operation.volumes}
     items = {key: store.live.get(key) for key in (own, *keys.values(), *map(_backup_key, operation.copied))}
     copies = {names: VolumeCopy.load(item.value) for names, key in keys.items() if (item := items[key]) is not None}
     alive = frozenset(machine for machine in machines if key_of(ALIVE, machine) in store.live)
     is_stopping = operation.phase is VolumePhase.STOPPING and operation.source in alive
+    room, mirrors = storage_ledger.read(store), storage_ledger.items_in(store)
+    record = conversions.record_of(operation, room.ledger)
+    is_shared = record is not None and record.kind == "shared"
+    known = {unit for copy in copies.values() for unit in copy.units}.union(operation.units if is_shared else ())
+    places = [name_in(ALIVE, key) for key in mirrors(ALIVE)] if is_shared and is_stopping else [operation.source]
+    others = storage_ledger.mounters(mirrors) if record is not None and operation.target not in alive else {}
     facts = Facts(
         now,
         alive,
         frozenset(machine for machine in machines if key_of(MACHINES, machine) in store.live),
         copies,
-        _users(store, operation, {unit for copy in copies.values() for unit in copy.units}) if is_stopping else (),
+        tuple(unit for machine in places for unit in _users(store, operation, known, machine)) if is_stopping else (),
         _is_held_by_other(store, operation),
+        is_shared=is_shared,
+        substitute=next(iter(others.items()), None),
     )
-    return Stored(operation, facts, items)
+    return Stored(operation, facts, items, room)
 
 
 def _backup_key(volume: str) -> bytes:
@@ -95,14 +112,16 @@ def _below(store: Store, prefix: bytes) -> list[tuple[bytes, Item]]:
     return store.range(prefix, prefix_end(prefix))
 
 
-def _users(store: Store, operation: VolumeOperation, known: set[str]) -> tuple[str, ...]:
-    """Units that are placed on the source with its volumes, or that had them (``known``) and are still ending."""
+def _users(store: Store, operation: VolumeOperation, known: set[str], machine: str) -> tuple[str, ...]:
+    """Units that are placed on a machine with its volumes, or that had them (``known``) and are still ending."""
     places = {
         names_in(PLACES, key)[1]: PlaceRecord.load(item.value)
-        for key, item in _below(store, key_of(PLACES, operation.source, ""))
+        for key, item in _below(store, key_of(PLACES, machine, ""))
     }
-    found = {unit for unit, place in places.items() if _uses(unit, place.content, operation.volumes)}
-    for key, item in _below(store, key_of(STATES, operation.source, "")):
+    found = {unit for unit, place in places.items() if operation.volume in place.mounts}
+    if key_of(VOLUMES, machine, operation.volume) in store.live or not operation.stored:
+        found |= {unit for unit, place in places.items() if _uses(unit, place.content, operation.volumes)}
+    for key, item in _below(store, key_of(STATES, machine, "")):
         unit = names_in(STATES, key)[1]
         if unit in known and (unit not in places or places[unit].hash != StateRecord.load(item.value).hash):
             found.add(unit)

@@ -7,15 +7,18 @@ from collections.abc import Awaitable, Callable
 from msgspec.structs import replace
 
 from fleet.records import VolumeOperation, VolumePhase
+from fleet.storage import conversions
+from fleet.storage.ledger import Ledger
 from fleet.volumes import backups
 from fleet.volumes.operations import Work, is_in_place
 from kernel.backups import Repository, Snapshot
 from kernel.errors import code_of
 from kernel.ports import Room, VolumeError
+from kernel.replicated import Stored
 
 from ..blobs import transfer
 from ..blobs.pieces import Piece
-from ..volume_worker import POLL_S, Action, Progress, Step, TakeTicket, Workers
+from ..volume_worker import POLL_S, Action, Mounted, Progress, Step, TakeTicket, Workers
 
 #: Seconds to wait for a machine's answer.
 ANSWER_S = POLL_S + 4.0
@@ -30,12 +33,14 @@ class VolumeWork:
         workers: Workers,
         confirm: Callable[[int], Awaitable[None]],
         repository: Repository | None,
+        ledger: Ledger = Ledger(),
     ) -> None:
         """``confirm(bytes copied)`` raises unless a quorum agrees that the work is still due."""
         self._operation = operation
         self._workers = workers
         self._confirm = confirm
         self._repository = repository
+        self._ledger = ledger
         self._copied = 0
 
     async def do(self, work: Work) -> VolumeOperation:
@@ -63,14 +68,14 @@ class VolumeWork:
 
     async def open_import(self) -> str:
         """Open the stream of an import on the target; returns its ticket."""
-        target, volume = self._operation.target, self._operation.volume
+        target, volume = self._operation.target, conversions.incoming(self._operation)
         ticket = await self._ticket(target, volume)
         await self._step(target, volume, "stage", ticket=ticket)
         return ticket
 
     async def write_import(self, ticket: str, offset: int, data: bytes) -> None:
         """Append to the stream of an import.  Without data, verify what has arrived, and write it to the disk."""
-        target, volume = self._operation.target, self._operation.volume
+        target, volume = self._operation.target, conversions.incoming(self._operation)
         try:
             await self._workers.streams(target, ticket).write([Piece(volume, offset, data, is_last=not data)])
         except Exception as error:
@@ -81,19 +86,14 @@ class VolumeWork:
     async def _check(self) -> VolumeOperation:
         operation, total, shared, paths, snapshot = self._operation, 0, [], {}, ""
         for volume in operation.copied:
+            if self._ledger.active(volume):
+                if operation.kind != "move":
+                    raise VolumeError(f"{volume} has become a replicated volume; repeat the command")
+                shared.append(volume)  # only its home changes
+                continue
             if operation.is_automatic:  # its unit may never have started
                 await self._step(operation.source, volume, "create")
-            if operation.kind == "move":
-                found = await self._step(operation.source, volume, "measure")
-            elif operation.copy_of:
-                found = await self._step(operation.target, volume, "measure")
-            elif operation.kind == "import":
-                found = Progress(size=operation.total_bytes)
-            else:
-                found = await self._step(operation.target, volume, "find")
-                unknown = backups.warning(Snapshot(found.snapshot, volume, 0.0))
-                if warning := unknown if found.warning is None else found.warning:
-                    operation = replace(operation, notes=(*operation.notes, warning))
+            operation, found = await self._find(operation, volume)
             room = Room(total + found.size, found.identity, operation.replaces, volume in operation.private)
             prepared = await self._step(operation.target, volume, "prepare", room)
             snapshot = found.snapshot
@@ -104,6 +104,20 @@ class VolumeWork:
             else:
                 total += found.size
         return replace(operation, total_bytes=total, shared=tuple(shared), paths=paths, snapshot_id=snapshot)
+
+    async def _find(self, operation: VolumeOperation, volume: str) -> tuple[VolumeOperation, Progress]:
+        """Measure the data for a volume; the operation gets a note if that is an unsafe backup."""
+        if operation.kind == "move":
+            return operation, await self._step(operation.source, volume, "measure")
+        if operation.copy_of:
+            return operation, await self._step(operation.target, volume, "measure")
+        if operation.kind == "import":
+            return operation, Progress(size=operation.total_bytes)
+        found = await self._step(operation.target, volume, "find")
+        unknown = backups.warning(Snapshot(found.snapshot, volume, 0.0))
+        if warning := unknown if found.warning is None else found.warning:
+            operation = replace(operation, notes=(*operation.notes, warning))
+        return operation, found
 
     async def _copy(self, volume: str) -> None:
         """The data passes through this host, one piece at a time."""
@@ -138,6 +152,10 @@ class VolumeWork:
         snapshot = operation.snapshot_id or operation.snapshot
         step = Step(volume, operation.id, action, operation.units, room, self._repository, snapshot, ticket)
         step = replace(step, copy_of=operation.copy_of, stamp=operation.stamp)
+        if operation.stored:
+            record = conversions.record_of(operation, self._ledger)
+            stored = record.stored if record is not None else Stored(operation.stored)
+            step = replace(step, mounted=Mounted(operation.volume, stored, conversions.safety_snapshot(operation)))
         while not progress.is_done:
             await self._confirm(self._copied + progress.size)
             try:

@@ -69,6 +69,7 @@ from .commands import (
     volume_copies,
     volume_imports,
     volume_operations,
+    volume_storage,
     volumes,
 )
 from .verb import A, Verb
@@ -210,6 +211,12 @@ _ROWS = (
     _define(volume.FORGET, ADMINISTER, volumes.forget),
     _define(volume.START_MOVE, ADMINISTER, volume_operations.move),
     _define(volume.RESTORE, ADMINISTER, volume_operations.restore),
+    _define(volume.REPLICATE, ADMINISTER, volume_storage.replicate),
+    _define(volume.LOCALIZE, ADMINISTER, volume_storage.localize),
+    _define(volume.RESIZE, ADMINISTER, volume_storage.resize),
+    _define(volume.DELETE, ADMINISTER, volume_storage.delete),
+    _define(volume.SNAPSHOTS, LOOK, volume_storage.list_snapshots),
+    _define(volume.DELETE_SNAPSHOT, ADMINISTER, volume_storage.delete_snapshot),
     _define(volume.IMPORT, ADMINISTER, volume_imports.begin),
     _define(volume.IMPORT_PIECE, ADMINISTER, volume_imports.write, is_logged=False),
     _define(volume.CANCEL, ADMINISTER, volume_operations.cancel),

@@ -68,6 +68,11 @@ def of_storage(found: Iterable[StoredSnapshot]) -> Snapshots:
     return Snapshots(tuple(sorted(entries, key=lambda one: (one.time, len(one.name), one.name))))
 
 
+def label_of(name: str) -> str:
+    """A name without its time."""
+    return name.rpartition("-")[0]
+
+
 def is_name(wanted: str) -> bool:
     """Whether ``--snapshot`` means a snapshot in the storage, not a backup."""
     return wanted.startswith((RELEASE, RESTORE))
@@ -82,8 +87,13 @@ def choose(entries: Sequence[VolumeSnapshot], volume: str, wanted: str) -> Volum
     raise ValueError(f"{volume} has no snapshot {wanted[:100]}; it has {others or 'none'}")
 
 
-def expired(entries: Sequence[VolumeSnapshot], now: float, spared: str = "") -> list[VolumeSnapshot]:
-    """The snapshots that are too old or too many.  The one named ``spared`` goes only with age."""
+def expired(entries: Sequence[VolumeSnapshot], now: float, live: int = 0) -> list[VolumeSnapshot]:
+    """The snapshots that are too old or too many.
+
+    The first one after the ``live`` release goes only with age: those of further attempts have what it has damaged.
+    """
+    numbers = {one.name: one.label.rpartition("-")[2] for one in entries if one.cause == RELEASE}
+    spared = next((name for name, number in numbers.items() if number.isdigit() and int(number) > live), "")
     surplus = [
         one
         for cause in (RELEASE, RESTORE)

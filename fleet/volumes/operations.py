@@ -3,6 +3,7 @@
     move:     checking -> stopping -> copying  -> switching -> done
     restore:  checking -> copying  -> stopping -> switching -> done
     import:   as a restore of a volume that no machine has, but from a client, or from another volume of the target
+    replicate, localize:  restores in place from one kind of storage to the other; the second in the order of a move
 
 New data is written to a staging directory, and old data is deleted only after ``done``.  Every phase before may end in
 ``failed``, which releases the volumes on the machine that had them, so that their units start there again.  Only a
@@ -17,7 +18,7 @@ from enum import Enum
 
 from msgspec.structs import replace
 
-from ..records import VolumeCopy, VolumeOperation, VolumePhase
+from ..records import VOLUME_UNITS_MAX, VolumeCopy, VolumeOperation, VolumePhase
 from ..sizes import format_size
 from . import old_copies
 from .usage import contains
@@ -36,7 +37,7 @@ CANCELED = "it was canceled"
 
 CHECKING, STOPPING, COPYING, SWITCHING, UNDOING, DONE, FAILED = VolumePhase
 _ORDER = {"move": (CHECKING, STOPPING, COPYING, SWITCHING), "restore": (CHECKING, COPYING, STOPPING, SWITCHING)}
-_ORDER["import"] = _ORDER["restore"]
+_ORDER |= {"import": _ORDER["restore"], "replicate": _ORDER["restore"], "localize": _ORDER["move"]}
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +56,10 @@ class Facts:
     is_held_by_other: bool = False
     #: seconds for which the same machines have been without a lease
     absent_s: float = 0.0
+    #: whether its replicated volume is a shared one, which no machine has
+    is_shared: bool = False
+    #: the id and name of a machine that can mount it instead of a lost target
+    substitute: tuple[str, str] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,11 +80,22 @@ class Work(Enum):
     UNDO = "put the old data back"
     TIDY_TARGET = "delete the staging directory, and what a failed operation has written"
     TIDY_SOURCE = "delete the volumes that have moved"
+    TIDY_FORMER = "delete the staging directory on the first of the leftovers, a former target"
+
+
+def title(operation: VolumeOperation) -> str:
+    """What an operation does, as the name of its command."""
+    return operation.conversion or operation.kind
+
+
+def overwrites(operation: VolumeOperation) -> bool:
+    """Whether it changes the data that is in use, which must be put back after a failure."""
+    return is_in_place(operation) and not operation.conversion
 
 
 def holds(operation: VolumeOperation) -> bool:
     """Whether an operation prevents units from using its volumes on the source."""
-    order = _ORDER[operation.kind]
+    order = _ORDER[title(operation)]
     if operation.is_automatic and not operation.placed:
         return not operation.phase.is_over
     return operation.phase in (*order[order.index(STOPPING) :], UNDOING)
@@ -119,6 +135,8 @@ def decide(operation: VolumeOperation, facts: Facts) -> Update | Work:
     """The next step of an operation."""
     if operation.phase.is_over:
         return _tidy(operation, facts)
+    if takeover := _take_over(operation, facts):
+        return takeover
     if reason := _obstacle(operation, facts):
         return _end(operation, facts, reason)
     if _absent(operation, facts) or awaits_client(operation) or is_waiting(operation):
@@ -136,7 +154,7 @@ def advance(operation: VolumeOperation, facts: Facts) -> Update:
         return _complete(operation, facts)
     if operation.phase is COPYING and operation.is_held:
         return Update(replace(operation, is_staged=True, since=facts.now, done_bytes=operation.total_bytes))
-    order = _ORDER[operation.kind]
+    order = _ORDER[title(operation)]
     following = replace(operation, phase=order[order.index(operation.phase) + 1], since=facts.now)
     if operation.phase is COPYING:
         following = replace(following, done_bytes=operation.total_bytes)
@@ -151,7 +169,7 @@ def fail(operation: VolumeOperation, facts: Facts, reason: str) -> Update | None
     """The update after the work of a phase has failed.  None: retry it, since no unit can run until it is done."""
     if operation.phase is UNDOING:
         return None
-    if operation.phase is SWITCHING and is_in_place(operation):
+    if operation.phase is SWITCHING and overwrites(operation):
         return Update(replace(operation, phase=UNDOING, since=facts.now, reason=reason))
     return _end(operation, facts, reason)
 
@@ -175,18 +193,34 @@ def _absent(operation: VolumeOperation, facts: Facts) -> str:
     return operation.source_name if needs_source and operation.source not in facts.alive else ""
 
 
+def _take_over(operation: VolumeOperation, facts: Facts) -> Update | None:
+    """Another machine puts back what a lost one may have half overwritten in a replicated volume."""
+    is_stuck = overwrites(operation) and not may_cancel(operation) and operation.target not in facts.alive
+    if not is_stuck or facts.substitute is None:
+        return None
+    machine, name = facts.substitute
+    copies: dict[tuple[str, str], VolumeCopy | None] = {}
+    for key, copy in _sources(operation, facts):
+        copies |= {key: None, (machine, key[1]): replace(copy, machine=name, target=name)}
+    moved = replace(operation, source=machine, source_name=name, target=machine, target_name=name)
+    reason = operation.reason or f"{operation.target_name} was lost"
+    former = tuple(one for one in (*operation.leftovers, operation.target) if one != machine)
+    return Update(replace(moved, phase=UNDOING, since=facts.now, reason=reason, leftovers=former), copies)
+
+
 def _obstacle(operation: VolumeOperation, facts: Facts) -> str:
     """Why an operation has to end; empty if it can go on."""
     if operation.canceled and may_cancel(operation):
         return CANCELED
-    for volume in operation.volumes:
+    for volume in () if facts.is_shared and not operation.creates else operation.volumes:
         copy = facts.copies.get((operation.source, volume))
         if operation.source and (copy is None or (holds(operation) and not copy.target)):
             return f"{volume} on {operation.source_name} was changed by another command"
         if not is_in_place(operation) and (operation.target, volume) in facts.copies:
             return f"a unit has begun to use {volume} on {operation.target_name}"
     if absent := _absent(operation, facts):
-        must_wait = is_in_place(operation) and not may_cancel(operation) and operation.target in facts.known
+        can_return = operation.target in facts.known or bool(operation.stored)
+        must_wait = overwrites(operation) and not may_cancel(operation) and can_return
         return f"{absent} was lost" if facts.absent_s >= MACHINE_WAIT_S and not must_wait else ""
     if awaits_client(operation) and facts.now - operation.since >= CLIENT_WAIT_S:
         return f"the client has sent nothing for {CLIENT_WAIT_S:.0f} s"
@@ -205,7 +239,9 @@ def _released(operation: VolumeOperation, facts: Facts) -> dict[tuple[str, str],
 
 
 def _end(operation: VolumeOperation, facts: Facts, reason: str) -> Update:
-    failed = replace(operation, phase=FAILED, since=facts.now, reason=reason, leftovers=(operation.target,))
+    failed = replace(
+        operation, phase=FAILED, since=facts.now, reason=reason, leftovers=(operation.target, *operation.leftovers)
+    )
     return Update(failed, _released(operation, facts))
 
 
@@ -213,6 +249,9 @@ def _complete(operation: VolumeOperation, facts: Facts) -> Update:
     """The volumes belong to the target.  A restore on another machine deletes nothing: the source may be newer."""
     done = replace(operation, phase=DONE, since=facts.now, leftovers=(operation.target,))
     copies = _released(operation, facts)
+    if facts.is_shared:
+        local = VolumeCopy(operation.target_name, operation.units[-VOLUME_UNITS_MAX:])
+        return Update(done, {(operation.target, operation.volume): local if done.conversion == "localize" else None})
     if is_in_place(operation):
         return Update(done, copies)
     for volume in operation.volumes:
@@ -239,7 +278,11 @@ def _complete(operation: VolumeOperation, facts: Facts) -> Update:
 def _old_copies(operation: VolumeOperation) -> dict[tuple[str, str], VolumeCopy | None]:
     """The records of what stays on the source: a movable volume may return there, and must not find it."""
     left = VolumeCopy(operation.source_name, operation.units)
-    named = (old_copies.of(volume, left, operation.began, was_restored=True) for volume in operation.copied)
+    named = (
+        old_copies.of(volume, left, operation.began, was_restored=True)
+        for volume in operation.copied
+        if volume not in operation.shared
+    )
     return {(operation.source, name): copy for name, copy in named}
 
 
@@ -248,8 +291,12 @@ def _tidy(operation: VolumeOperation, facts: Facts) -> Update | Work:
     for machine in operation.leftovers:
         if machine not in facts.known:
             return tidied(operation, machine)
+        if machine not in facts.alive and operation.conversion:  # its units wait
+            return tidied(operation, machine, "it was lost")
         if machine not in facts.alive:
             continue
+        if operation.stored and machine != operation.target:
+            return Work.TIDY_FORMER if machine == operation.leftovers[0] else Work.WAIT
         is_used = any((machine, volume) in facts.copies for volume in operation.volumes)
         if machine == operation.target and (operation.phase is DONE or is_in_place(operation)):
             return Work.TIDY_TARGET
@@ -275,7 +322,7 @@ def deadline(operation: VolumeOperation) -> float | None:
 
 def summary(operation: VolumeOperation) -> str:
     """One line about an operation, without its repository: every role may read it."""
-    what = f"{operation.kind} {'to' if operation.kind == 'move' else 'on'} {operation.target_name}"
+    what = f"{title(operation)} {'to' if operation.kind == 'move' else 'on'} {operation.target_name}"
     if operation.phase is FAILED:
         return f"{what} failed: {operation.reason}"
     return f"{what}: {activity(operation)}{_progress(operation)}"

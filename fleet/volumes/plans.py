@@ -13,7 +13,7 @@ from ..scheduling import placement
 from ..scheduling.placement import Placements
 from ..unitfile.spec import UnitSpec
 from .operations import VOLUMES_MAX
-from .usage import contains, used
+from .usage import contains, mounted, used
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +85,24 @@ def restore(
     return plan
 
 
+def of_shared(state: Placements, wanted: Container[str], volume: str, home: str, among: Collection[str]) -> Plan:
+    """An operation on a shared volume stops its units everywhere.  ``home``: where it becomes local, if it does."""
+    specs = (state.units[unit] for unit in sorted(among))
+    users = [spec for spec in specs if not spec.name.is_template and volume in mounted(spec)]
+    units = tuple(spec.name.full for spec in users)
+    for spec in users if home else ():
+        unit, machine = spec.name.full, state.machines[home]
+        if volume not in spec.volumes:
+            raise Failed(f"{unit} needs {volume} on several machines (Global=, SharedVolumes=); destroy it first")
+        if unit in wanted and home not in state.where.get(unit, ()):
+            for other in list(state.where.get(unit, ())):
+                state.remove(unit, other)
+            if why := placement.refusal(spec, machine, state):
+                raise Failed(f"{unit} could not run on {machine.name}: {why}; --machine names another")
+            state.place(unit, home)
+    return Plan((volume,), (volume,), units, (), ())
+
+
 def fill(
     state: Placements,
     wanted: Container[str],
@@ -94,6 +112,8 @@ def fill(
     among: Collection[str] | None = None,
 ) -> Plan:
     """An import creates a volume, and replaces none."""
+    if volume in state.volumes.replicated:
+        raise Failed(f"volume {volume} exists in the replicated storage; it is not replaced")
     if copies := state.volumes.copies(volume):
         raise Failed(f"volume {volume} exists on {min(copy.machine for copy in copies.values())}; it is not replaced")
     return restore(state, wanted, volume, source, target, among)

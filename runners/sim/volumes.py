@@ -119,7 +119,7 @@ class SimVolumes(Volumes):
         if not self._storage.write(self._machine.name, self._mounted(mount), data):
             raise VolumeError("rsync: Input/output error")
 
-    def copy_from(self, volume: str, operation: str, mount: str, is_live: bool = False) -> None:
+    def copy_from(self, volume: str, operation: str, mount: str) -> None:
         self._data[f"{operation}:{volume}:new"] = self._storage.volumes[self._mounted(mount).name].data
 
     def _mounted(self, path: str) -> Stored:

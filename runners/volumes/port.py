@@ -301,13 +301,12 @@ class MachineVolumes:
                 self._locator.check_unused(volume)
             mirror(path_of(directory.folder), mount, fetch.reached, is_live)
 
-    def copy_from(self, volume: str, operation: str, mount: str, is_live: bool = False) -> None:
+    def copy_from(self, volume: str, operation: str, mount: str) -> None:
         with self._fetching(volume) as fetch, self._staging(volume, operation) as staging:
             if not staging.is_complete:
                 part = staging.resume()
-                mirror(mount, f"{path_of(staging.folder)}/{part}", fetch.reached, is_live)
-                if not is_live:
-                    staging.seal(part)
+                mirror(mount, f"{path_of(staging.folder)}/{part}", fetch.reached)
+                staging.seal(part)
 
     @contextmanager
     def _fetching(self, volume: str) -> Iterator[_Fetch]:

@@ -33,6 +33,7 @@ from fleet.apps.records import (
 from fleet.apps.restart_with import stamped
 from fleet.records import RolloutPhase, key_of
 from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements, lasting_refusal
+from fleet.storage.snapshots import RELEASE
 from fleet.unitfile import diff, names, parser
 from fleet.unitfile.dialect import unmarked
 from fleet.version import HAS_APPLICATIONS, REPAIRS_RELEASES
@@ -81,6 +82,8 @@ class AppPlan(Struct, frozen=True):
     #: existing data: what must be copied before the release, and the machines of new volumes that belong beside it
     copies: list[Copy] = []
     homes: dict[str, str] = {}
+    #: the volumes of which it takes a snapshot first
+    snapshots: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +109,17 @@ class _Draft:
         return bool(self.changes) and not _is_deploying(self.record)
 
     @property
+    def runs_job(self) -> bool:
+        """Whether it starts a job, such as a migration."""
+        return any(part.is_job and part.units and name in self.changes for name, part in self.new.parts.items())
+
+    @property
+    def snapshot_refusal(self) -> str:
+        """Why its replicated volumes can get no snapshots; empty if they can."""
+        why = self.room.ledger.snapshot_shortage(self.data.replication.existing.values()) if self.room else ""
+        return why and f"there is no room for the snapshots before its job: {why}; or deploy with --no-snapshot"
+
+    @property
     def number(self) -> int:
         """The release that has these contents, or will have."""
         if self.record is None:
@@ -123,13 +137,17 @@ def _is_deploying(record: AppRecord | None) -> bool:
 async def plan(call: Call, args: DeployArguments) -> AppPlan:
     """Show what ``app.deploy`` would change."""
     files, new = await _read(call, args, is_plan=True)
-    return await _plan(call, await _draft(call, args.name, files, new, args.search), files)
+    return await _plan(
+        call, await _draft(call, args.name, files, new, args.search), files, no_snapshot=args.no_snapshot
+    )
 
 
 async def deploy(call: Call, args: DeployArguments) -> AppPlan:
     """Begin a release with these files, unless the application has them."""
     files, new = await _read(call, args)
-    return await _begin(call, args.name, files, new, search=args.search, checkout=args.checkout)
+    return await _begin(
+        call, args.name, files, new, search=args.search, checkout=args.checkout, no_snapshot=args.no_snapshot
+    )
 
 
 async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
@@ -388,20 +406,26 @@ async def _begin(
     search: Search | None = None,
     checkout: Checkout | None = None,
     request: RestoreRecord | None = None,
+    no_snapshot: bool = False,
 ) -> AppPlan:
+    no_snapshot = no_snapshot or bool(restores) or request is not None  # those run no jobs
     for _ in range(EDIT_TRIES):
         if request is None:
             refuse_during_restore(call.fleet, name)
         draft = await _draft(call, name, files, new, search)
-        answer = await _plan(call, draft, files, is_rollback=bool(restores))
+        answer = await _plan(call, draft, files, bool(restores), no_snapshot)
         if not draft.is_new:
             await _give_up(call, draft)
             return answer
+        if answer.snapshots and (why := draft.snapshot_refusal):
+            raise Failed(why)
         entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores)
         if request is not None:
             entry = replace(entry, who=request.who, backup=request.backup)
         rolling_back = [unit for unit, one in draft.seen.items() if one.active is not None and not one.is_foreign]
-        begun = release.begin(draft.record, entry, draft.waits, _fetch_on(call.fleet, draft, answer.rows), rolling_back)
+        begun = release.begin(
+            draft.record, entry, draft.waits, _fetch_on(call.fleet, draft, answer.rows), rolling_back, answer.snapshots
+        )
         key = key_of(APPS, name)
         begun = replace(begun, checkout=checkout or begun.checkout)
         guards, steps = homes_transaction(call, draft.data)
@@ -429,7 +453,9 @@ async def _give_up(call: Call, draft: _Draft) -> None:
             await call.transaction([commands.modified_at(key, draft.revision)], [commands.put(key, changed.dump())])
 
 
-async def _plan(call: Call, draft: _Draft, files: CheckedFiles, is_rollback: bool = False) -> AppPlan:
+async def _plan(
+    call: Call, draft: _Draft, files: CheckedFiles, is_rollback: bool = False, no_snapshot: bool = False
+) -> AppPlan:
     """The rows of a plan: one for each file, with the machines of its units."""
     fleet, pace, rows = call.fleet, Pace(call.actor), {}
     for name in sorted({*draft.new.parts, *draft.changes}):
@@ -460,6 +486,11 @@ async def _plan(call: Call, draft: _Draft, files: CheckedFiles, is_rollback: boo
     ]
     data = draft.data
     notes = [*(f"note: {note}" for note in data.notes), *(f"warning: {warning}" for warning in data.warnings)]
+    snapshots = tuple(data.replication.existing) if draft.runs_job and not no_snapshot else ()
+    if snapshots:
+        how = f"'argosy volume restore VOLUME --snapshot {RELEASE}-{draft.number}' returns to it"
+        notes.append(f"note: the release runs a job, so it first takes a snapshot of {', '.join(snapshots)}; {how}")
+        warnings += filter(None, [draft.snapshot_refusal])
     homes = {volume: fleet.machine_name(machine) for volume, machine in data.homes.items()}
     return AppPlan(
         draft.name,
@@ -470,4 +501,5 @@ async def _plan(call: Call, draft: _Draft, files: CheckedFiles, is_rollback: boo
         notes,
         data.copies,
         homes,
+        snapshots,
     )

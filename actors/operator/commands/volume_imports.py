@@ -10,12 +10,14 @@ from msgspec.structs import replace
 
 from brain import commands
 from fleet.records import VOLUME_OPERATIONS, VolumeOperation, key_of
+from fleet.storage import choices, conversions
 from fleet.unitfile import names, parser
 from fleet.version import GUARDS_DATA
 from fleet.volumes import operations, plans, usage
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...blobs.kinds import VOLUME
+from ...leader import storage_ledger
 from ...leader.volume_operations import PROGRESS_S
 from ...leader.volume_work import VolumeWork
 from ...volume_worker import Workers
@@ -25,7 +27,7 @@ from ..fleet_view import view_of
 from ..verbs.volume import ImportArguments, ImportPieceArguments
 from .edits import check_files
 from .shipped import refuse_older_machines
-from .volume_operations import ATTEMPTS_MAX, OperationRow, begin_operation, draft_operation
+from .volume_operations import ATTEMPTS_MAX, OperationRow, begin_operation, draft_operation, require_mounter
 from .volumes import refuse_busy, running_on
 
 
@@ -52,6 +54,10 @@ async def begin(call: Call, args: ImportArguments) -> OperationRow:
             target = plans.first_home(view.state, specs, args.volume)
     draft = draft_operation(call, "import", args.volume, "", target)
     draft = replace(draft, total_bytes=max(args.size, 0), copy_of=args.copy_of, stamp=args.stamp)
+    ledger, _ = await call.read(storage_ledger.read)
+    if ledger.cluster is not None and (choice := choices.for_new(args.volume, choices.users_of(specs))):
+        require_mounter(call.fleet, target)
+        draft = conversions.creating(draft, choice)
     return await begin_operation(call, draft)
 
 

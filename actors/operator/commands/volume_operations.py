@@ -16,17 +16,21 @@ from fleet.records import (
     VOLUMES,
     Desired,
     PlaceRecord,
+    VolumeCopy,
     VolumeOperation,
     VolumePhase,
     key_of,
 )
 from fleet.scheduling.placement import Placements
+from fleet.storage import conversions, snapshots
+from fleet.storage.ledger import Ledger
+from fleet.storage.volumes import ReplicatedVolume
 from fleet.version import OPERATES_VOLUMES
 from fleet.volumes import backups, operations, plans
 from fleet.volumes.operations import RUNNING_MAX, is_in_place, may_cancel
 from kernel.errors import BadRequest, Failed, Missing
 
-from ...leader import inventory
+from ...leader import inventory, storage_ledger
 from ...repositories import open_repository
 from ..call import Call
 from ..fleet_mirror import FleetMirror
@@ -34,7 +38,7 @@ from ..fleet_view import FleetView, view_of
 from ..verbs.volume import OperationArguments, RestoreArguments, StartMoveArguments, VolumeArguments
 from .explanations import in_short
 from .volume_backups import repository_of
-from .volumes import all_copies, find_copy, refuse_busy, running_on
+from .volumes import all_copies, commit_change, find_copy, refuse_busy, running_on
 
 #: Attempts to store a change while others change the same keys.
 ATTEMPTS_MAX = 5
@@ -72,12 +76,17 @@ class OperationRow(Struct):
     failing: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()  # about units that may run twice
     is_waiting: bool = False  # for the other volumes of its application
+    kept_as: str = ""  # the snapshot that keeps what the restore of a replicated volume replaces
 
 
 async def move(call: Call, args: StartMoveArguments) -> OperationRow:
     """Begin to move a volume, or find the same move under way; a move to its own machine cancels one."""
     fleet, volume = call.fleet, args.volume
     target = fleet.find_machine(args.machine)
+    if record := (await call.read(storage_ledger.read)).ledger.active(volume):
+        if record.kind == "shared":
+            raise BadRequest(f"{volume} is a shared volume, which is on no machine; move its units instead")
+        require_mounter(fleet, target)
     source, copy = find_copy(fleet, volume, args.source)
     if source == target:
         if copy.target or any(one.kind == "move" for one in running_on(fleet, volume)):
@@ -92,11 +101,36 @@ async def move(call: Call, args: StartMoveArguments) -> OperationRow:
 async def restore(call: Call, args: RestoreArguments) -> OperationRow:
     """Begin to restore a volume, or find the same restore under way."""
     fleet, volume = call.fleet, args.volume
+    ledger, _ = await call.read(storage_ledger.read)
+    if snapshots.is_name(args.snapshot):
+        return await _restore_snapshot(call, args, ledger)
     address = repository_of(fleet, volume, args.repository)
     try:
         backups.check_snapshot(args.snapshot)
     except ValueError as error:
         raise BadRequest(f"--snapshot: {error}") from None
+    if record := ledger.active(volume):
+        draft = await draft_replicated(call, volume, record, "" if args.application else args.machine)
+    else:
+        draft = _draft_local_restore(call, args)
+    await open_repository(call.actor, address)
+    draft = replace(draft, repository=address, snapshot=args.snapshot)
+    return await begin_operation(call, replace(draft, application=args.application, is_held=bool(args.application)))
+
+
+async def _restore_snapshot(call: Call, args: RestoreArguments, ledger: Ledger) -> OperationRow:
+    if (record := ledger.active(args.volume)) is None:
+        raise Missing(f"{args.volume} is no replicated volume, so it has no snapshot {args.snapshot[:100]}")
+    try:
+        chosen = snapshots.choose(ledger.snapshots_of(record), args.volume, args.snapshot)
+    except ValueError as error:
+        raise Missing(str(error)) from None
+    draft = await draft_replicated(call, args.volume, record, args.machine)
+    return await begin_operation(call, replace(draft, snapshot=chosen.name))
+
+
+def _draft_local_restore(call: Call, args: RestoreArguments) -> VolumeOperation:
+    fleet, volume = call.fleet, args.volume
     homes = [machine for name, machine in all_copies(fleet) if name == volume]
     target = fleet.find_machine(args.machine) if args.machine else ""
     if not homes and not target:
@@ -107,13 +141,39 @@ async def restore(call: Call, args: RestoreArguments) -> OperationRow:
     source = find_copy(fleet, volume, args.source)[0] if homes else ""
     if not target and not fleet.is_alive(source):
         raise Failed(f"{volume} is on {fleet.machine_name(source)}, which is lost; --machine names another machine")
-    await open_repository(call.actor, address)
     draft = draft_operation(call, "restore", volume, source, target or source)
-    draft = replace(draft, application=args.application, is_held=bool(args.application))
-    replaces = args.overwrite or is_in_place(draft)
-    return await begin_operation(
-        call, replace(draft, repository=address, snapshot=args.snapshot, replaces=replaces, awaited=not source)
-    )
+    if args.storage is not None and not source:
+        require_mounter(fleet, target)
+        draft = conversions.creating(draft, args.storage)
+    return replace(draft, replaces=args.overwrite or is_in_place(draft), awaited=not source)
+
+
+async def draft_replicated(call: Call, volume: str, record: ReplicatedVolume, wanted: str) -> VolumeOperation:
+    """An operation in place on a replicated volume: at its home, or else on the machine ``wanted``, or on any."""
+    fleet = call.fleet
+    target = fleet.find_machine(wanted) if wanted else ""
+    home = next((machine for name, machine in all_copies(fleet) if name == volume), "")
+    if home and target not in ("", home):
+        how = f"leave out --machine, or 'argosy volume move {volume} {wanted}' first"
+        raise BadRequest(f"{volume} is mounted on {fleet.machine_name(home)}; {how}")
+    target = require_mounter(fleet, home or target)
+    if record.kind == "block" and not home:  # no unit was placed with it yet
+        guards = [commands.absent(key_of(VOLUMES, machine, volume)) for machine in storage_ledger.mounters(fleet.items)]
+        copy = VolumeCopy(fleet.machine_name(target), ())
+        await commit_change(call, volume, guards, [commands.put(key_of(VOLUMES, target, volume), copy.dump())])
+    draft = draft_operation(call, "restore", volume, target, target)
+    return replace(draft, stored=record.name, source_name=draft.target_name)
+
+
+def require_mounter(fleet: FleetMirror, machine: str = "") -> str:
+    """This machine, or without one any, if it can mount replicated volumes; raises :class:`Failed`."""
+    able = storage_ledger.mounters(fleet.items)
+    if machine and machine not in able:
+        why = (fleet.machines()[machine].cannot_mount or "upgrade it") if fleet.is_alive(machine) else "it is lost"
+        raise Failed(f"{fleet.machine_name(machine)} cannot mount replicated volumes: {why}")
+    if not able:
+        raise Failed("no machine can mount replicated volumes; see 'argosy storage status'")
+    return machine or next(iter(able))
 
 
 def draft_operation(
@@ -165,7 +225,7 @@ async def begin_operation(call: Call, draft: VolumeOperation) -> OperationRow:
 
 def _request(operation: VolumeOperation) -> tuple[str, ...]:
     backup = operation.repository, operation.snapshot, operation.application
-    return operation.kind, operation.source, operation.target, *backup
+    return operations.title(operation), operation.source, operation.target, *backup
 
 
 class _Wanted:
@@ -183,7 +243,9 @@ def _planned(fleet: FleetMirror, view: FleetView, draft: VolumeOperation) -> Vol
     stored = inventory.volume_operations(fleet.items)
     # One that waits for a lost machine gives way to a restore on another.
     running = [one for one in stored if not one.phase.is_over]
-    running = [one for one in running if not is_in_place(one) or may_cancel(one) or fleet.is_alive(one.target)]
+    running = [
+        one for one in running if one.stored or not is_in_place(one) or may_cancel(one) or fleet.is_alive(one.target)
+    ]
     refuse_busy([one for one in running if draft.volume in one.volumes])
     if sum(not operations.is_waiting(one) for one in running) >= RUNNING_MAX:
         raise Failed(
@@ -191,13 +253,19 @@ def _planned(fleet: FleetMirror, view: FleetView, draft: VolumeOperation) -> Vol
         )
     if draft.target not in view.state.machines:
         raise Failed(f"{draft.target_name} is lost")
-    plan = _PLANNERS[draft.kind](
-        view.state, _Wanted(fleet), draft.volume, draft.source, draft.target, view.with_volumes
-    )
+    if draft.kind == "restore" and view.state.volumes.kind(draft.volume) == "shared":
+        home = draft.target if draft.conversion else ""
+        plan = plans.of_shared(view.state, _Wanted(fleet), draft.volume, home, view.with_volumes)
+    else:
+        plan = _PLANNERS[draft.kind](
+            view.state, _Wanted(fleet), draft.volume, draft.source, draft.target, view.with_volumes
+        )
     refuse_busy([one for one in running if not set(plan.volumes).isdisjoint(one.volumes)])
     for one in stored:
         if not set(plan.volumes).isdisjoint(one.volumes) and any(map(fleet.is_alive, one.leftovers)):
-            raise Failed(f"files of the last {one.kind} of {one.volume} are still being deleted; try again")
+            raise Failed(
+                f"files of the last {operations.title(one)} of {one.volume} are still being deleted; try again"
+            )
     # Its position in the order of operations must not depend on this host's clock.
     began = max([draft.began, *(one.began + 0.001 for one in stored)])
     movable = {volume for unit in plan.units for volume in view.state.units[unit].movable_volumes}
@@ -265,6 +333,7 @@ async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
     }
     starting, failing = _not_running(fleet, [unit for unit in units if unit not in lost])
     waiting = [f"{unit} waits for {lost[unit]}, which is on a lost machine" for unit in units if unit in lost]
+    keeps = operation.stored and operations.overwrites(operation)
     return OperationRow(
         id=operation.id,
         volume=operation.volume,
@@ -284,6 +353,7 @@ async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
         warnings=_second_copies(fleet, operation),
         failing=tuple(await in_short(call, failing[:_EXPLAINED_MAX])),
         is_waiting=operations.is_waiting(operation),
+        kept_as=snapshots.label_of(conversions.safety_snapshot(operation)) if keeps else "",
     )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from fleet.records import StorageChoice
 from kernel.findings import Question
 
 from ..arguments import Arguments, FilesArguments
@@ -89,6 +90,29 @@ class RestoreArguments(Arguments, frozen=True):
     source: str = ""
     overwrite: bool = False
     application: str = ""  # whose restore decides when the staged data is put in place
+    storage: StorageChoice | None = None  # of a volume that does not exist; by default it becomes a local one
+
+
+class ReplicateArguments(Arguments, frozen=True):
+    """``size``: in bytes; by default the cluster chooses one."""
+
+    volume: str
+    shared: bool = False
+    size: int = 0
+
+
+class ResizeArguments(Arguments, frozen=True):
+    """``size``: in bytes."""
+
+    volume: str
+    size: int
+
+
+class SnapshotsArguments(Arguments, frozen=True):
+    """A snapshot of a replicated volume."""
+
+    volume: str
+    snapshot: str
 
 
 class ImportArguments(FilesArguments, frozen=True):
@@ -135,6 +159,12 @@ LIST = Verb("volume.list", Arguments)
 FORGET = Verb("volume.forget", VolumeArguments)
 START_MOVE = Verb("volume.start-move", StartMoveArguments)
 RESTORE = Verb("volume.restore", RestoreArguments)
+REPLICATE = Verb("volume.replicate", ReplicateArguments)
+LOCALIZE = Verb("volume.localize", VolumeArguments)
+RESIZE = Verb("volume.resize", ResizeArguments)
+DELETE = Verb("volume.delete", VolumeArguments)
+SNAPSHOTS = Verb("volume.snapshots", VolumeArguments)
+DELETE_SNAPSHOT = Verb("volume.delete-snapshot", SnapshotsArguments)
 IMPORT = Verb("volume.import", ImportArguments)
 IMPORT_PIECE = Verb("volume.import-piece", ImportPieceArguments)
 CANCEL = Verb("volume.cancel", VolumeArguments)

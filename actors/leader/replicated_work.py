@@ -1,0 +1,108 @@
+"""The work of operations that read or write a replicated volume.  All of it happens on their target."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from fleet.records import VolumeOperation, VolumePhase
+from fleet.storage import conversions
+from fleet.volumes.operations import Work
+from kernel.ports import Room
+
+from ..volume_worker import Action, Progress
+from .volume_work import VolumeWork
+
+
+class _ReplicatedWork(VolumeWork):
+    async def _here(self, action: Action, room: Room = Room(0)) -> Progress:
+        """A step on the local data, or on the mount."""
+        operation = self._operation
+        volume = operation.volume if operation.conversion else conversions.incoming(operation)
+        return await self._step(operation.target, volume, action, room)
+
+    async def _mounted(self, *actions: Action) -> None:
+        """The steps are confirmed after the mount, so a machine that is replaced later is also fenced."""
+        await self._here("mount")
+        for action in actions:
+            await self._here(action)
+
+
+class Replicating(_ReplicatedWork):
+    """Copies a local volume while its units run, and the difference once they have stopped."""
+
+    async def do(self, work: Work) -> VolumeOperation:
+        """Do the work; returns the operation with the results."""
+        if work is Work.CHECK:
+            await self._here("create")  # its unit may never have started
+            return replace(self._operation, total_bytes=(await self._here("measure")).size)
+        if work is Work.COPY:
+            await self._mounted("copy-live")
+        elif work is Work.SWITCH:
+            await self._mounted("copy-local", "unmount")
+        elif work is Work.TIDY_TARGET:
+            await self._here("delete" if self._operation.phase is VolumePhase.DONE else "unmount")
+        return self._operation
+
+
+class Localizing(_ReplicatedWork):
+    """Copies a replicated volume to the machine's disk while its units are stopped."""
+
+    async def do(self, work: Work) -> VolumeOperation:
+        """Do the work; returns the operation with the results."""
+        operation = self._operation
+        if work is Work.CHECK:
+            size = (await self._here("mount")).size
+            if not operation.volume.startswith("/"):  # a state directory is covered by the mount
+                await self._here("prepare", Room(size))
+            return replace(operation, total_bytes=size)
+        if work is Work.COPY:
+            await self._here("unmount")
+            await self._here("prepare", Room(operation.total_bytes))
+            await self._mounted("copy-back", "unmount")
+        elif work is Work.SWITCH:
+            await self._here("switch")
+        elif work is Work.TIDY_TARGET:
+            await self._here("unmount")
+            if not operation.volume.startswith("/") or self._is_unused():
+                await self._here("clean" if operation.phase is VolumePhase.DONE else "discard")
+        return operation
+
+    def _is_unused(self) -> bool:
+        record = self._ledger.active(self._operation.volume)
+        return record is None or bool(record.held_by)
+
+
+class Filling(_ReplicatedWork):
+    """Gives a replicated volume the files of a backup, of an import, or of one of its snapshots."""
+
+    async def do(self, work: Work) -> VolumeOperation:
+        """Do the work; returns the operation with the results."""
+        operation = self._operation
+        is_snapshot = operation.kind == "restore" and not operation.repository
+        if work is Work.CHECK and is_snapshot:
+            return replace(operation, snapshot_id=operation.snapshot)
+        if work is Work.CHECK:
+            operation, found = await self._find(operation, operation.volume)
+            await self._here("prepare", Room(found.size))
+            return replace(operation, total_bytes=found.size, snapshot_id=found.snapshot)
+        if work is Work.COPY and not is_snapshot:
+            await self._here("duplicate" if operation.copy_of else "fetch")
+        elif work is Work.SWITCH and operation.creates is not None:
+            await self._mounted("copy-staged", "unmount")
+        elif work is Work.SWITCH:
+            await self._mounted("unmount")  # what the units have not synced belongs in the snapshot
+            await self._mounted("keep", "roll-back" if is_snapshot else "copy-staged", "unmount")
+        elif work is Work.UNDO:
+            await self._mounted("put-back", "unmount")
+        elif work in (Work.TIDY_TARGET, Work.TIDY_FORMER):
+            machine = operation.target if work is Work.TIDY_TARGET else operation.leftovers[0]
+            await self._step(machine, conversions.incoming(operation), "discard")
+            await self._step(machine, conversions.incoming(operation), "unmount")
+        return operation
+
+
+def work_of(operation: VolumeOperation) -> type[VolumeWork]:
+    """What carries an operation out."""
+    if operation.conversion:
+        return Replicating if operation.conversion == "replicate" else Localizing
+    return Filling if operation.stored else VolumeWork

@@ -1,0 +1,147 @@
+"""Commands that convert, grow and delete replicated volumes, and that list and delete their snapshots."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from brain import commands
+from fleet.records import VOLUMES, key_of
+from fleet.sizes import format_size
+from fleet.storage import choices, conversions, snapshots
+from fleet.storage.ledger import Ledger
+from fleet.storage.volumes import REPLICATED, ReplicatedVolume, VolumeState
+from fleet.unitfile.volume_storage import SIZE_MAX, SIZE_MIN
+from fleet.version import REPLICATES_STORAGE
+from fleet.volumes import old_copies
+from kernel.errors import BadRequest, Failed, Missing
+
+from ...leader import storage_ledger
+from ...volume_worker import Workers
+from ..call import Call
+from ..fleet_view import view_of
+from ..verbs.volume import ReplicateArguments, ResizeArguments, SnapshotsArguments, VolumeArguments
+from .volume_operations import OperationRow, begin_operation, draft_operation, draft_replicated, require_mounter
+from .volumes import all_copies, commit_change, find_copy, refuse_busy, running_on
+
+
+class Resized(Struct):
+    """A volume with its new size, and the room that is left; in bytes."""
+
+    volume: str
+    size: int
+    free: int
+
+
+class SnapshotRow(Struct):
+    """A snapshot.  ``size``: the bytes with which it counts against the room; times in seconds since 1970."""
+
+    snapshot: str
+    time: float
+    expires: float
+    size: int
+
+
+async def replicate(call: Call, args: ReplicateArguments) -> OperationRow:
+    """Begin to convert a local volume, or find that conversion under way."""
+    fleet, volume = call.fleet, args.volume
+    fleet.require(REPLICATES_STORAGE)
+    ledger, _ = await call.read(storage_ledger.read)
+    if why := ledger.creation_refusal([]):
+        raise Failed(why)
+    if record := ledger.active(volume):
+        raise Failed(f"{volume} is a replicated {record.kind} volume already; for the other kind, localize it first")
+    if args.size:
+        _check_size(args.size)
+    if sum(name == volume for name, _ in all_copies(fleet)) > 1:
+        raise Failed(f"several machines have a volume {volume}; 'argosy volume forget' all but one first")
+    home, copy = find_copy(fleet, volume, "")
+    users = await _users(call)
+    if why := "it is an old copy" if old_copies.origin(copy) else choices.obstacle(volume, users):
+        raise Failed(f"{volume} cannot be replicated: {why}")
+    if volume not in users:
+        raise Failed(f"no unit mounts {volume}; submit its unit first")
+    choice = choices.choose(volume, users[volume])
+    choice = replace(choice, kind="shared" if args.shared else choice.kind, size=args.size or choice.size)
+    if args.shared and choices.holds_database(volume, users[volume]):
+        raise BadRequest(f"{volume} holds a database, which two servers could then open; leave out --shared")
+    draft = replace(draft_operation(call, "restore", volume, home, home), conversion="replicate")
+    require_mounter(fleet, home)
+    return await begin_operation(call, conversions.creating(draft, choice))
+
+
+async def localize(call: Call, args: VolumeArguments) -> OperationRow:
+    """Begin to convert a replicated volume into a local one, or find that conversion under way."""
+    ledger, _ = await call.read(storage_ledger.read)
+    draft = await draft_replicated(call, args.volume, _record(ledger, args.volume), args.machine)
+    return await begin_operation(call, replace(draft, conversion="localize"))
+
+
+async def resize(call: Call, args: ResizeArguments) -> Resized:
+    """Raise the size of a volume; the machine that mounts it grows it."""
+    _check_size(args.size)
+    ledger, guards = await call.read(storage_ledger.read)
+    record = _record(ledger, args.volume)
+    if (more := args.size - record.size) < 0:
+        how = "to shrink it, localize it and replicate it again"
+        raise BadRequest(f"{args.volume} has {format_size(record.size)}, and can only grow; {how}")
+    if why := ledger.shortage(more):
+        raise Failed(f"{args.volume} cannot grow: {why}")
+    step = storage_ledger.put_volume(args.volume, replace(record, size=args.size))
+    await commit_change(call, args.volume, guards, [step])
+    return Resized(args.volume, args.size, ledger.free - more)
+
+
+async def delete(call: Call, args: VolumeArguments) -> None:
+    """Delete a replicated volume that no unit mounts, with its snapshots."""
+    fleet, volume = call.fleet, args.volume
+    if users := (await _users(call)).get(volume):
+        raise Failed(f"volume {volume} was not deleted, because {users[0].name.full} uses it")
+    ledger, _ = await call.read(storage_ledger.read)
+    record, key = _record(ledger, volume), key_of(REPLICATED, volume)
+    refuse_busy(running_on(fleet, volume))
+    steps = [commands.delete(key_of(VOLUMES, home, volume)) for name, home in all_copies(fleet) if name == volume]
+    steps.append(storage_ledger.put_volume(volume, replace(record, state=VolumeState.DELETING)))
+    await commit_change(call, volume, [commands.compare(key, "value", "=", record.dump())], steps)
+
+
+async def list_snapshots(call: Call, args: VolumeArguments) -> list[SnapshotRow]:
+    """A volume's snapshots, the newest last."""
+    ledger, _ = await call.read(storage_ledger.read)
+    entries = ledger.snapshots_of(_record(ledger, args.volume))
+    newest = {one.label: one for one in entries}
+    return [
+        SnapshotRow(one.label if newest[one.label] is one else one.name, one.time, one.expires, one.size)
+        for one in entries
+    ]
+
+
+async def delete_snapshot(call: Call, args: SnapshotsArguments) -> None:
+    """Delete a snapshot before its time."""
+    ledger, _ = await call.read(storage_ledger.read)
+    record = _record(ledger, args.volume)
+    refuse_busy(running_on(call.fleet, args.volume))
+    try:
+        chosen = snapshots.choose(ledger.snapshots_of(record), args.volume, args.snapshot)
+    except ValueError as error:
+        raise Missing(str(error)) from None
+    workers = Workers(call.actor, call.host.router, call.host.machine)
+    left = await workers.snapshots(require_mounter(call.fleet), record.stored, delete=[chosen.name])
+    await commit_change(call, args.volume, *storage_ledger.put_snapshots(record, left))
+
+
+async def _users(call: Call) -> choices.Users:
+    async with view_of(call) as view:
+        specs = (view.state.units[unit] for unit in sorted(view.with_volumes))
+        return choices.users_of(spec for spec in specs if not spec.name.is_template)
+
+
+def _record(ledger: Ledger, volume: str) -> ReplicatedVolume:
+    if (record := ledger.active(volume)) is None:
+        raise Missing(f"there is no replicated volume {volume[:200]}; 'argosy volume list' shows all volumes")
+    return record
+
+
+def _check_size(size: int) -> None:
+    if not SIZE_MIN <= size <= SIZE_MAX:
+        raise BadRequest(f"the size of a volume is between {format_size(SIZE_MIN)} and {format_size(SIZE_MAX)}")

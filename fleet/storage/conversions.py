@@ -1,0 +1,80 @@
+"""What the steps of an operation do to the record of its replicated volume.  Pure.
+
+The record changes in the transaction of the step, so at any time either the old data or the new is in use.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from ..records import StorageChoice, VolumeOperation
+from ..sizes import format_size
+from ..volumes.operations import DONE, FAILED, holds
+from ..volumes.usage import STATE_ROOT
+from . import choices, snapshots
+from .ledger import Ledger, needed_for
+from .volumes import ReplicatedVolume, VolumeState
+
+
+def record_of(operation: VolumeOperation, ledger: Ledger) -> ReplicatedVolume | None:
+    """The record of the operation's replicated volume, while that exists."""
+    record = ledger.volumes.get(operation.volume)
+    return record if record is not None and record.name == operation.stored else None
+
+
+def creating(operation: VolumeOperation, choice: StorageChoice) -> VolumeOperation:
+    """The operation with a new replicated volume as its goal."""
+    return replace(operation, creates=choice, stored=choices.record_of(operation.volume, operation.id, choice, 0).name)
+
+
+def incoming(operation: VolumeOperation) -> str:
+    """The local volume beside which a backup or an import is staged, until it is complete."""
+    return f"{STATE_ROOT}/.argosy-incoming-{operation.id}" if operation.stored else operation.volume
+
+
+def safety_snapshot(operation: VolumeOperation) -> str:
+    """The name of the snapshot of what a restore replaces."""
+    return snapshots.name_for(snapshots.RESTORE, operation.id[:6].lower(), operation.began)
+
+
+def refusal(operation: VolumeOperation, ledger: Ledger) -> str:
+    """Why the storage cannot take the data that the check has measured; empty if it can."""
+    volume, record = operation.volume, record_of(operation, ledger)
+    if operation.creates is not None:
+        if volume in ledger.volumes:
+            return f"the replicated storage has a volume {volume}, or is still deleting one"
+        return ledger.creation_refusal([_pending(operation, ledger)])
+    if record is None or operation.conversion:
+        return ""
+    if operation.total_bytes > record.size:
+        how = f"'argosy volume resize {volume} {format_size(needed_for(operation.total_bytes))}' first"
+        return f"the backup has {format_size(operation.total_bytes)}, and the volume {format_size(record.size)}; {how}"
+    why = ledger.snapshot_shortage([record])
+    return why and f"there is no room for a snapshot of the present data: {why}"
+
+
+def record_after(before: VolumeOperation, after: VolumeOperation, ledger: Ledger) -> ReplicatedVolume | None:
+    """The record after a step; None if there is none.
+
+    A conversion keeps the units off until its local files are deleted: a mount could take their place.
+    """
+    record = record_of(after, ledger)
+    if record is None:
+        return _pending(after, ledger) if after.creates is not None and not after.phase.is_over else None
+    if before.phase.is_over:
+        return replace(record, held_by="") if record.held_by == after.id and not after.leftovers else record
+    if (after.phase is FAILED and after.creates is not None) or (
+        after.phase is DONE and after.conversion == "localize"
+    ):
+        return replace(record, state=VolumeState.DELETING, held_by="")
+    is_held = holds(after) or (bool(after.conversion) and holds(before))
+    state = VolumeState.ACTIVE if after.phase is DONE else record.state
+    return replace(record, state=state, held_by=after.id if is_held else "")
+
+
+def _pending(operation: VolumeOperation, ledger: Ledger) -> ReplicatedVolume:
+    assert operation.creates is not None
+    size = ledger.size_for(operation.total_bytes, operation.creates.size)
+    return replace(
+        choices.record_of(operation.volume, operation.id, operation.creates, size), state=VolumeState.PENDING
+    )
