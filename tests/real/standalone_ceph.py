@@ -71,6 +71,7 @@ bluestore_rocksdb_options_annex = write_buffer_size=16777216,max_write_buffer_nu
 mds_cache_memory_limit = 67108864
 mds_beacon_interval = 1
 mds_tick_interval = 1
+mds_early_reply = false
 [osd]
 public_addr = {address}
 cluster_addr = {address}
