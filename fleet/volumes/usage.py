@@ -160,6 +160,8 @@ class Volumes:
         """Give a unit's volumes a home on a machine of this name, unless they have one; returns the changed copies."""
         unit, bound = spec.name.full, {}
         for volume in spec.volumes:
+            if self.kind(volume) == "block" and self.copies(volume) and machine not in self.copies(volume):
+                continue  # it has just moved, and the unit follows
             if not self.home(volume, unit) and self.kind(volume) != "shared":
                 bound[volume] = (self.copies(volume).get(machine) or VolumeCopy(name, ())).with_unit(unit)
                 self.set(volume, machine, bound[volume])

@@ -97,7 +97,7 @@ def test_postgresql_keeps_its_commits_through_a_drain_a_broken_mount_and_a_power
     site.ok("machine", "undrain", f"h{first}")
 
     before = site.container(DB)[1]
-    client = json.loads(site[home].ok("sh", "-c", "cat /run/argosy-mounts/*/shop*/client.json"))
+    client = json.loads(site[home].ok("sh", "-c", "cat /run/argosy-mounts/*/shop*/client/client.json"))
     ceph(site, home, "osd", "blocklist", "add", client["address"])
     wait_until("a new container", lambda: site.container(DB)[1] != before)
     assert _sql(site, "insert into t values (3)")[0] == home
