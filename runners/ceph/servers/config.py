@@ -63,6 +63,12 @@ rocksdb_cache_size = 16777216
 mon_rocksdb_options = write_buffer_size=8388608,compression=kNoCompression
 mds_cache_memory_limit = 67108864
 
+# Two machines that cannot reach each other may both keep their leases.  One report then takes out one OSD, but not
+# both, and that stays out until it reaches all others.
+mon_osd_min_down_reporters = 1
+mon_osd_min_up_ratio = 0.7
+osd_heartbeat_min_healthy_ratio = 1
+
 # Timers.  Grace times ratio is the OSDs' read lease, which must end before a machine's lease does.
 osd_heartbeat_grace = 10
 osd_pool_default_read_lease_ratio = 0.3

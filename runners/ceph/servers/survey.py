@@ -126,5 +126,6 @@ def _group(query: _GroupQuery) -> Group:
     states = set(query.state.split("+"))
     current = query.info.stats.avail_no_missing if "degraded" in states else query.acting
     is_known = bool(states & {"active", "peered"})
-    is_clean = {"active", "clean"} <= states and "inconsistent" not in states
-    return Group("active" in states, is_clean, tuple(map(int, current)) if is_known else ())
+    is_active = "active" in states and "laggy" not in states
+    is_clean = is_active and "clean" in states and "inconsistent" not in states
+    return Group(is_active, is_clean, tuple(map(int, current)) if is_known else ())

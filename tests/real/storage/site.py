@@ -42,7 +42,9 @@ def ceph_config(site: Site, number: int) -> Path:
 
 def ceph(site: Site, number: int, *words: str) -> Any:
     """The output of ``ceph`` on a member."""
-    return json.loads(site[number].ok("ceph", "-c", str(ceph_config(site, number)), "-f", "json", *words) or "null")
+    return json.loads(
+        site[number].ok("ceph", "-c", str(ceph_config(site, number)), "-f", "json", *words).strip() or "null"
+    )
 
 
 def remove_disks(folder: Path) -> None:

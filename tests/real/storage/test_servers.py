@@ -136,6 +136,18 @@ def test_an_osd_that_exits_is_declared_dead(site: Site) -> None:
     await_storage(site)
 
 
+def test_writes_go_on_when_only_two_members_cannot_reach_each_other(site: Site) -> None:
+    """Only the private network is cut, so no lease ends."""
+    rule = ("INPUT", "-s", site[2].address, "-p", "udp", "-j", "DROP")
+    site[1].ok("iptables", "-I", *rule)
+    try:
+        rados(site, 3, "put", "apart", "rows")
+        assert rados(site, 3, "get", "apart", "-") == DATA
+    finally:
+        site[1].ok("iptables", "-D", *rule)
+    await_storage(site)
+
+
 def test_everything_returns_after_a_power_cut_of_all_machines(site: Site) -> None:
     machines = [number for number, machine in site.machines.items() if machine.is_on]
     for number in machines:
