@@ -60,6 +60,7 @@ from .replica.messages import SnapshotChunk, StillMember
 from .replica.state import PeerSettings, Replica
 from .secret_keys import SecretKeys
 from .storage.keeper import StorageKeeper
+from .storage.lender import LENDER, SnapshotLender
 from .storage.messages import MOUNTER
 from .storage.mounter import Mounter
 from .storage.server import StorageServer
@@ -210,6 +211,7 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
         system.spawn(StorageServer, identity.id, ports.storage_servers, ports.clock, raft, name=SERVER, limit=LIMIT)
     if ports.replicated is not None:  # likewise
         system.spawn(Mounter, identity.id, actors.desk is not None, ports.replicated, raft, name=MOUNTER, limit=LIMIT)
+        system.spawn(SnapshotLender, identity.id, ports.replicated, raft, name=LENDER, limit=LIMIT)
     if ports.images is not None:  # likewise
         is_member, router = actors.desk is not None, actors.router
         system.spawn(

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
+from uuid import uuid4
 
 import click
 import msgspec
@@ -18,6 +19,7 @@ import msgspec
 from actors.operator.command import Command
 from actors.operator.verbs import backup as backup_verbs
 from actors.operator.verbs import unit as unit_verbs
+from fleet.storage import snapshots
 from fleet.volumes.backup_jobs import PAUSE_S, PROGRAM, BackupJob
 from fleet.volumes.backups import KEEP, without_password
 from fleet.volumes.usage import STATE_ROOT
@@ -46,10 +48,44 @@ class _Exchanged(msgspec.Struct):
 
 
 class LocalHost:
-    """Implements :class:`runners.backup.job.Host` with the Unix socket in the host's directory."""
+    """Implements :class:`runners.backup.job.Host` and ``Snapshots`` with the Unix socket in the host's directory."""
 
     def __init__(self, base: Path) -> None:
         self._client = LocalClient(base / SOCKET_NAME)
+        self._snapshot = snapshots.name_for(snapshots.BACKUP, uuid4().hex[:6], time.time())
+        self._loans: dict[str, backup_verbs.LoanAction] = {}  # by volume: the request that renews it
+
+    def sizes(self, volumes: tuple[str, ...]) -> dict[str, int]:
+        """The size of each of these volumes that is replicated."""
+        return {volume: size for volume in volumes if (size := self._loan(volume, "size", int))}
+
+    def take(self, volumes: list[str]) -> None:
+        """Take this run's snapshot of each volume, unless it exists."""
+        for volume in (one for one in volumes if one not in self._loans):
+            self._loan(volume, "take", str)
+            self._loans[volume] = "keep"
+            threading.Thread(target=self._renew, args=(volume,), daemon=True).start()
+
+    def mount(self, volume: str) -> str:
+        """The folder with the files of a snapshot."""
+        self._loans[volume] = "mount"
+        return self._loan(volume, "mount", str)
+
+    def release(self, volumes: list[str]) -> None:
+        """Unmount and delete the snapshots."""
+        self._loans.clear()
+        for volume in volumes:
+            self._loan(volume, "return", str)
+
+    def _renew(self, volume: str) -> None:
+        """This also makes a restarted host process keep the mount."""
+        while action := self._loans.get(volume):
+            with suppress(VolumeError):
+                self._loan(volume, action, str)
+            time.sleep(_WAIT_S)
+
+    def _loan(self, volume: str, action: backup_verbs.LoanAction, kind: type[T]) -> T:
+        return self._ask(backup_verbs.LOAN_HERE(volume, self._snapshot, action), kind)
 
     def writers(self, volumes: tuple[str, ...], seconds: float) -> dict[str, list[Writer]]:
         """The units of this machine that can change each volume."""
@@ -128,7 +164,8 @@ def main(
         return
     try:
         job = BackupJob(volumes, os.environ.get("RESTIC_REPOSITORY", ""), keep, max_pause, series, tags, with_files)
-        sys.exit(BackupRun(job, base, VolumeLocator(Engine(engine), STATE_ROOT), LocalHost(base)).run())
+        host = LocalHost(base)
+        sys.exit(BackupRun(job, base, VolumeLocator(Engine(engine), STATE_ROOT), host, host).run())
     except (VolumeError, EngineUnavailable, Refused, OSError, ValueError) as error:
         sys.exit(without_password(str(error)))
 

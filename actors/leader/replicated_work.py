@@ -52,24 +52,16 @@ class Localizing(_ReplicatedWork):
         operation = self._operation
         if work is Work.CHECK:
             size = (await self._here("mount")).size
-            if not operation.volume.startswith("/"):  # a state directory is covered by the mount
-                await self._here("prepare", Room(size))
+            await self._here("prepare", Room(size))
             return replace(operation, total_bytes=size)
         if work is Work.COPY:
-            await self._here("unmount")
-            await self._here("prepare", Room(operation.total_bytes))
             await self._mounted("copy-back", "unmount")
         elif work is Work.SWITCH:
             await self._here("switch")
         elif work is Work.TIDY_TARGET:
+            await self._here("clean" if operation.phase is VolumePhase.DONE else "discard")
             await self._here("unmount")
-            if not operation.volume.startswith("/") or self._is_unused():
-                await self._here("clean" if operation.phase is VolumePhase.DONE else "discard")
         return operation
-
-    def _is_unused(self) -> bool:
-        record = self._ledger.active(self._operation.volume)
-        return record is None or bool(record.held_by)
 
 
 class Filling(_ReplicatedWork):

@@ -91,7 +91,8 @@ class FleetView:
         if is_parsed and unit in fleet.stored_units():
             spec = fleet.stored_units().spec(unit)
         state.set_spec(unit, spec)
-        (self.with_volumes.add if spec is not None and spec.volumes else self.with_volumes.discard)(unit)
+        has_volumes = spec is not None and (spec.volumes or spec.volume_storage)
+        (self.with_volumes.add if has_volumes else self.with_volumes.discard)(unit)
         placed, homes = fleet.machines_of(unit), fleet.homes_of(unit)
         for machine in placed:
             if machine in state.machines:

@@ -228,6 +228,7 @@ _ROWS = (
     _define(backup_verbs.OPEN_DUMP_HERE, ADMINISTER, volume_backups.open_dump_here, is_logged=False),
     _define(backup_verbs.READ_DUMP_HERE, ADMINISTER, volume_backups.read_dump_here, is_logged=False),
     _define(backup_verbs.WRITERS_HERE, ADMINISTER, volume_backups.writers_here, is_logged=False),
+    _define(backup_verbs.LOAN_HERE, ADMINISTER, volume_backups.loan_here, is_logged=False),
     _define(volume.MOVE, ADMINISTER, volume_copies.move),
     _define(volume.BEGIN, ADMINISTER, volume_copies.begin, is_logged=False),
     _define(volume.COPY, ADMINISTER, volume_copies.copy_piece, is_logged=False),

@@ -34,6 +34,11 @@ class Release:
 
 
 @dataclass(frozen=True, slots=True)
+class Connect:
+    """Ask: give the port the storage's settings, if it lacks them."""
+
+
+@dataclass(frozen=True, slots=True)
 class VolumeUsers:
     """Published: by replicated volume, the units that are placed on this machine with it, or are still ending."""
 

@@ -23,7 +23,7 @@ from ..store_client import Mirror, StoreClient
 from . import chores, takeover
 from .access import follow_cluster, read_key, status_of
 from .link import Link
-from .messages import Hold, MountAbility, MountBroke, Release, VolumeUsers
+from .messages import Connect, Hold, MountAbility, MountBroke, Release, VolumeUsers
 
 logger = logging.getLogger("argosy.storage")
 
@@ -113,6 +113,10 @@ class Mounter(StoreClient):
         self.system.publish(MountAbility(self._problem))
 
     # -- requests -------------------------------------------------------------------------------
+
+    @handles(Connect)
+    async def _on_connect(self, message: Connect) -> None:
+        await self._connect()
 
     @handles(Hold)
     async def _on_hold(self, message: Hold) -> str:

@@ -53,6 +53,7 @@ class VolumeUpkeep(LeaderActor):
 
     def __init__(self, machine: str, ports: Ports, raft_ref: Ref, router: Router) -> None:
         super().__init__(ports, raft_ref)
+        self._machine = machine
         self._workers = Workers(self, router, machine)
         self._due: dict[str, float] = {}  # by stored name: when its snapshots are listed next
         self._failures = 0  # each makes it ask another machine
@@ -130,7 +131,7 @@ class VolumeUpkeep(LeaderActor):
         self, volume: str, record: ReplicatedVolume, take: str = "", delete: Iterable[str] = ()
     ) -> Snapshots | None:
         """A volume's snapshots after a change; None if that has failed."""
-        if not (machines := list(storage_ledger.mounters(self.items))):
+        if not (machines := sorted(storage_ledger.mounters(self.items), key=lambda one: one != self._machine)):
             return None
         try:
             return await self._workers.snapshots(machines[self._failures % len(machines)], record.stored, take, delete)

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
+from msgspec.structs import replace
 
 from actors.operator.verbs import app as app_verbs
 from fleet.apps.records import ROLLBACK_STOPPED
@@ -158,6 +159,7 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
 @project_options
 @adopt_options
 @pull_option
+@click.option("--no-snapshot", is_flag=True, help="Run jobs without taking snapshots of replicated volumes first.")
 @no_block_option
 @as_json_option
 @pass_session
@@ -171,10 +173,10 @@ def app_deploy(
     """
     from ..apps import loading
 
-    adopt = _adopt_choice(choices)
+    adopt, no_snapshot = _adopt_choice(choices), choices.pop("no_snapshot", False)
     project, units = loading.load(path, name, session=session, **choices)
     release, imported = loading.prepare(session, project, units, bool(name), dry_run=False, pull=pull, adopt=adopt)
-    plan = session.call(app_verbs.DEPLOY.of(release))
+    plan = session.call(app_verbs.DEPLOY.of(replace(release, no_snapshot=no_snapshot)))
     plan["notes"] = loading.notes(project) + imported + plan.get("notes", [])
     _release(session, plan, no_block, as_json)
 

@@ -12,6 +12,8 @@ from actors.operator.arguments import UnitFile
 from actors.operator.verbs import backup as backup_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs import volume as volume_verbs
+from fleet.sizes import format_size
+from fleet.unitfile import syntax
 from fleet.volumes import backups
 from fleet.volumes.backup_jobs import PAUSE_S, PAUSE_S_MAX, BackupJob
 from kernel.backups import Snapshot
@@ -44,7 +46,7 @@ _reader_option = click.option(
     shell_complete=complete.machines,
 )
 _snapshot_option = click.option(
-    "--snapshot", default="latest", show_default=True, help="An id that `argosy volume backups` shows."
+    "--snapshot", default="latest", show_default=True, help="An id that `argosy volume backups` or `snapshots` shows."
 )
 _source_option = click.option(
     "--from",
@@ -89,14 +91,20 @@ def volume_show(session: ClientSession, name: str) -> Answer:
 @volume.command("forget")
 @click.argument("name", shell_complete=complete.volumes)
 @click.argument("machine", required=False, shell_complete=complete.machines)
+@click.option(
+    "--delete", is_flag=True, help="Delete a replicated volume that no unit uses, with its data and snapshots."
+)
 @answers
 @pass_session
-def volume_forget(session: ClientSession, name: str, machine: str | None) -> Answer:
+def volume_forget(session: ClientSession, name: str, machine: str | None, delete: bool = False) -> Answer:
     """Abandon the data of a volume on a machine.
 
     Its units may then start on other machines, with an empty volume.  Nothing is deleted on the machine.
     To start them with the data of a backup instead, use `argosy volume restore --machine`.
     """
+    if delete:
+        session.call(volume_verbs.DELETE(volume=name))
+        return Answer({"volume": name, "machine": "", "units": []}, f"{name} is deleted")
     answer = session.call(volume_verbs.FORGET(volume=name, machine=machine or ""))
     return Answer(answer, f"{name} on {answer['machine']} is forgotten")
 
@@ -123,12 +131,87 @@ def volume_move(session: ClientSession, name: str, machine: str, source: str, no
     return _ended(row, moved, is_failure_wanted=cancels)
 
 
+@volume.command("replicate")
+@click.argument("name", shell_complete=complete.volumes)
+@click.option("--shared", is_flag=True, help="Make it a folder that several machines mount; not for databases.")
+@click.option("--size", default="", help="A fixed size, such as 10G; by default it grows as it fills.")
+@no_block_option
+@answers
+@pass_session
+def volume_replicate(session: ClientSession, name: str, shared: bool, size: str, no_block: bool) -> Answer:
+    """Move a volume into the replicated storage, so that it survives its machine.
+
+    Most data is copied while its units run; they are stopped while the copy is compared and completed.  If that fails,
+    they start again with the local data.  Commits become slower.
+    """
+    row = volume_progress.read(session.call(volume_verbs.REPLICATE(name, shared, _bytes(size) if size else 0)))
+    return _begun(row) if no_block else _ended(volume_progress.follow(session, row), [f"{name} is replicated"])
+
+
+@volume.command("localize")
+@click.argument("name", shell_complete=complete.volumes)
+@click.option("--machine", default="", help="The machine that gets a shared volume.", shell_complete=complete.machines)
+@no_block_option
+@answers
+@pass_session
+def volume_localize(session: ClientSession, name: str, machine: str, no_block: bool) -> Answer:
+    """Move a replicated volume to one machine's disk, and delete its snapshots.
+
+    Its units are stopped while the data is copied.  If that fails, they start again with the replicated volume.
+    """
+    row = volume_progress.read(session.call(volume_verbs.LOCALIZE(name, machine)))
+    warn(f"{name} loses its snapshots, and will not survive {row.machine}; 'argosy volume cancel {name}' keeps it")
+    return _begun(row) if no_block else _ended(volume_progress.follow(session, row), [f"{name} is on {row.machine}"])
+
+
+@volume.command("resize")
+@click.argument("name", shell_complete=complete.volumes)
+@click.argument("size")
+@answers
+@pass_session
+def volume_resize(session: ClientSession, name: str, size: str) -> Answer:
+    """Grow a replicated volume to SIZE, such as 20G, while its units run."""
+    answer = session.call(volume_verbs.RESIZE(name, _bytes(size)))
+    text = f"{name} grows to {format_size(answer['size'])}; the storage has {format_size(answer['free'])} left"
+    return Answer(answer, text)
+
+
+@volume.command("snapshots")
+@click.argument("name", shell_complete=complete.volumes)
+@click.option("--delete", default="", metavar="SNAPSHOT", help="Delete this snapshot first.")
+@lists
+@pass_session
+def volume_snapshots(session: ClientSession, name: str, delete: str) -> Answer:
+    """List the snapshots of a replicated volume, the newest last.
+
+    One is taken before each release that runs a job, and before each restore.  `argosy volume restore --snapshot`
+    returns to it.
+    """
+    if delete:
+        session.call(volume_verbs.DELETE_SNAPSHOT(name, delete), REPOSITORY_S)
+    rows = session.call(volume_verbs.SNAPSHOTS(name))
+    columns: Columns = [
+        ("SNAPSHOT", "snapshot"),
+        ("TIME", lambda row: _utc(row["time"])),
+        ("EXPIRES", lambda row: _utc(row["expires"])),
+        ("SIZE", lambda row: format_size(row["size"])),
+    ]
+    return Answer(rows, Table(rows, columns))
+
+
+def _bytes(size: str) -> int:
+    try:
+        return min(max(1, syntax.size(size)), 2**62)
+    except ValueError as error:
+        die(f"the size: {error}", USAGE)
+
+
 @volume.command("cancel")
 @click.argument("name", shell_complete=complete.volumes)
 @answers
 @pass_session
 def volume_cancel(session: ClientSession, name: str) -> Answer:
-    """End a move or a restore; the units keep running with the old data."""
+    """End a move, restore or conversion; the units keep running with the old data."""
     row = volume_progress.follow(session, volume_progress.read(session.call(volume_verbs.CANCEL(volume=name))))
     return _ended(row, [f"canceled; {name} is unchanged"], is_failure_wanted=True)
 
@@ -150,7 +233,8 @@ def volume_cancel(session: ClientSession, name: str) -> Answer:
 def volume_backup(session: ClientSession, name: str, repository: str, every: str, keep: int, max_pause: float) -> None:
     """Back a volume up with restic.
 
-    The units that write to it are paused for a moment, so that the backup is of one instant.
+    The units that write to it are paused for a moment, so that the backup is of one instant.  A replicated
+    volume is read from a snapshot instead.
 
     REPOSITORY is a directory on the volume's machine, or s3:https://HOST/BUCKET.  Set the password that
     encrypts the backups first: `argosy secret set restic-password`.  Nobody can read them without it.
@@ -251,7 +335,7 @@ def volume_restore(
     overwrite: bool,
     no_block: bool,
 ) -> Answer:
-    """Replace the data of a volume with a backup.
+    """Replace the data of a volume with a backup, or with a snapshot of a replicated volume.
 
     The units that use it are stopped once the whole backup has arrived, and start with it.  The cluster completes the
     restore without this command; if it fails, they keep running with the old data.  REPOSITORY is by default the one of
@@ -266,7 +350,9 @@ def volume_restore(
         overwrite=overwrite,
     )
     row = volume_progress.read(session.call(restore))
-    if overwrite or not machine:
+    if row.kept_as:
+        warn(f"the present data is kept: 'argosy volume restore {name} --snapshot {row.kept_as}' returns to it")
+    elif overwrite or not machine:
         warn(
             f"data that the backup replaces is deleted; until it has arrived, 'argosy volume cancel {name}' keeps that"
         )

@@ -54,22 +54,18 @@ def refusal(operation: VolumeOperation, ledger: Ledger) -> str:
 
 
 def record_after(before: VolumeOperation, after: VolumeOperation, ledger: Ledger) -> ReplicatedVolume | None:
-    """The record after a step; None if there is none.
-
-    A conversion keeps the units off until its local files are deleted: a mount could take their place.
-    """
+    """The record after a step; None if there is none."""
     record = record_of(after, ledger)
     if record is None:
         return _pending(after, ledger) if after.creates is not None and not after.phase.is_over else None
     if before.phase.is_over:
-        return replace(record, held_by="") if record.held_by == after.id and not after.leftovers else record
+        return record
     if (after.phase is FAILED and after.creates is not None) or (
         after.phase is DONE and after.conversion == "localize"
     ):
         return replace(record, state=VolumeState.DELETING, held_by="")
-    is_held = holds(after) or (bool(after.conversion) and holds(before))
     state = VolumeState.ACTIVE if after.phase is DONE else record.state
-    return replace(record, state=state, held_by=after.id if is_held else "")
+    return replace(record, state=state, held_by=after.id if holds(after) else "")
 
 
 def _pending(operation: VolumeOperation, ledger: Ledger) -> ReplicatedVolume:

@@ -291,8 +291,6 @@ def _tidy(operation: VolumeOperation, facts: Facts) -> Update | Work:
     for machine in operation.leftovers:
         if machine not in facts.known:
             return tidied(operation, machine)
-        if machine not in facts.alive and operation.conversion:  # its units wait
-            return tidied(operation, machine, "it was lost")
         if machine not in facts.alive:
             continue
         if operation.stored and machine != operation.target:

@@ -16,6 +16,7 @@ from fleet.images import names as image_names
 from fleet.images.records import IMAGES, ImageRecord
 from fleet.images.usage import images_in
 from fleet.records import SECRETS, key_of, name_in
+from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.unitfile import parser, pins, secrets
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes.usage import Volumes
@@ -25,6 +26,7 @@ from kernel.findings import Findings, Question
 from ...blobs.kinds import LAYER
 from ...blobs.pieces import Piece
 from ...images.messages import UNAVAILABLE
+from ...leader import storage_ledger
 from ...pace import Pace
 from ...secret_keys import Decrypt
 from ..access import Forbidden
@@ -58,7 +60,7 @@ async def live_inventory(call: Call, name: str) -> Inventory:
     live = contents(fleet, name, number)
     await require_stored(call, live.texts())
     specs = await specs_of(call, live)
-    covered = storage.coverage([*specs, *await stored_specs(call, name)], known_volumes(fleet))
+    covered = storage.coverage([*specs, *await stored_specs(call, name)], known_volumes(fleet), call.host.machine)
     for machine, volumes in covered.volumes.items():
         if not fleet.is_alive(machine):
             raise Failed(
@@ -90,16 +92,17 @@ async def live_inventory(call: Call, name: str) -> Inventory:
 
 async def _created(call: Call, volumes: dict[str, list[str]], certain: set[str]) -> dict[str, list[str]]:
     """The volumes by their machine's name, except for those that a timer's service has yet to create."""
-    found = {}
+    found, (ledger, _) = {}, await call.read(storage_ledger.read)
+    replicated = {volume: one.name in ledger.created for volume, one in ledger.volumes.items() if one.is_active}
     for machine, own in volumes.items():
-        if absent := set(own) - certain:
+        if absent := set(own) - certain - replicated.keys():
             paths = {volume for volume in absent if volume.startswith("/")}
             search = volume_verbs.SEARCH_HERE(Question(tuple(sorted(absent - paths)), tuple(sorted(paths)), ()))
             try:
                 absent -= msgspec.convert(await call.on(machine, search, SEARCH_S), Findings).found.keys()
             except UNAVAILABLE:  # as without an engine; in doubt a volume is backed up
                 absent.clear()
-        if present := [volume for volume in own if volume not in absent]:
+        if present := [volume for volume in own if replicated.get(volume, volume not in absent)]:
             found[call.fleet.machine_name(machine)] = present
     return found
 
@@ -136,6 +139,8 @@ def known_volumes(fleet: FleetMirror) -> Volumes:
     known = Volumes()
     for (volume, machine), copy in all_copies(fleet).items():
         known.set(volume, machine, copy)
+    for key, item in fleet.items(REPLICATED).items():
+        known.set_replicated(name_in(REPLICATED, key), ReplicatedVolume.load(item.value))
     return known
 
 

@@ -14,6 +14,8 @@ from fleet.apps.records import APPS, AppRecord, Contents
 from fleet.files.records import SECRET_VERSIONS, Offer
 from fleet.images import names as image_names
 from fleet.records import SECRETS, UNITS, VOLUME_OPERATIONS, VOLUMES, Desired, VolumeCopy, VolumeOperation, key_of
+from fleet.storage import choices
+from fleet.storage.cluster import CLUSTER
 from fleet.unitfile import parser, secrets
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import operations
@@ -151,14 +153,16 @@ async def check(call: Call, args: CheckArguments) -> Checked:
     restored = storage.with_inner(homes, [*specs, *present])
     kept = sorted(used - restored.keys() - storage.path_volumes(present))
     warnings = [f"the volume {volume} is not in the backup, and stays as it is" for volume in kept]
+    users = choices.users_of(specs or present) if CLUSTER in fleet.items(CLUSTER) else {}
+    chosen = {volume: choice for volume in homes if (choice := choices.for_new(volume, users))}
     if request.data_only:
-        return Checked(homes, {}, warnings)
+        return Checked(homes, {}, warnings, chosen)
     for volume, machine in (restored | _homes_of_paths(fleet, specs, request)).items():
         for other in list(known.copies(volume)):
             known.set(volume, other, None)
         known.set(volume, machine, VolumeCopy(fleet.machine_name(machine), ()))
     machines, notes = await app_releases.check_restored(call, name, new, known)
-    return Checked(homes, machines, warnings + notes)
+    return Checked(homes, machines, warnings + notes, chosen)
 
 
 def _homes_of_paths(fleet: FleetMirror, specs: list[UnitSpec], request: RestoreRecord) -> dict[str, str]:

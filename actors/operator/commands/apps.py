@@ -14,6 +14,7 @@ from fleet.apps.project import scoped
 from fleet.apps.records import APPS, AppRecord, Change, Contents, Deployment, Part, Phase, Release, Stage
 from fleet.apps.release import is_at_work
 from fleet.records import UNITS, VOLUMES, Desired, RolloutPhase, key_of, name_in
+from fleet.storage.volumes import REPLICATED
 from fleet.unitfile import names
 from kernel.errors import Failed, Missing
 
@@ -26,7 +27,7 @@ from ..verbs import volume as volume_verbs
 from ..verbs.app import AppArguments, RemoveArguments, StatusArguments, WaitArguments
 from ..verbs.secret import SecretArguments
 from ..verbs.unit import ChangeArguments, LogsArguments
-from . import secrets, volumes
+from . import secrets, volume_storage, volumes
 from .app_records import catch_up, contents, find_app, unit_states
 from .app_tasks import refuse_during_restore
 from .edits import EDIT_TRIES, change_units, is_timer, want
@@ -324,9 +325,14 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
         why_not = f"the units of {name} are still stopping, and the cluster goes on with it{more}"
         await fleet.until(lambda: key not in fleet.items(APPS) or None, args.within, lambda: why_not)
     copies = [(volume, machine) for volume, machine in volumes.all_copies(fleet) if volume.startswith(scoped(name, ""))]
+    named = (name_in(REPLICATED, key) for key in fleet.items(REPLICATED))
+    replicated = [one for one in named if one.startswith(scoped(name, "")) and volumes.is_replicated(fleet, one)]
+    for volume in replicated if args.volumes else ():
+        await volume_storage.delete(call, volume_verbs.VolumeArguments(volume))
     for volume, machine in copies if args.volumes else ():
-        await _delete_volume(call, volume, machine)
-    own = sorted({volume for volume, _ in copies})
+        if volume not in replicated:
+            await _delete_volume(call, volume, machine)
+    own = sorted({volume for volume, _ in copies}.union(replicated))
     listed = await secrets.list_names(call, Arguments()) if args.secrets else []
     gone = [row["name"] for row in listed if row["kind"] == "secret" and row["name"].startswith(scoped(name, ""))]
     if is_gone and not gone and not own:

@@ -15,14 +15,16 @@ from kernel.errors import BadRequest, Failed, Missing, code_of
 from kernel.ports import VolumeError
 
 from ...repositories import open_repository
+from ...storage.lender import LENDER
+from ...storage.messages import HOLD_S
 from ...unit_manager import UnitManager
 from ...volume_worker import LIST_S, ListBackups, Workers
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs import backup as backup_verbs
-from ..verbs.backup import DumpArguments, OpenDumpArguments, ReadDumpArguments, WritersArguments
+from ..verbs.backup import DumpArguments, LoanArguments, OpenDumpArguments, ReadDumpArguments, WritersArguments
 from ..verbs.volume import BackupArguments
-from .volumes import all_copies, find_copy, with_volumes
+from .volumes import all_copies, find_copy, is_replicated, with_volumes
 
 T = TypeVar("T")
 
@@ -72,7 +74,8 @@ async def initialize(call: Call, args: BackupArguments) -> None:
     """Check that a volume's machine can open a repository, and create that if it does not exist."""
     fleet = call.fleet
     address = repository_of(fleet, args.volume, args.repository)
-    machine, _ = find_copy(fleet, args.volume, args.machine)
+    volume = args.volume
+    machine = _reader(call, args) if is_replicated(fleet, volume) else find_copy(fleet, volume, args.machine)[0]
     if not is_too_old(fleet, machine):  # otherwise the first backup does both
         leader = (await call.status()).leader
         await read_snapshots(call, machine, address, True, leader if fleet.is_alive(leader) else "")
@@ -141,3 +144,10 @@ def writers_here(call: Call, args: WritersArguments) -> dict[str, list[writers.W
         volume: [writers.of(one.spec, volume, one.is_up) for one in services if writers.writes_to(one.spec, volume)]
         for volume in args.volumes
     }
+
+
+async def loan_here(call: Call, args: LoanArguments) -> int | str:
+    """Take, mount or delete the snapshot that a backup's service reads."""
+    lender = call.actor.system.find(LENDER)
+    answer: int | str = await call.ask(lender, args, HOLD_S) if lender is not None else 0
+    return answer

@@ -29,7 +29,17 @@ from ..verbs.volume import (
     VolumeArguments,
     WriteArguments,
 )
-from .volumes import STEP_S, all_copies, commit_change, find_copy, refuse_busy, running_on, units_using, with_volumes
+from .volumes import (
+    STEP_S,
+    all_copies,
+    commit_change,
+    find_copy,
+    is_replicated,
+    refuse_busy,
+    running_on,
+    units_using,
+    with_volumes,
+)
 
 
 class MoveBegun(Struct):
@@ -44,6 +54,8 @@ class MoveBegun(Struct):
 async def move(call: Call, args: MoveArguments) -> MoveBegun:
     """Stop the units that use a volume, so that it can be copied; a move to its own machine ends an earlier one."""
     fleet, volume = call.fleet, args.volume
+    if is_replicated(fleet, volume):
+        raise BadRequest(f"{volume} is replicated, and this client would move only a local volume; upgrade it")
     source, copy = find_copy(fleet, volume, args.source)
     target = fleet.find_machine(args.machine)
     refuse_busy(running_on(fleet, volume))

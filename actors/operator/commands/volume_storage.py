@@ -11,9 +11,10 @@ from fleet.sizes import format_size
 from fleet.storage import choices, conversions, snapshots
 from fleet.storage.ledger import Ledger
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume, VolumeState
+from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.volume_storage import SIZE_MAX, SIZE_MIN
 from fleet.version import REPLICATES_STORAGE
-from fleet.volumes import old_copies
+from fleet.volumes import old_copies, usage, writers
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader import storage_ledger
@@ -56,7 +57,16 @@ async def replicate(call: Call, args: ReplicateArguments) -> OperationRow:
     if sum(name == volume for name, _ in all_copies(fleet)) > 1:
         raise Failed(f"several machines have a volume {volume}; 'argosy volume forget' all but one first")
     home, copy = find_copy(fleet, volume, "")
-    users = await _users(call)
+    specs = await _specs(call)
+    users = choices.users_of(specs)
+    for spec in specs:
+        if (
+            spec.container is None
+            and writers.writes_to(spec, volume)
+            and volume in set(spec.with_volumes) - {*usage.mounted(spec)}
+        ):
+            how = "let it mount the volume, or if it is an old backup, repeat 'argosy volume backup'"
+            raise Failed(f"{spec.name.full} expects {volume} on the machine's disk (WithVolumes=); {how}")
     if why := "it is an old copy" if old_copies.origin(copy) else choices.obstacle(volume, users):
         raise Failed(f"{volume} cannot be replicated: {why}")
     if volume not in users:
@@ -95,7 +105,7 @@ async def resize(call: Call, args: ResizeArguments) -> Resized:
 async def delete(call: Call, args: VolumeArguments) -> None:
     """Delete a replicated volume that no unit mounts, with its snapshots."""
     fleet, volume = call.fleet, args.volume
-    if users := (await _users(call)).get(volume):
+    if users := choices.users_of(await _specs(call)).get(volume):
         raise Failed(f"volume {volume} was not deleted, because {users[0].name.full} uses it")
     ledger, _ = await call.read(storage_ledger.read)
     record, key = _record(ledger, volume), key_of(REPLICATED, volume)
@@ -130,10 +140,10 @@ async def delete_snapshot(call: Call, args: SnapshotsArguments) -> None:
     await commit_change(call, args.volume, *storage_ledger.put_snapshots(record, left))
 
 
-async def _users(call: Call) -> choices.Users:
+async def _specs(call: Call) -> list[UnitSpec]:
     async with view_of(call) as view:
         specs = (view.state.units[unit] for unit in sorted(view.with_volumes))
-        return choices.users_of(spec for spec in specs if not spec.name.is_template)
+        return [spec for spec in specs if not spec.name.is_template]
 
 
 def _record(ledger: Ledger, volume: str) -> ReplicatedVolume:

@@ -20,6 +20,7 @@ from fleet.records import (
     key_of,
     names_in,
 )
+from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.volumes import old_copies
 from fleet.volumes import operations as volume_operations
 from fleet.volumes.usage import is_awaited
@@ -46,6 +47,12 @@ def all_copies(fleet: FleetMirror) -> dict[tuple[str, str], VolumeCopy]:
         machine, volume = names_in(VOLUMES, key)
         found[volume, machine] = VolumeCopy.load(item.value)
     return found
+
+
+def is_replicated(fleet: FleetMirror, volume: str) -> bool:
+    """Whether a volume's data is in the replicated storage."""
+    record = fleet.find(ReplicatedVolume, REPLICATED, volume)
+    return record is not None and record.is_active
 
 
 def find_copy(fleet: FleetMirror, volume: str, wanted: str) -> tuple[str, VolumeCopy]:
@@ -141,6 +148,8 @@ async def forget(call: Call, args: VolumeArguments) -> Forgotten:
 
     Nothing is deleted on the machine.
     """
+    if is_replicated(call.fleet, args.volume):
+        raise BadRequest(f"{args.volume} is replicated, so it waits for no machine; --delete deletes it with its data")
     failed = [
         one for one in inventory.volume_operations(call.fleet.items) if one.volume == args.volume and is_awaited(one)
     ]
@@ -178,7 +187,9 @@ async def commit_change(call: Call, volume: str, guards: list[Compare], steps: l
 
 
 async def show_path(call: Call, args: VolumeArguments) -> Any:
-    """The directory of a volume on its machine."""
+    """The directory of a volume on its machine; a replicated one has none."""
+    if is_replicated(call.fleet, args.volume):
+        return ""
     machine, _ = find_copy(call.fleet, args.volume, args.machine)
     return await call.on(machine, volume_verbs.PATH_HERE(args.volume), STEP_S)
 

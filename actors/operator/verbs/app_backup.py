@@ -9,6 +9,7 @@ from msgspec import Struct
 from fleet.apps.backups.catalog import AppBackup
 from fleet.apps.backups.manifest import Inventory
 from fleet.apps.records import Contents
+from fleet.records import StorageChoice
 
 from ...blobs.pieces import Position
 from ..arguments import Arguments, UnitArguments
@@ -103,6 +104,7 @@ class Checked(Struct, frozen=True):
     homes: dict[str, str]
     fetch_on: dict[str, str]
     warnings: list[str]
+    storage: dict[str, StorageChoice] = {}  # of the volumes that become replicated if they are new
 
 
 class FetchArguments(UnitArguments, frozen=True):

@@ -2,11 +2,25 @@
 
 from __future__ import annotations
 
+from typing import Literal
+
 from kernel.backups import Repository
 
 from ..arguments import Arguments
 from ..verb import Verb
 from .volume import BackupArguments
+
+#: Seconds for which a backup's snapshot is kept after its last request.
+LOAN_S = 180.0
+LoanAction = Literal["size", "take", "keep", "mount", "return"]
+
+
+class LoanArguments(Arguments, frozen=True):
+    """A backup's snapshot.  ``size`` answers with the volume's, or 0 for a local one; ``mount`` with a folder."""
+
+    volume: str
+    snapshot: str
+    action: LoanAction
 
 
 class WritersArguments(Arguments, frozen=True):
@@ -41,3 +55,4 @@ READ_DUMP = Verb("volume.read-dump", ReadDumpArguments)
 OPEN_DUMP_HERE = Verb("host.volume-open-dump", OpenDumpArguments)
 READ_DUMP_HERE = Verb("host.volume-read-dump", ReadDumpArguments)
 WRITERS_HERE = Verb("host.volume-writers", WritersArguments)
+LOAN_HERE = Verb("host.volume-snapshot", LoanArguments)

@@ -101,7 +101,7 @@ class _Restore:
             checked = self._check()
             self._supply()
             self._fetch_images(checked)
-            staged = [self._stage(volume, machine) for volume, machine in checked.homes.items()]
+            staged = [self._stage(volume, machine, checked) for volume, machine in checked.homes.items()]
             self._supply()
             session.call(verbs.CHECK(name, self._saved))  # the cluster may have changed meanwhile
             logger.info("stopping %s, and putting its data in place", name)
@@ -152,10 +152,12 @@ class _Restore:
             unit = part.units[0] if part.units else name.replace("@.", "@1.")
             self._session.call(verbs.FETCH(unit, part.content, machine), FETCH_S + 5)
 
-    def _stage(self, volume: str, machine: str) -> str:
+    def _stage(self, volume: str, machine: str, checked: Checked) -> str:
         """Bring a volume's backup to its machine, beside the present data; returns the id of the operation."""
         snapshot, overwrite = self._backup.volumes[volume].id, self._request.overwrite
-        command = volume_verbs.RESTORE(volume, self._address, snapshot, machine, "", overwrite, self._name)
+        command = volume_verbs.RESTORE(
+            volume, self._address, snapshot, machine, "", overwrite, self._name, checked.storage.get(volume)
+        )
         row = answer(self._session, command, OperationRow)
         logger.info("copying %s to %s", volume, row.machine)
         self._await_volume(row.id)

@@ -26,12 +26,17 @@ class Coverage(NamedTuple):
     omitted: list[str]
 
 
-def coverage(specs: Sequence[UnitSpec], known: Volumes) -> Coverage:
-    """Sort the data of an application's units.  A volume that no machine has yet has none."""
+def coverage(specs: Sequence[UnitSpec], known: Volumes, reader: str = "") -> Coverage:
+    """Sort the data of an application's units.  A volume that no machine has yet has none.
+
+    Shared volumes go with others, or else to the machine ``reader``.
+    """
     omitted, homes = dict[str, str](), dict[str, set[str]]()
     for spec in specs:
         for source, why in _data_of(spec):
-            if why:
+            if known.kind(source) == "shared":
+                homes[source] = set()
+            elif why:
                 omitted.setdefault(source, f"{source} of {spec.name.full}: {why}")
             else:
                 home = known.home(source, spec.name.full)
@@ -42,6 +47,9 @@ def coverage(specs: Sequence[UnitSpec], known: Volumes) -> Coverage:
             omitted[volume] = f"{volume}: several machines have a volume of this name"
         elif machines:
             volumes.setdefault(min(machines), []).append(volume)
+    if shared := [volume for volume in sorted(homes) if known.kind(volume) == "shared"]:
+        able = (machine for machine, own in volumes.items() if any(one in known.replicated for one in own))
+        volumes.setdefault(min(able, default=reader), []).extend(shared)
     outermost = {machine: [one for one in own if not _is_inside(one, own)] for machine, own in volumes.items()}
     return Coverage(outermost, sorted(omitted.values()))
 
@@ -95,6 +103,8 @@ def homes(
     found: dict[str, str] = {}
     for origin, volumes in sorted(groups.items()):
         found |= {one: home for one in volumes for home in state.volumes.copies(one) if home in state.machines}
+        found |= {one: min(state.machines) for one in volumes if state.volumes.kind(one) == "shared"}  # any will do
+        volumes = [one for one in volumes if state.volumes.kind(one) != "shared"]
         absent, siblings = set(volumes) - found.keys(), {found[one] for one in volumes if one in found}
         if absent:
             ranks = {

@@ -1,0 +1,194 @@
+"""Conversions and restores of replicated volumes, interrupted at every step: they finish or leave the old data."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from actors.operator.command import Command
+from fleet.records import VOLUME_OPERATIONS, VolumeOperation, key_of
+from fleet.storage.volumes import REPLICATED
+from kernel.backups import Snapshot
+from kernel.ports import VolumeError
+from kernel.replicated import Usage
+from kernel.sim import Faults, World
+from runners.sim.replicated import SimReplicated
+from runners.sim.volumes import SimVolumes
+
+from .volume_site import DATA, VolumeSite, unit
+
+ROWS, BACKUP = b"today's rows", b"yesterday's rows"
+
+
+class Site(VolumeSite):
+    def start(self, kind: str) -> str:
+        self.fleet.do("secret.set", name="restic-password", value=b"hunter2")
+        self.fleet.repositories["/backups"] = [(Snapshot("aaaa1111", DATA, 1.0, unsafe=""), BACKUP)]
+        self.run(db=unit(kind))
+        self.write(ROWS)
+        return self.where("db")
+
+    def kind(self) -> str:
+        return self.record().kind if key_of(REPLICATED, DATA) in self.live and self.record().is_active else "local"
+
+    def write(self, data: bytes) -> None:
+        if self.kind() == "local":
+            self.fleet.data[self.where("db")][DATA] = data
+        else:
+            assert self.storage.write(self.where("db"), self.record().stored, data)
+
+    def begin(self, verb: str, **more: Any) -> Any:
+        default = {"repository": "/backups"} if verb == "restore" else {}
+        return self.fleet.do(f"volume.{verb}", **{"volume": DATA, **default, **more})
+
+    def refused(self, verb: str, **more: Any) -> str:
+        future = self.fleet.leader().host.control.ask(Command(f"volume.{verb}", {"volume": DATA, **more}), block=False)
+        self.wait(lambda: future.done)
+        return str(future.error)
+
+    def last(self) -> VolumeOperation:
+        views = [one.host.raft.view for one in self.fleet.machines[:3] if one.alive and one.host.raft.view is not None]
+        store = max((view.store for view in views), key=lambda store: store.revision)
+        found = store.range(VOLUME_OPERATIONS, VOLUME_OPERATIONS + b"\xff")
+        return max((VolumeOperation.load(item.value) for _, item in found), key=lambda one: one.began)
+
+    def outcome(self) -> tuple[str, str, bytes]:
+        """How the operation has ended, and what the database runs with; no other data is left."""
+        self.wait(lambda: self.last().phase.is_over and not self.last().leftovers, 180, self.last)
+        self.wait(lambda: self.where("db"), 60)
+        kind = self.kind()
+        self.wait(lambda: len(self.storage.volumes) == (kind != "local"))
+        local = [(name, data) for name, volumes in self.fleet.data.items() for data in volumes.values()]
+        assert [name for name, _ in local] == [self.where("db")] * (kind == "local") and not self.storage.violations
+        data = local[0][1] if local else self.storage.volumes[self.record().name].data
+        self.write(data)
+        return self.last().phase, kind, data
+
+
+@pytest.fixture
+def site() -> Iterator[Site]:
+    with World(1, Faults()) as world:
+        yield Site(world)
+
+
+#: The kind before, the command, and the kind and data after it.
+CASES = [
+    ("local", "replicate", "block", ROWS),
+    ("local", "replicate", "shared", ROWS),
+    ("block", "localize", "local", ROWS),
+    ("shared", "localize", "local", ROWS),
+    ("block", "restore", "block", BACKUP),
+    ("shared", "restore", "shared", BACKUP),
+]
+each_case = pytest.mark.parametrize(("before", "verb", "after", "data"), CASES)
+
+
+@each_case
+@pytest.mark.parametrize("fails", [False, True])
+def test_it_finishes_or_leaves_the_old_data_when_the_last_copy_fails(
+    site: Site, monkeypatch: pytest.MonkeyPatch, before: str, verb: str, after: str, data: bytes, fails: bool
+) -> None:
+    method = "switch" if verb == "localize" else "copy_to"
+    real = getattr(SimVolumes, method)
+
+    def copy(*args: Any, **more: bool) -> None:
+        real(*args, **more)
+        if not more.get("is_live"):
+            assert not site.where("db")
+            if fails:
+                raise VolumeError("No space left on device")
+
+    monkeypatch.setattr(SimVolumes, method, copy)
+    site.start(before)
+    site.begin(verb, shared=after == "shared")
+    assert site.outcome() == (("failed", before, ROWS) if fails else ("done", after, data))
+
+
+@pytest.mark.thorough
+@each_case
+@pytest.mark.parametrize("phase", ["checking", "copying", "stopping", "switching", "done"])
+@pytest.mark.parametrize("absent_s", [0.5, 40])
+def test_its_machine_may_fail_in_every_phase(
+    site: Site, before: str, verb: str, after: str, data: bytes, phase: str, absent_s: float
+) -> None:
+    site.start(before)
+    machine = site.machine(site.begin(verb, shared=after == "shared")["machine"])
+    assert site.world.run_until(lambda: site.last().phase == phase, 60)
+    machine.crash(power=absent_s > 1)
+    site.world.run(absent_s)
+    machine.start()
+    is_done = absent_s < 1 or phase == "done"
+    assert site.outcome() == (("done", after, data) if is_done else ("failed", before, ROWS)), site.last()
+
+
+def test_a_conversion_has_the_writes_after_its_first_copy(site: Site) -> None:
+    home = site.start("local")
+    site.begin("replicate")
+    assert site.world.run_until(lambda: site.last().phase == "stopping", 60)
+    site.fleet.data[home][DATA] = b"the last commit"
+    assert site.outcome() == ("done", "block", b"the last commit")
+    site.machine(home).crash()
+    assert site.await_move("db", home)
+
+
+@pytest.mark.parametrize("kind", ["block", "shared"])
+def test_another_machine_rolls_back_the_restore_of_a_lost_one(site: Site, kind: str) -> None:
+    site.start(kind)
+    stored = site.storage.volumes[site.record().name]
+    machine = site.begin("restore")["machine"]
+    assert site.world.run_until(lambda: stored.data == BACKUP, 60)
+    site.machine(machine).crash()
+    site.await_move("db", machine, 60)
+    assert (stored.data, site.last().reason) == (ROWS, f"{machine} was lost")
+
+
+def test_a_restore_can_be_undone(site: Site) -> None:
+    site.start("block")
+    kept = site.begin("restore")["kept_as"]
+    assert site.outcome()[2] == BACKUP
+    assert [row["snapshot"] for row in site.begin("snapshots")] == [kept]
+    assert f"it has {kept}" in site.refused("restore", snapshot="before-release-9")
+    site.begin("restore", snapshot=kept)
+    assert site.outcome() == ("done", "block", ROWS)
+    site.begin("delete-snapshot", snapshot=kept)
+    assert list(site.storage.volumes[site.record().name].snapshots.values()) == [BACKUP]
+
+
+def test_a_move_copies_nothing_and_only_an_unused_volume_is_deleted(site: Site) -> None:
+    home = site.start("block")
+    other = next(one.name for one in site.fleet.machines if one.name != home)
+    site.begin("start-move", machine=other)
+    assert site.outcome() == ("done", "block", ROWS) and site.where("db") == other
+    assert "waits for no machine" in site.refused("forget")
+    assert "db.service uses it" in site.refused("delete")
+    site.do("unit.destroy", "db")
+    site.begin("delete")
+    site.wait(lambda: not site.storage.volumes)
+
+
+def test_a_volume_grows_within_the_room(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.start("local")
+    site.begin("replicate", size=5 << 30)
+    assert site.outcome() == ("failed", "local", ROWS) and "5G of replicated storage are needed" in site.last().reason
+    site.begin("replicate")
+    site.outcome()
+    stored, runs = site.storage.volumes[site.record().name], site.runs("db")
+    monkeypatch.setattr(SimReplicated, "usage", lambda *_: Usage(stored.size, 800 << 20))
+    site.wait(lambda: stored.size == 2 << 30)
+    assert "can only grow" in site.refused("resize", size=1 << 30)
+    assert "2G are free" in site.refused("resize", size=5 << 30)
+    site.begin("resize", size=3 << 30)
+    site.wait(lambda: stored.size == 3 << 30)
+    assert site.runs("db") == runs
+
+
+def test_the_snapshot_of_a_killed_backup_is_deleted(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("actors.storage.lender.LOAN_S", 5.0)
+    site.start("block")
+    stored = site.storage.volumes[site.record().name]
+    for action in ("size", "take", "mount"):
+        site.fleet.do("host.volume-snapshot", volume=DATA, snapshot="backup-1", action=action)
+    assert stored.snapshots == {"backup-1": ROWS}
+    site.wait(lambda: not stored.snapshots)
