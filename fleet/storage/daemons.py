@@ -25,6 +25,8 @@ class Daemon(StrEnum):
 
 #: The daemons by their units.  These stay on a machine that is drained or lost.
 STORAGE_UNITS = {daemon.unit: daemon for daemon in Daemon}
+#: Memory that the scheduler keeps free for the daemons, their code and the clients.  It is no limit.
+_RESERVED = {Daemon.METADATA: "128M", Daemon.DISK: "512M", Daemon.MONITOR: "128M"}
 
 
 def unit_file(daemon: Daemon) -> str:
@@ -60,4 +62,5 @@ Global=true
 [X-Argosy]
 OnPartition=keep
 Priority=100
+Memory={_RESERVED[daemon]}
 """

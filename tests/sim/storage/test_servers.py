@@ -100,6 +100,17 @@ def test_a_storage_that_holds_a_volume_is_not_disabled(site: Site) -> None:
     assert site.ask("storage.status")["state"] == "healthy"
 
 
+def test_the_daemons_start_on_a_full_machine_and_reserve_memory(world: World) -> None:
+    site = Site(world, **{name: {"memory": 2 * GIB} for name in THREE})
+    site.put(first="[X-Argosy]\nMemory=1500M", second="[X-Argosy]\nMemory=1500M")
+    site.do("unit.start", "first")
+    assert site.ask("storage.enable")["state"] == "healthy"
+    site.do("unit.start", "second", no_block=True)
+    world.run(3)
+    assert site.where("first")
+    assert not site.where("second")
+
+
 def test_all_obstacles_are_named_before_anything_changes(world: World) -> None:
     site = Site(world, m1={"memory": GIB})
     site.ceph.fitness = {"m2": Fitness((), 3 * GIB), "m3": Fitness(("Ceph is not installed",))}
