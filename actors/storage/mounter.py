@@ -22,7 +22,7 @@ from kernel.replicated import Attachment, Connection, Replicated, StorageError, 
 from ..store_client import Mirror, StoreClient
 from . import chores, takeover
 from .access import follow_cluster, read_key, status_of
-from .link import Link
+from .link import POLL_S, Link
 from .messages import Connect, Hold, MountAbility, MountBroke, Release, VolumeUsers
 
 logger = logging.getLogger("argosy.storage")
@@ -200,6 +200,7 @@ class Mounter(StoreClient):
         async with link.lock(stored):
             found = await self._working(volume, stored)
             if found is not None and not self._is_used(volume, stored):
+                began = self.now()
                 try:
                     await link.call(self._port.detach, stored)
                 except StorageError:
@@ -208,7 +209,7 @@ class Mounter(StoreClient):
                     await link.call(self._port.detach, stored, force=True)
                 self._on_detached(stored)
                 await link.forget(stored, [found.client])
-                logger.info("%s is unmounted", stored.label)
+                logger.info("%s is written out and unmounted after %.1f s", stored.label, self.now() - began)
 
     def _on_detached(self, stored: Stored) -> None:
         self._holds.pop(stored, None)
@@ -239,6 +240,7 @@ class Mounter(StoreClient):
                 self._begin("connect", None, self._connect)
             if self._followed and all(mirror.follows for mirror in self._followed.values()):
                 self._find_chores(attached, is_caretaker and not self._problem)
+            await self.sleep(POLL_S)  # collects further changes
         self._is_looking = False
 
     async def _attachments(self) -> dict[Stored, Attachment]:
