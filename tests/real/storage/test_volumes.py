@@ -10,7 +10,7 @@ import pytest
 from ...waiting import wait_until
 from ..apps import stock_images
 from ..network.site import Site
-from .site import await_storage, ceph, missing, storage_site
+from .site import await_storage, ceph_config, missing, storage_site
 
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
 
@@ -92,13 +92,14 @@ def test_postgresql_keeps_its_commits_through_a_drain_a_broken_mount_and_a_power
     (project / "compose.yaml").write_text(COMPOSE)
     site.ok("app", "deploy", str(project))
     first, _ = _sql(site, "create table t as select 1 as n")
+    site.inside(DB, "sync", "--file-system", "/var/lib/postgresql/data")  # this image's initdb does not
     site.ok("machine", "drain", f"h{first}")
     home, _ = _sql(site, "insert into t values (2)", first)
     site.ok("machine", "undrain", f"h{first}")
 
     before = site.container(DB)[1]
     client = json.loads(site[home].ok("sh", "-c", "cat /run/argosy-mounts/*/shop*/client/client.json"))
-    ceph(site, home, "osd", "blocklist", "add", client["address"])
+    site[home].ok("ceph", "-c", str(ceph_config(site, home)), "osd", "blocklist", "add", client["address"])
     wait_until("a new container", lambda: site.container(DB)[1] != before)
     assert _sql(site, "insert into t values (3)")[0] == home
 
