@@ -35,6 +35,10 @@ osd_pool_default_pg_autoscale_mode = off
 osd_scrub_auto_repair = true
 # A monitor ends when less than this percentage of its file system is free; the storage's own file may fill most.
 mon_data_avail_crit = 0
+# Otherwise a machine that is lost with both a client and the metadata server takes its newest files with it.
+mds_early_reply = false
+# After this grace, monitors that have never seen a manager keep committing new maps.
+mon_mgr_mkfs_grace = 2000000000
 
 # The units' logs get warnings and errors.
 log_to_file = false
