@@ -59,6 +59,8 @@ class CephVolumes(Replicated):
         self._helper = Helper()
         self._fences = Fences(self._helper)
         self._places: dict[str, Place] = {}
+        self._sources: set[Stored] = set()  # snapshots that a rollback reads; unlisted, lest they be detached as unused
+        self._lacks_nothing = False
 
     def close(self) -> None:
         """End the helper process; volumes stay mounted."""
@@ -88,7 +90,9 @@ class CephVolumes(Replicated):
         return str(place.data)
 
     def missing(self) -> str:
-        return requirements.missing()
+        missing = "" if self._lacks_nothing else requirements.missing()
+        self._lacks_nothing = not missing
+        return missing
 
     def create(self, volume: Stored, size: int) -> None:
         with self._about(volume, "created"):
@@ -160,6 +164,7 @@ class CephVolumes(Replicated):
                 one.record.volume, one.record.address, str(one.place.mount) in mounts, _problem(one, mounts, fenced)
             )
             for one in clients
+            if one.record.volume not in self._sources
         ]
 
     def usage(self, volume: Stored) -> Usage:
@@ -202,10 +207,12 @@ class CephVolumes(Replicated):
     def _reading(self, snapshot: Stored) -> Iterator[str]:
         """A snapshot's path; it stays mounted if it was, as for a backup."""
         was_mounted = mount_at(self._place(snapshot).mount)
-        self.attach(snapshot)
+        self._sources.add(snapshot)
         try:
+            self.attach(snapshot)
             yield self.mount(snapshot)
         finally:
+            self._sources.discard(snapshot)
             if not was_mounted:
                 try:
                     self.detach(snapshot)

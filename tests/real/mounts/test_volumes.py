@@ -16,6 +16,7 @@ from kernel.replicated import Attachment, StorageError, StorageTimeout, Stored
 from runners.ceph import helper
 from runners.ceph.clients import block, shared
 from runners.ceph.clients.mount_table import mount_at
+from runners.ceph.clients.programs import Programs
 from runners.ceph.clients.volumes import CephVolumes
 
 from ...waiting import wait_until
@@ -106,7 +107,7 @@ def test_a_volume_that_a_container_holds_is_not_called_detached(machine, volume,
     assert port.attachments() == []
 
 
-def test_snapshots_are_read_elsewhere_and_rolled_back(machine, volume) -> None:
+def test_snapshots_are_read_elsewhere_and_rolled_back(machine, volume, monkeypatch) -> None:
     home, other = machine("a"), machine("b")
     path, snapshot = mounted(home, volume), volume._replace(snapshot="before")
     content = os.urandom(MIB) + bytes(MIB) + b"end"
@@ -129,7 +130,16 @@ def test_snapshots_are_read_elsewhere_and_rolled_back(machine, volume) -> None:
         (copy / "new").touch()
     with pytest.raises(StorageError, match="@absent"):
         home.roll_back(volume, "absent")
+    run, listed = Programs.run, []
+
+    def run_and_list(programs: Programs, *argv: str, **options) -> bytes:
+        if argv[0] == "rsync":
+            listed.extend(one.volume for one in home.attachments())
+        return run(programs, *argv, **options)
+
+    monkeypatch.setattr(Programs, "run", run_and_list)
     home.roll_back(volume, "before")
+    assert listed == [volume], "a listed snapshot without a holder would be detached"
     assert sorted(os.listdir(path)) == ["same", "table"]
     assert ((path / "table").read_bytes(), (path / "table").stat().st_uid) == (content, 70)
     assert "sync" in mount_at(path.parent).options
