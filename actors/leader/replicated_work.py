@@ -71,6 +71,8 @@ class Filling(_ReplicatedWork):
         """Do the work; returns the operation with the results."""
         operation = self._operation
         is_snapshot = operation.kind == "restore" and not operation.repository
+        if work is Work.CHECK and operation.creates is None:
+            await self._mounted("unmount")  # a volume that cannot be mounted could not be rolled back either
         if work is Work.CHECK and is_snapshot:
             return replace(operation, snapshot_id=operation.snapshot)
         if work is Work.CHECK:

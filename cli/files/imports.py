@@ -66,7 +66,8 @@ def import_folders(
     notes, sizes = [], {}
     for volume, folder in imports.items():
         if volume in known:
-            notes.append(f"{folder} is not imported: the volume {volume} exists on {known[volume]['machine']}")
+            place = known[volume]["machine"] or "the replicated storage"
+            notes.append(f"{folder} is not imported: the volume {volume} exists on {place}")
         elif (size := _measure(folder, volume)) is not None:
             notes.append(f"{folder} ({format_size(size)}) is imported into the new volume {volume}, once")
             sizes[volume] = size

@@ -15,7 +15,7 @@ from kernel.backups import Repository
 from . import backups, usage
 
 #: A command that is in no directory: the host replaces it with the program of its own version.
-PROGRAM = "argosy-backup"
+PROGRAM = usage.BACKUP_PROGRAM
 #: The default limit of the pause, and the highest, in seconds.
 PAUSE_S, PAUSE_S_MAX = 10.0, 600.0
 #: The tag of a backup of one instant, and the prefixes of tags with the fields of :class:`kernel.backups.Snapshot`.

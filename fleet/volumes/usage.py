@@ -21,6 +21,8 @@ from . import old_copies
 
 #: The parent of state directories.
 STATE_ROOT = DIRECTORY_ROOTS["state"]
+#: What the services of backups run.
+BACKUP_PROGRAM = "argosy-backup"
 #: The maximum number of machines that one refusal names.
 _NAMED_MAX = 3
 #: Seconds after an operation for which capacity stays reserved for the units that it has stopped.
@@ -99,6 +101,8 @@ class Volumes:
         """The replicated volumes that a unit needs mounted.  A global unit has local ones, unless it asks."""
         if not self.replicated or not (spec.volumes or spec.volume_storage):
             return ()
+        if any(command.words[0] == BACKUP_PROGRAM for command in spec.exec_start):  # it needs a machine with access
+            return tuple([volume for volume in spec.with_volumes if self.kind(volume) == "shared"])
         own = {*spec.volumes, *asked_for(spec)}
         return tuple([volume for volume in mounted(spec) if volume in own and volume in self.replicated])
 
@@ -253,7 +257,7 @@ class Volumes:
         """What prevents units from using a volume on a machine, or from creating it there."""
         copies, operations = self.copies(volume), self.operations(volume)
         running = [operation for operation in operations if not operation.phase.is_over]
-        does = _DOINGS[running[-1].kind if running else "move"]
+        does = _doing(running[-1]) if running else _DOINGS["move"]
         if self.awaits_renaming(volume, machine):
             return "waits there until an old copy is set aside"
         if machine in copies:
@@ -265,10 +269,14 @@ class Volumes:
         for operation in self._operations_on.get(machine, ()):
             if any(contains(outer, volume) for outer in operation.volumes):
                 if not operation.phase.is_over:
-                    return f"{_DOINGS[operation.kind]} {operation.target_name}"
+                    return f"{_doing(operation)} {operation.target_name}"
                 if machine in operation.leftovers:
                     return "is being deleted there"
         return ""
+
+
+def _doing(operation: VolumeOperation) -> str:
+    return "is being converted on" if operation.conversion else _DOINGS[operation.kind]
 
 
 def is_awaited(operation: VolumeOperation) -> bool:

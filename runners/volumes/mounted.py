@@ -27,6 +27,8 @@ def mirror(source: str, target: str, keep_going: Callable[[int], bool], is_live:
     compared, since a write need not change a file's time.
     """
     options = () if is_live else ("--checksum", "--inplace", "--no-whole-file")
+    # Written in place, a file would also change under the names that the source no longer links to it.
+    _run(["find", f"{target}/", "-type", "f", "-links", "+1", "-delete"], keep_going, ())
     _run([*_RSYNC, *options, f"{source}/", f"{target}/"], keep_going, _OF_LIVE_FILES if is_live else ())
     _run(["sync", "--file-system", target], keep_going, ())
 

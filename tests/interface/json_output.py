@@ -120,6 +120,12 @@ network status
 network check
 storage enable
 storage status
+unit start db
+volume replicate /var/lib/db
+volume resize /var/lib/db 2G
+volume restore /var/lib/db /backups
+volume snapshots /var/lib/db
+volume localize /var/lib/db
 storage disable
 storage connect --monitor 127.0.0.1 --key-file ceph.key --pool p --size 1G
 storage disable

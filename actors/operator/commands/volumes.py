@@ -18,6 +18,7 @@ from fleet.records import (
     VolumeOperation,
     VolumePhase,
     key_of,
+    name_in,
     names_in,
 )
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume
@@ -114,6 +115,10 @@ def list_volumes(call: Call, _: Arguments) -> list[VolumeRow]:
         one for one in newest.values() if one.volume not in known and one.awaited and one.phase is not VolumePhase.DONE
     ]
     rows = [_row(fleet, *key, copy, last.get(key)) for key, copy in sorted(copies.items())]
+    for volume in sorted({name_in(REPLICATED, key) for key in fleet.items(REPLICATED)} - known):
+        if is_replicated(fleet, volume):  # a shared one is on no machine
+            busy = [volume_operations.summary(one) for one in running_on(fleet, volume)]
+            rows.append(VolumeRow(volume, "", "restoring" if busy else "ready", "", [], "; ".join(busy)))
     for one in absent:
         state = "missing" if one.phase.is_over else "restoring"
         rows.append(VolumeRow(one.volume, one.target_name, state, "", [], volume_operations.summary(one)))
@@ -123,7 +128,10 @@ def list_volumes(call: Call, _: Arguments) -> list[VolumeRow]:
 def _row(fleet: FleetMirror, volume: str, machine: str, copy: VolumeCopy, last: VolumeOperation | None) -> VolumeRow:
     state, target, text = "ready", copy.target, ""
     if last is not None and not last.phase.is_over:
-        state, text = "moving" if last.kind == "move" else "restoring", volume_operations.summary(last)
+        state, text = (
+            "moving" if last.kind == "move" or last.conversion else "restoring",
+            volume_operations.summary(last),
+        )
         target = last.target_name if last.target != machine else ""
     elif copy.target:
         state, text = "moving", f"a client began a move to {target}; 'argosy volume cancel {volume}' ends it"

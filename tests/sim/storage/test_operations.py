@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from actors.operator.command import Command
-from fleet.records import VOLUME_OPERATIONS, VolumeOperation, key_of
+from fleet.records import PLACES, VOLUME_OPERATIONS, VolumeOperation, key_of
 from fleet.storage.volumes import REPLICATED
+from fleet.volumes.backup_jobs import BackupJob
 from kernel.backups import Snapshot
 from kernel.ports import VolumeError
 from kernel.replicated import Usage
@@ -192,3 +193,14 @@ def test_the_snapshot_of_a_killed_backup_is_deleted(site: Site, monkeypatch: pyt
         site.fleet.do("host.volume-snapshot", volume=DATA, snapshot="backup-1", action=action)
     assert stored.snapshots == {"backup-1": ROWS}
     site.wait(lambda: not stored.snapshots)
+
+
+def test_a_shared_volume_is_listed_and_backed_up_where_it_can_be_mounted(site: Site) -> None:
+    home = site.start("shared")
+    assert [row["volume"] for row in site.fleet.do("volume.list")] == [DATA]
+    site.storage.lacking |= {one.name: "no packages" for one in site.fleet.machines if one.name != home}
+    site.world.run(15)
+    site.fleet.do("unit.submit", files=[{"name": "backup.service", "content": BackupJob((DATA,), "/backups").unit()}])
+    site.do("unit.load", "backup")
+    site.wait(lambda: any(key.startswith(PLACES) and key.endswith(b"/backup.service") for key in site.live))
+    assert key_of(PLACES, home, "backup.service") in site.live
