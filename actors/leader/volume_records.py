@@ -118,7 +118,7 @@ def _users(store: Store, operation: VolumeOperation, known: set[str], machine: s
         names_in(PLACES, key)[1]: PlaceRecord.load(item.value)
         for key, item in _below(store, key_of(PLACES, machine, ""))
     }
-    found = {unit for unit, place in places.items() if operation.volume in place.mounts}
+    found = {unit for unit, place in places.items() if operation.volume in dict(place.mounts)}
     if key_of(VOLUMES, machine, operation.volume) in store.live or not operation.stored:
         found |= {unit for unit, place in places.items() if _uses(unit, place.content, operation.volumes)}
     for key, item in _below(store, key_of(STATES, machine, "")):
