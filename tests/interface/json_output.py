@@ -122,7 +122,7 @@ storage enable
 storage status
 unit start db
 volume replicate /var/lib/db
-volume resize /var/lib/db 2G
+volume resize /var/lib/db 10G
 volume restore /var/lib/db /backups
 volume snapshots /var/lib/db
 volume localize /var/lib/db
