@@ -92,7 +92,7 @@ def test_postgresql_keeps_its_commits_through_a_drain_a_broken_mount_and_a_power
     (project / "compose.yaml").write_text(COMPOSE)
     site.ok("app", "deploy", str(project))
     first, _ = _sql(site, "create table t as select 1 as n")
-    site.inside(DB, "sync", "--file-system", "/var/lib/postgresql/data")  # this image's initdb does not
+    assert site.inside(DB, "sync", "-f", "/var/lib/postgresql/data").returncode == 0  # initdb has not
     site.ok("machine", "drain", f"h{first}")
     home, _ = _sql(site, "insert into t values (2)", first)
     site.ok("machine", "undrain", f"h{first}")
