@@ -13,7 +13,8 @@ from contextlib import suppress
 from fleet.volumes.backups import STAGING_PREFIX
 from kernel.ports import VolumeError
 
-_RSYNC = ("rsync", "-aHAXS", "--numeric-ids", "--delete-before", "--info=progress2", f"--exclude=/{STAGING_PREFIX}*")
+#: Without --whole-file, rsync 3.2.7 may keep the target's old bytes where the source has zeros, and reports success.
+_RSYNC = ("rsync", "-aHAXS", "--numeric-ids", "--delete-before", "--checksum", "--inplace", "--whole-file")
 #: rsync's exit statuses when files have changed or vanished under it.
 _OF_LIVE_FILES = (23, 24)
 #: Seconds between two calls of ``keep_going``.
@@ -26,11 +27,22 @@ def mirror(source: str, target: str, keep_going: Callable[[int], bool], is_live:
     ``is_live``: units write to the source, and this pass only saves the next one work.  Otherwise contents are
     compared, since a write need not change a file's time.
     """
-    options = () if is_live else ("--checksum", "--inplace", "--no-whole-file")
-    # Written in place, a file would also change under the names that the source no longer links to it.
-    _run(["find", f"{target}/", "-type", "f", "-links", "+1", "-delete"], keep_going, ())
-    _run([*_RSYNC, *options, f"{source}/", f"{target}/"], keep_going, _OF_LIVE_FILES if is_live else ())
-    _run(["sync", "--file-system", target], keep_going, ())
+    options = ("--info=progress2", f"--exclude=/{STAGING_PREFIX}*", *(["--no-checksum"] * is_live))
+    for command in mirror_commands(source, target, *options):
+        _run(command, keep_going, _OF_LIVE_FILES if is_live else ())
+
+
+def mirror_commands(source: str, target: str, *options: str) -> list[list[str]]:
+    """The commands of :func:`mirror`, with further options of rsync.
+
+    Files are written in place, since a volume may have no room for a second copy.  So those with several names are
+    deleted first, which the source may keep apart.
+    """
+    return [
+        ["find", f"{target}/", "-type", "f", "-links", "+1", "-delete"],
+        [*_RSYNC, *options, f"{source}/", f"{target}/"],
+        ["sync", "--file-system", target],
+    ]
 
 
 def _run(command: list[str], keep_going: Callable[[int], bool], harmless: tuple[int, ...]) -> None:

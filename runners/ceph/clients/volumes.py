@@ -23,6 +23,7 @@ from kernel.replicated import (
     Usage,
 )
 
+from ...volumes.mounted import mirror_commands
 from ..helper import Helper
 from . import requirements
 from .block import BlockClient, FuseBlock, KernelBlock
@@ -46,8 +47,6 @@ _CLIENTS: dict[tuple[str, bool], Callable[[Helper, Place, ClientRecord], Client]
     ("shared", True): KernelShared,
     ("shared", False): FuseShared,
 }
-#: Compares contents, and writes only the blocks that differ.
-_RSYNC = ("rsync", "-aHAXS", "--numeric-ids", "--delete-before", "--checksum", "--inplace", "--no-whole-file")
 
 
 class CephVolumes(Replicated):
@@ -198,8 +197,8 @@ class CephVolumes(Replicated):
             target, client = self._mounted(place), self._working(place)
             client.mount(sync=False)
             try:
-                place.programs.run(*_RSYNC, f"{source}/", f"{target}/", timeout_s=LONG_S)
-                place.programs.run("sync", "--file-system", target, timeout_s=10 * PROGRAM_S)
+                for command in mirror_commands(source, str(target)):
+                    place.programs.run(*command, timeout_s=LONG_S)
             finally:
                 client.mount(client.record.sync)
 

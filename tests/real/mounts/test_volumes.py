@@ -107,6 +107,20 @@ def test_a_volume_that_a_container_holds_is_not_called_detached(machine, volume,
     assert port.attachments() == []
 
 
+def test_the_first_write_after_a_snapshot_is_not_in_it(machine, volume) -> None:
+    home, snapshot = machine("a"), volume._replace(snapshot="before")
+    path = mounted(home, volume)
+    home.mount(volume, sync=False)
+    with (path / "log").open("wb", buffering=0) as log:
+        log.write(b"old")
+        subprocess.run(["sync", "-f", path], check=True)
+        home.take_snapshot(volume, "before")
+        os.pwrite(log.fileno(), b"new", 0)
+        os.fdatasync(log.fileno())
+    home.attach(snapshot)
+    assert Path(home.mount(snapshot), "log").read_bytes() == b"old"
+
+
 def test_snapshots_are_read_elsewhere_and_rolled_back(machine, volume, monkeypatch) -> None:
     home, other = machine("a"), machine("b")
     path, snapshot = mounted(home, volume), volume._replace(snapshot="before")
