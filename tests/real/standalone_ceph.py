@@ -57,7 +57,6 @@ paxos_propose_interval = 0.05
 paxos_min_wait = 0.01
 osd_pool_default_size = 1
 osd_pool_default_pg_autoscale_mode = off
-osd_pool_default_read_lease_ratio = 0.15
 osd_op_num_shards = 1
 osd_op_num_threads_per_shard = 2
 osd_max_pg_log_entries = 500
