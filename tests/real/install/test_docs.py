@@ -202,6 +202,8 @@ class Machines:
             self.power_off(command.machine)
             wait_until(f"the loss of {command.machine} to be noticed", lambda: self._is_missed(command.machine))
             return
+        if command.text.startswith("argosy machine remove"):  # an election also looks like a lost quorum
+            wait_until("a lost machine", lambda: " lost " in self._said(command.machine, "argosy machine list"))
         if command.text.startswith("systemctl"):
             started, host = self.hosts[command.machine]
             if "stop" in command.text:
