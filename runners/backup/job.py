@@ -112,6 +112,8 @@ class BackupRun:
                 self._snapshots.release(volumes)
 
     def _save_snapshot(self, volume: str, folder: str, why: NotCaptured | None) -> None:
+        if os.path.islink(folder):  # the guard below a mount
+            raise VolumeError("this service does not see new mounts; run 'mount --make-rshared /', as systemd does")
         if not self._upload(volume, folder, UNSAFE_TAG + why.cause.name if why else SAFE_TAG, True):
             return
         logger.info("%s: saved a snapshot", volume)
