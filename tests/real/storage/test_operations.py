@@ -1,0 +1,103 @@
+"""PostgreSQL from a Compose file on real Ceph: conversions, a migration that goes wrong, and backups."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator
+
+import pytest
+
+from ...waiting import wait_until
+from ..apps import stock_images
+from ..network.site import Site
+from .site import missing, storage_site
+
+pytestmark = [
+    pytest.mark.thorough,
+    pytest.mark.timeout(600),
+    pytest.mark.skipif(bool(missing()), reason=missing()),
+    pytest.mark.skipif(shutil.which("restic") is None, reason="apt-get install restic"),
+]
+
+COMPOSE = """
+services:
+  db:
+    image: postgres:15
+    pull_policy: never
+    environment: {POSTGRES_PASSWORD: secret, PGUSER: postgres}
+    healthcheck: {test: pg_isready -h 127.0.0.1, interval: 1s, retries: 60}
+    volumes:
+      - data:/var/lib/postgresql/data
+      - {type: bind, source: ./uploads, target: /uploads, x-argosy: {storage: shared, size: 64m}}
+  migrate:
+    image: postgres:15
+    pull_policy: never
+    environment: {PGPASSWORD: secret}
+    command: [psql, -h, db, -U, postgres, -c, "STATEMENT"]
+    depends_on: {db: {condition: service_healthy}}
+    deploy: {mode: replicated-job}
+volumes:
+  data: {x-argosy: {storage: local}}
+"""
+DB, DATA, UPLOADS = "bank-db.service", "bank.data", "bank.uploads-dir"
+
+
+def deploy(site: Site, statement: str) -> None:
+    (site.folder / "bank/compose.yaml").write_text(COMPOSE.replace("STATEMENT", statement))
+    site.ok("app", "deploy", str(site.folder / "bank"))
+
+
+def shell(site: Site, script: str) -> str:
+    wait_until("the database", lambda: site.inside(DB, "pg_isready").returncode == 0)
+    done = site.inside(DB, "sh", "-ec", script)
+    assert done.returncode == 0, done.stderr
+    return done.stdout.strip()
+
+
+def rows(site: Site) -> int:
+    return int(shell(site, "psql -Atc 'select count(*) from t'"))
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    with storage_site(tmp_path_factory.mktemp("operations")) as site:
+        for machine in site.machines.values():
+            machine.ok("mount", "--make-shared", "/run")  # as under systemd
+            stock_images.load(machine.engine(), stock_images.POSTGRES)
+        (site.folder / "bank/uploads").mkdir(parents=True)
+        (site.folder / "bank/uploads/picture").write_text("imported")
+        (site.folder / "password").write_text("hunter2")
+        site.ok("secret", "set", "restic-password", "--file", str(site.folder / "password"))
+        deploy(site, "create table t as select generate_series(1, 1000) as n")
+        yield site
+
+
+def test_a_database_is_converted_migrated_backed_up_and_converted_back(site: Site) -> None:
+    machine, _ = site.container(DB)
+    other = machine.ok(
+        "docker", "run", "-d", "--network=none", "-v", f"{DATA}:/d", "postgres:15", "sleep", "1d"
+    ).strip()
+    assert "is used by the container" in site.argosy("volume", "replicate", DATA).stderr  # after the first copy
+    machine.ok("docker", "rm", "-f", other)
+    assert rows(site) == 1000
+    site.ok("volume", "replicate", DATA)
+    assert rows(site) == 1000 and DATA not in machine.ok("docker", "volume", "ls", "-q").split()
+
+    deploy(site, "delete from t")
+    assert rows(site) == 0
+    site.ok("volume", "restore", DATA, "--snapshot", "before-release-2")
+    assert rows(site) == 1000
+
+    repository = str(site.folder / "repository")
+    site.ok("volume", "backup", DATA, repository, "--max-pause", "0")
+    assert [row["safe"] for row in site.json("volume", "backups", DATA)] == [True]
+    site.ok("app", "backup", "bank", repository)
+    shell(site, "psql -c 'delete from t'; rm /uploads/picture")
+    site.ok("app", "restore", "bank", repository, "--yes")
+    assert (rows(site), shell(site, "cat /uploads/picture")) == (1000, "imported")
+
+    site.ok("volume", "localize", DATA)
+    shell(site, "pg_amcheck --install-missing postgres")
+    assert rows(site) == 1000
+    site.ok("unit", "destroy", f"backup-{DATA}.service")
+    assert site.json("app", "remove", "bank", "--volumes")["deleted_volumes"] == [DATA, UPLOADS]
