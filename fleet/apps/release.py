@@ -344,7 +344,8 @@ class _Turn:
             if is_late and not run.state.well and not (part.is_job and run.is_starting):
                 raise _Failure(unit, failure_of(run.state, part.policy))
             needs_s = 0.0 if part.is_job else settling_time(run.is_checked, part.policy.monitor)
-            is_settled &= not needs_s or (not run.state.is_young and self._now - run.state.since >= needs_s)
+            up_s = self._now - run.state.since  # negative if its machine's clock is ahead
+            is_settled &= not needs_s or not (run.state.is_young or 0 <= up_s < needs_s)
         if progress.stage is not Stage.DONE and is_up:
             since = self._now if progress.stage is Stage.STARTED and part.serves_early else progress.since
             self._progress[name] = Progress(Stage.DONE if is_settled else Stage.UP, since)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from sortedcontainers import SortedDict, SortedSet
 
@@ -22,7 +22,7 @@ class Target:
     #: it failed with that version
     failed: bool = False
     reason: str = ""
-    #: when it became healthy, on the same clock as ``now``
+    #: when it became healthy, by its machine's clock
     since: float = 0.0
     #: it has no machine, and ``reason`` says why
     unplaced: bool = False
@@ -47,6 +47,7 @@ class Census(Mapping[str, Target]):
         self.broken: set[str] = set()
         #: those that have been pending for too long
         self.absent: set[str] = set()
+        self._ahead: dict[str, float] = {}  # reported times that lay in the future
 
     def __getitem__(self, name: str) -> Target:
         return self._targets[name]
@@ -61,8 +62,9 @@ class Census(Mapping[str, Target]):
         """Record the state of a target, or that it is gone."""
         if target is None:
             self._targets.pop(name, None)
+            self._ahead.pop(name, None)
         else:
-            self._targets[name] = target
+            self._targets[name] = self._dated(name, target, now)
         is_todo = target is not None and target.version != self.goal
         (self.todo.add if is_todo else self.todo.discard)(name)
         (self.down.add if target is not None and is_todo and not target.well else self.down.discard)(name)
@@ -80,6 +82,14 @@ class Census(Mapping[str, Target]):
         while self.recovering and next(iter(self.recovering.values())) < before:
             name, _ = self.recovering.popitem(last=False)
             (self.absent if self._targets[name].is_pending else self.broken).add(name)
+
+    def _dated(self, name: str, target: Target, now: float) -> Target:
+        """If the clock of a target's machine is ahead, it counts as healthy from when that was first noted."""
+        is_known = self._ahead.pop(name, None) == target.since
+        if not is_known and target.since <= now:
+            return target
+        self._ahead[name] = target.since
+        return replace(target, since=self._targets[name].since if is_known else now)
 
     def _ungroup(self, name: str) -> None:
         self.recovering.pop(name, None)

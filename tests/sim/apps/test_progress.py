@@ -10,6 +10,7 @@ from fleet.apps import release
 from fleet.apps.records import Phase
 from fleet.deploy import health
 from fleet.scheduling import placement
+from kernel.sim import World
 
 from .. import progress
 from ..fleet import FleetFailure
@@ -20,6 +21,19 @@ from ..seeds import few_of
 def test_the_cluster_makes_progress_once_faults_end(seed):
     run = progress.play(seed)
     assert run.fleet.books.starts > run.replicas + 2
+
+
+def test_a_release_does_not_wait_for_clocks_that_are_ahead(monkeypatch):
+    with World(1) as world:
+        run = progress.Run(world, 1, 3, 0, monkeypatch)
+        run.replicas = 3
+        for machine in run.fleet.machines:
+            world.machines[machine.name].offset = 0 if machine is run.fleet.leader() else 600
+        run.begin()
+        versions = run.live | {"web@": "2"}
+        run.shop.release(run.files(versions), run.replicas)
+        run.require_outcome(versions)
+        assert run.live == versions
 
 
 def misjudge(patch, change):
