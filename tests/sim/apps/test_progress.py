@@ -27,6 +27,7 @@ def test_a_release_does_not_wait_for_clocks_that_are_ahead(monkeypatch):
     with World(1) as world:
         run = progress.Run(world, 1, 3, 0, monkeypatch)
         run.replicas = 3
+        run.require_ready()
         for machine in run.fleet.machines:
             world.machines[machine.name].offset = 0 if machine is run.fleet.leader() else 600
         run.begin()
