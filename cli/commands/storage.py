@@ -12,6 +12,7 @@ from fleet.unitfile import syntax
 
 from ..output.show import Answer, Table
 from ..session import USAGE, ClientSession, die
+from . import complete
 from .options import answers, lists, pass_session
 
 #: Seconds to wait for a change at least, which includes its rollback; and for the checks before it.
@@ -26,7 +27,13 @@ def storage() -> None:
 
 
 @storage.command("enable")
-@click.option("--machine", "machines", multiple=True, help="Keep copies here; repeatable. At first: all but agents.")
+@click.option(
+    "--machine",
+    "machines",
+    multiple=True,
+    help="Keep copies here; repeatable. At first: all but agents.",
+    shell_complete=complete.machines,
+)
 @click.option("--size", metavar="SIZE", help="The size of each machine's file; half of the free space, up to 100G.")
 @click.option(
     "--device", "devices", metavar="[MACHINE=]PATH", multiple=True, help="Use this empty device instead; repeatable."
@@ -86,7 +93,9 @@ def storage_status(session: ClientSession) -> Answer:
 
 
 @storage.command("disable")
-@click.option("--machine", help="Take only this machine out; two current copies must remain.")
+@click.option(
+    "--machine", help="Take only this machine out; two current copies must remain.", shell_complete=complete.machines
+)
 @answers
 @pass_session
 def storage_disable(session: ClientSession, machine: str | None) -> Answer:

@@ -28,6 +28,7 @@ MORE_ACTORS = (
     "images",
     "ingress",
     "monitor",
+    "mounter",
     "names",
     "notifier",
     "relay",
@@ -35,8 +36,12 @@ MORE_ACTORS = (
     "routes",
     "secret-keys",
     "service-records",
+    "snapshot-lender",
+    "storage-keeper",
+    "storage-server",
     "subnets",
     "volume-operations",
+    "volume-upkeep",
     "volumes",
 )
 
