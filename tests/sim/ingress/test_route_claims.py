@@ -52,7 +52,7 @@ def test_the_ingress_is_not_enabled_beside_an_earlier_version(edge: Edge) -> Non
     record = MachineRecord("old", "old", "", {}, "", role="agent", argosy="0.2.0")
     edge.machine("m1").host.raft.ask(Propose(["put", MACHINES + b"old", record.dump()]), block=False)
     edge.world.run(1)
-    with pytest.raises(Failed, match="upgrade old first"):
+    with pytest.raises(Failed, match="on every machine; upgrade old"):
         edge.ask("ingress.enable")
 
 
