@@ -46,7 +46,13 @@ def named_images(file: UnitFile) -> dict[str, Named]:
 def _named(unit: str, text: str) -> Named | None:
     if "[Container]" not in text:
         return None
-    spec, settings = parser.load_as(unit, text, Dialect.CURRENT), syntax.read("", text).settings
+    try:
+        spec = parser.load_as(unit, text, Dialect.CURRENT)
+    except syntax.UnitFileError:
+        if not parser.needs_legacy(unit, text):
+            raise
+        spec = parser.load_as(unit, text, Dialect.LEGACY)
+    settings = syntax.read("", text).settings
     if not isinstance(spec, UnitSpec) or spec.container is None:
         return None
     values = {setting.section: setting.value.strip('"') for setting in settings if setting.key == "Image"}

@@ -37,8 +37,9 @@ LARGE_CHARS, LARGE_MAX = 4_096, 256
 WARNINGS_MAX = 200
 #: The most characters of a section's name that are compared and shown.
 _SECTION_CHARS_MAX = 100
-#: Why a key that begins with X- has no effect.
+#: How the refusal of a specifier that only the machine knows begins.
 _NOT_LOCAL = "must not depend on"
+#: Why a key that begins with X- has no effect.
 _FOREIGN = "it is not Argosy's"
 #: Warnings about keys that only systemd implements.
 _NATIVE = 'accepted, and without effect: only systemd sets it up (supervisor = "systemd" on its machine)'

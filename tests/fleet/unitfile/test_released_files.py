@@ -2,7 +2,10 @@
 
 import pytest
 
+from actors.images.pins import named_images, with_pins
+from actors.operator.arguments import UnitFile
 from actors.operator.rights import root_problem
+from fleet.images.names import CLUSTER
 from fleet.unitfile import parser, readings
 
 SERVICE = "[Service]\nExecStart=/bin/true\n"
@@ -20,6 +23,13 @@ def test_it_is_accepted_with_a_warning(text: str) -> None:
 def test_it_keeps_its_meaning() -> None:
     assert len(parser.load("a.service", VARIABLES)[0].environment) == 1_001
     assert parser.load("a.service", ANNOUNCE, parser.OTHER_MACHINE)[0].announce == "/services/x86-64"
+
+
+def test_its_image_is_pinned_like_any_other() -> None:
+    """Otherwise machines would ask a registry for the tag of a pushed image."""
+    file, pin = UnitFile("a.service", USER), f"{CLUSTER}/app@sha256:{'a' * 64}"
+    text, _ = with_pins(file, named_images(file), lambda _: pin).merged()
+    assert parser.load("a.service", readings.to_store("a.service", text)[0])[0].container.image == pin
 
 
 def test_an_ignored_user_is_not_unprivileged() -> None:
