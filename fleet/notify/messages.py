@@ -88,7 +88,7 @@ def _lines(notice: Notice, cluster: str) -> Iterator[str]:
     for group in notice.groups:
         for entry in group.entries:
             yield ""
-            yield f"{'Resolved' if group.has_ended else 'Problem'}: {entry.summary}"
+            yield f"{'Resolved' if group.has_ended else 'Trouble'}: {entry.summary}"  # receivers match these labels
             labelled = {"Reason": entry.reason, "Remedy": entry.remedy, "Details": entry.details}
             yield from (f"{label}: {text}" for label, text in labelled.items() if text)
             if entry.is_flapping:

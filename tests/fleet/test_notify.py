@@ -55,7 +55,7 @@ def test_a_message_has_reason_and_remedy() -> None:
     assert compose(leader.notices, MAIL, "0123456789")[0].body.splitlines() == [
         "Cluster 01234567, notice 1, 1970-01-01 00:16:52 UTC",
         "",
-        "Problem: m2 is bad",
+        "Trouble: m2 is bad",
         "Reason: why",
         "Remedy: Do: argosy x (on m2)",
         "Details: argosy machine show m2",

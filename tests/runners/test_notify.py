@@ -92,7 +92,7 @@ def test_a_json_webhook_gets_title_text_and_headers(hook: Webhook) -> None:
     [post] = hook.posts
     assert (post.path, post.headers["X-Key"]) == (f"/{TOKEN}", "k")
     assert (post.json["type"], post.json["team"]) == ("failure", "ops")
-    assert "Problem: api@1.service loops\n" in post.json["message"]
+    assert "Trouble: api@1.service loops\n" in post.json["message"]
     assert "<b>bold</b>" in post.json["message"] and "<!channel>" not in post.json["message"]
 
 

@@ -81,7 +81,7 @@ def test_troubles_and_their_ends_are_reported(site: Site, hook: Webhook) -> None
             "a disk of h2 is full",
         ]
         with filled(folder / "h2"):
-            told(hook, "Problem", summaries)
+            told(hook, "Trouble", summaries)
             problems = json.loads(site.argosy("doctor", "--json").stdout)["problems"]
         (folder / "keys").rename(repository / "keys")
         acme.point("shop.test", site[1].address)
@@ -91,4 +91,4 @@ def test_troubles_and_their_ends_are_reported(site: Site, hook: Webhook) -> None
             [fix] = (problem["fix"] for problem in problems if problem["summary"].startswith(summary))
             site.ok(*shlex.split(fix.replace("FILE", file))[1:])
         told(hook, "Resolved", summaries)
-    assert "".join(post.json["message"] for post in hook.posts).count("Problem: a disk") == 1
+    assert "".join(post.json["message"] for post in hook.posts).count("Trouble: a disk") == 1

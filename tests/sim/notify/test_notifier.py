@@ -204,7 +204,7 @@ def test_disks_releases_backups_and_certificates_are_reported_with_their_ends(mo
         problems.clear("disk")
         problems.clear("certificate")
         s.wait(lambda: len(server.messages) > 1, 90)
-        for message, label in zip(server.messages, ("Problem: ", "Resolved: "), strict=True):
+        for message, label in zip(server.messages, ("Trouble: ", "Resolved: "), strict=True):
             lines = [line for line in message.body.splitlines() if line.startswith(label)]
             words = ("disk", "release", "backup", "certificate")
             assert all(word in line for word, line in zip(words, lines, strict=True)), lines

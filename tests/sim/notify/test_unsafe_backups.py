@@ -35,5 +35,5 @@ def test_unsafe_backups_are_reported_once_unless_they_were_chosen() -> None:
         for status in (Unsafe.NO_ROOM.status, Unsafe.NO_ROOM.status, 0):
             back_up(s, status)
         began, ended = (message.body for message in server.messages)
-        assert "Problem: the last backup of volume /var/lib/db is unsafe" in began and Unsafe.NO_ROOM.reason in began
+        assert "Trouble: the last backup of volume /var/lib/db is unsafe" in began and Unsafe.NO_ROOM.reason in began
         assert "Resolved: the last backup" in ended
