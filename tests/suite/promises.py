@@ -51,6 +51,20 @@ GUARANTEES = {
     "containers outlive their host": "real/containers/test_container_units.py::test_a_container_outlives_its_host_process",
     "containers are fenced": "real/containers/test_containers.py::test_the_guard_stops_fenced_containers_when_the_lease_expires",
     "roles limit users": "real/security/test_access.py::test_a_reader_can_read_but_not_write",
+    "anonymous callers cannot change users": (
+        "real/security/test_auth.py::test_anonymous_callers_cannot_change_users_or_roles"
+    ),
+    "roles limit tokens": "real/security/test_access.py::test_a_token_opens_fleets_api_as_its_role_allows",
+    "only a unit's user reads its secrets": (
+        "real/security/test_secrets.py::test_a_process_gets_secrets_that_only_its_user_can_read"
+    ),
+    "reboot locks are protected": (
+        "real/security/test_administrators.py::test_locks_of_self_updating_machines_are_protected"
+    ),
+    "only root saves a snapshot": "real/api/v3/test_snapshot.py::test_a_snapshot_is_complete_and_needs_root",
+    "clients cannot end a machine's lease": (
+        "real/api/v3/test_reserved_keys.py::test_leases_of_machines_are_out_of_reach"
+    ),
     "units reach only their own keys": (
         "real/security/test_unit_identity.py::test_a_unit_accesses_only_its_declared_keys_through_every_api[job-agent]"
     ),

@@ -47,7 +47,7 @@ def is_timeout(error: BaseException) -> bool:
     """Whether time ran out, and not while the test cleaned up after a failed assertion."""
     earlier: BaseException | None = error
     while earlier is not None:
-        if isinstance(earlier, AssertionError) and not isinstance(earlier, Timeout):
+        if isinstance(earlier, (AssertionError, pytest.fail.Exception)) and not isinstance(earlier, Timeout):
             return False
         earlier = earlier.__context__
     return isinstance(error, _TIMEOUTS)

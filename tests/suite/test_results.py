@@ -38,6 +38,13 @@ def test_wrong_and_late():
         assert pathlib.Path("mended").exists(), "two copies"
     finally:
         late()
+
+def test_not_refused_and_late():
+    try:
+        if not pathlib.Path("mended").exists():
+            pytest.fail("DID NOT RAISE")
+    finally:
+        late()
 """
 FILE = "tests/real/test_it.py"
 
@@ -66,6 +73,7 @@ def test_a_run_records_outcomes_failures_and_the_cpu_time_of_children() -> None:
         "late": "timeout",
         "late_and_leaks": "failed",
         "wrong_and_late": "failed",
+        "not_refused_and_late": "failed",
         COMPLETE: "passed",
     }
     assert min(found["works"].cpu_s, found["works"].wall_s) > 0.15
@@ -77,7 +85,7 @@ def test_an_interrupted_run_goes_on_with_the_tests_that_have_not_passed() -> Non
     assert list(run(1, "--exitfirst")) == ["works", "late"]
     Path("mended").touch()
     for _ in range(2):
-        assert [result.outcome for result in run(0, "--resume", "-n1").values()] == ["passed"] * 5
+        assert [result.outcome for result in run(0, "--resume", "-n1").values()] == ["passed"] * 6
 
 
 def test_a_timeout_is_repeated_and_named(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
