@@ -192,6 +192,18 @@ def no_health_check(unit: str, app: str) -> Problem:
     )
 
 
+def no_memory_limit(units: Sequence[str], app: str) -> Problem:
+    """Services can take the memory of the storage's servers; ``app``: that of the first."""
+    return Problem(
+        check=Check.UNITS,
+        id="no-memory-limit",
+        summary=f"no memory limit is set for {some(units)}",
+        reason="a service that takes all memory of a machine can stall the replicated storage there for minutes",
+        remedy="Set mem_limit: in Compose or MemoryMax= in [Service], and leave 1G of each storage machine free",
+        fix=deploy_again(app),
+    )
+
+
 def failing_target(name: str, error: str) -> Problem:
     """The last notification to a target was not delivered."""
     return Problem(

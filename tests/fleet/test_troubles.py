@@ -101,6 +101,7 @@ def everything() -> Iterator[Any]:
         yield from advice.of_context("bob.toml", "bob", NOW - 300 * DAY, NOW + DAY, NOW, renews)
     yield units.refused(units.unplaced(Copy("a.service", "")), units.DRAINED)
     yield advice.failing_target("mail", "refused")
+    yield advice.no_memory_limit(["a.service"], "shop")
     yield from (advice.no_backup("/var/lib/db", "m1", False), advice.no_health_check("a.service", "shop"))
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -16,6 +17,7 @@ from fleet.storage.daemons import STORAGE_UNITS
 from fleet.troubles import advice, unsafe_backups
 from fleet.troubles.report import Problem
 from fleet.unitfile import parser
+from fleet.unitfile.spec import UnitSpec
 from fleet.version import BACKS_UP_APPLICATIONS
 from fleet.volumes import backups
 
@@ -25,6 +27,7 @@ from ...stored_units import unit_record
 from ..call import Call
 from ..commands.app_exports import known_volumes, stored_specs
 from ..commands.edits import is_timer
+from ..commands.storage_guards import own_storage
 from ..fleet_mirror import FleetMirror
 from .examiner import app_of
 
@@ -33,6 +36,7 @@ TURN_UNITS = 2_000
 #: Seconds for parsing files; the rest counts as not checked.
 READ_S = 15.0
 _BACKUPS = key_of(UNITS, "backup")
+_MEMORY_SHARE = re.compile(r"^Memory(Max|Limit)=.*%", re.MULTILINE)
 _WITH_VOLUMES = re.compile(r"^WithVolumes=(.*)", re.MULTILINE)
 
 
@@ -47,6 +51,7 @@ class Services:
     unread: int = 0  # files for which there was no time
     unread_timers: int = 0
     backups: list[str] = field(default_factory=list)  # by their names; also those that are not started
+    unlimited: set[str] = field(default_factory=set)  # services and templates without a memory limit
 
 
 async def survey(call: Call) -> Services:
@@ -87,6 +92,8 @@ def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) ->
         spec = parser.load_shared(unit, record.content)
     except ValueError:  # a template of a timer, or a file that only another version can read
         return
+    if spec.type != "oneshot" and unit not in (INGRESS_UNIT, *STORAGE_UNITS) and not _is_limited(spec, record):
+        found.unlimited.add(family(unit))
     if (
         spec.type == "oneshot"
         or spec.is_checked
@@ -98,6 +105,20 @@ def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) ->
     if spec.container is not None and (spec.container.is_pod or _has_health(fleet, unit)):
         return
     found.unchecked[family(unit)] = unit
+
+
+def _is_limited(spec: UnitSpec, record: UnitRecord) -> bool:
+    if spec.container is not None and (spec.container.is_pod or spec.container.memory):
+        return True
+    return math.isfinite(spec.resources.memory_max) or bool(_MEMORY_SHARE.search(record.content))
+
+
+async def without_memory_limit(call: Call, services: Services) -> list[Problem]:
+    """One problem for all such services, if this cluster's machines serve the storage."""
+    if not services.unlimited or await own_storage(call) is None:
+        return []
+    names = sorted(services.unlimited)
+    return [advice.no_memory_limit(names, app_of(call.fleet, names[0]))]
 
 
 def _has_health(fleet: FleetMirror, unit: str) -> bool:
