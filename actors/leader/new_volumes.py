@@ -63,8 +63,10 @@ def plan(asked: list[VolumeStorage], items: Items, unique: str = "") -> Creation
 
 def budget_guards(items: Items) -> list[Compare]:
     """Conditions that the storage is as it was read, and that no volume was added or has grown."""
+    return [commands.modified_at(CLUSTER, items(CLUSTER)[CLUSTER].mod), none_written(items)]
+
+
+def none_written(items: Items) -> Compare:
+    """The condition that no record of a replicated volume was added or changed."""
     newest = max((item.mod for item in items(REPLICATED).values()), default=0)
-    return [
-        commands.modified_at(CLUSTER, items(CLUSTER)[CLUSTER].mod),
-        commands.compare_range(REPLICATED, prefix_end(REPLICATED), "mod", "<", newest + 1),
-    ]
+    return commands.compare_range(REPLICATED, prefix_end(REPLICATED), "mod", "<", newest + 1)

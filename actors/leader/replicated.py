@@ -8,6 +8,8 @@ from functools import partial
 from msgspec.structs import replace
 
 from brain import commands
+from brain.commands import Operation
+from brain.kv import TXN_OPERATIONS_MAX
 from fleet.records import ALIVE, LAST_VOLUME_OPERATION, VOLUMES, key_of
 from fleet.storage import homes
 from fleet.storage.homes import Group
@@ -107,13 +109,16 @@ def _may_move(turn: Pass, group: Group) -> bool:
 def _move(turn: Pass, group: Group, target: str) -> None:
     view, state = turn.view, turn.view.placements
     name = state.machines[target].name
-    guards = [
+    common = [
         commands.created_at(key_of(ALIVE, target), view.alive[target].create),
         view.unchanged(LAST_VOLUME_OPERATION, ""),
     ]
-    steps = []
+    guards, steps = list(common), list[Operation]()
     for volume, home in group.homes.items():
         if home != target:
+            if len(guards) + 2 > TXN_OPERATIONS_MAX:  # a later pass unites a group that has moved only in part
+                turn.steps.add(guards, steps)
+                guards, steps = list(common), []
             copy = state.volumes.copies(volume)[home]
             view.unbind(volume, home)
             guards += [view.unchanged(VOLUMES, f"{home}/{volume}"), view.unchanged(REPLICATED, volume)]

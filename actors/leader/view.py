@@ -48,7 +48,7 @@ from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import UNNAMED, version_of
-from fleet.volumes.usage import asked_for
+from fleet.volumes.usage import UNIT_VOLUMES_MAX, asked_for
 from fleet.volumes.writes import writes_to_memory
 from kernel._aliases import keep_old_names
 
@@ -56,6 +56,7 @@ from ..replica.window import scan
 from ..stored_units import StoredUnits, template_of, unit_record
 from .handovers import Handovers
 from .inventory import FAILED_THERE, Items, Setbacks, candidate, moves_of, orders, placements, volume_operations
+from .new_volumes import none_written
 
 #: Prefixes of the further records of a unit.
 BESIDE_UNITS = (REACTED, MOVES, DONE)
@@ -528,6 +529,8 @@ class View:
         spec = self.specs.shared.get(unit)
         if spec is None or not spec.volumes or not self._items(CLUSTER):
             return []
+        if 2 * len(spec.volumes) > UNIT_VOLUMES_MAX:  # there is no room for a second condition on each
+            return [none_written(self._items)]
         return [self.unchanged(REPLICATED, volume) for volume in spec.volumes]
 
     def _volume_guard(self, machine: str, volume: str) -> Compare:

@@ -23,6 +23,8 @@ from . import old_copies
 STATE_ROOT = DIRECTORY_ROOTS["state"]
 #: What the services of backups run.
 BACKUP_PROGRAM = "argosy-backup"
+#: The most volumes of one unit that are certain to fit into the transaction that places it.
+UNIT_VOLUMES_MAX = 120
 #: The maximum number of machines that one refusal names.
 _NAMED_MAX = 3
 #: Seconds after an operation for which capacity stays reserved for the units that it has stopped.

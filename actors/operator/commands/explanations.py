@@ -15,6 +15,7 @@ from fleet.unitfile import names, parser, timer
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import operations
 from fleet.volumes.movable import patience
+from fleet.volumes.usage import UNIT_VOLUMES_MAX
 
 from ...leader import new_volumes
 from ...pace import Pace
@@ -182,6 +183,8 @@ def _why_nowhere(
     if not machines:
         return "no machine is alive; 'argosy machine list' shows them"
     if any(text.startswith("may run it") for text in machines.values()):
+        if spec is not None and len(spec.volumes) > UNIT_VOLUMES_MAX:
+            return f"it has {len(spec.volumes)} volumes, too many to place; reduce them to {UNIT_VOLUMES_MAX}"
         return "it is about to be placed"
     return placement.NO_ENGINE_ANYWHERE if set(machines.values()) == {placement.NO_ENGINE} else NOBODY
 

@@ -173,3 +173,16 @@ def test_a_volume_grows_is_held_and_is_deleted(site: VolumeSite) -> None:
     site.store(key_of(REPLICATED, DATA), replace(record, state=VolumeState.DELETING))
     site.wait(lambda: not [key for key, item in site.live.items() if record.name.encode() in key + item.value])
     assert not site.storage.volumes
+
+
+def test_a_unit_with_many_volumes_is_placed_and_fails_over(site: VolumeSite) -> None:
+    site.run(db="[Service]\n".join(unit("block size=16M", name=f"d{number}") for number in range(70)))
+    source = site.where("db")
+    site.machine(source).crash()
+    assert [site.await_move("db", source)] == site.writers("/var/lib/d0") == site.writers("/var/lib/d9")
+
+
+def test_a_unit_with_too_many_volumes_says_so(site: VolumeSite) -> None:
+    site.put(db="".join(f"StateDirectory=d{number}\n" for number in range(130)))
+    site.do("unit.start", "db", no_block=True)
+    assert "it has 130 volumes" in site.why("db")
