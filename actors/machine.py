@@ -38,7 +38,7 @@ from .local.record import RecordWriter
 from .local.shutdown import Shutdown
 from .local.states import UnitStates
 from .local.store import StoreAccess
-from .local.volume_users import UsedVolumes
+from .local.volume_users import UsedVolumes, keep_mounts
 from .ports import Ports
 from .secret_keys import Decrypt
 from .storage.messages import MountAbility
@@ -268,6 +268,7 @@ class Machine(StoreClient):
             item.mod if wanted.writes else 0,
             wanted.mounts,
         )
+        placement = keep_mounts(self._placements.get(unit), placement)
         if self._placements.get(unit) == placement and unit in self._units:
             return
         self._placements[unit] = placement

@@ -132,6 +132,10 @@ class UnitRecord(Record, frozen=True, omit_defaults=True):
         return replace(self, content=self.next.content, hash=self.next.hash)
 
 
+#: Precedes the stored file of a placement with mounts.  Hosts of 0.3.0 refuse it; they would use empty local volumes.
+MOUNTS_MARK = "[X-Argosy]\nReplicatedVolumesNeedAnUpgrade=yes\n"
+
+
 class PlaceRecord(Record, frozen=True, omit_defaults=True):
     """The scheduler's decision that a unit belongs on a machine; the key's creation revision is the unit's fence."""
 
@@ -149,8 +153,13 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
 
     def __post_init__(self) -> None:
         """Placements of units with the same file share its text in memory."""
-        force_setattr(self, "content", intern(self.content))
+        force_setattr(self, "content", intern(self.content.removeprefix(MOUNTS_MARK)))
         force_setattr(self, "hash", intern(self.hash))
+
+    def dump(self) -> bytes:
+        """The stored form."""
+        fields = msgspec.to_builtins(self) | {"content": MOUNTS_MARK + self.content} if self.mounts else self
+        return msgspec.json.encode(fields, order="sorted")
 
     @property
     def run_id(self) -> RunId:

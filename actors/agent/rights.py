@@ -42,6 +42,7 @@ from fleet.records import (
     ENDPOINTS,
     LOCKS,
     MACHINES,
+    MOUNTS_MARK,
     ORDERS,
     PLACES,
     RELEASES,
@@ -173,7 +174,7 @@ class _Claims(NamedTuple):
 @lru_cache(CLAIMS_MAX)
 def _claims(unit: str, placement: bytes, machine: parser.MachineSpecifiers) -> _Claims:
     try:
-        spec = parser.load_shared(unit, json.loads(placement)["content"], machine)
+        spec = parser.load_shared(unit, json.loads(placement)["content"].removeprefix(MOUNTS_MARK), machine)
     except ValueError:
         return _Claims()
     networks = frozenset(network.name for network in spec.container.private_networks) if spec.container else frozenset()

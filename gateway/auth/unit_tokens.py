@@ -12,7 +12,7 @@ from functools import lru_cache
 from brain.auth import READ, WRITE, Grant
 from brain.store import Store, prefix_end
 from fleet import unit_identity
-from fleet.records import ALIVE, PLACES, STATES, key_of
+from fleet.records import ALIVE, MOUNTS_MARK, PLACES, STATES, key_of
 from fleet.unitfile import parser
 
 #: Units whose files are remembered as the rights that they give.
@@ -50,7 +50,7 @@ def _grants_of(machine: str, unit: str, placement: bytes, alive: bytes) -> tuple
     about = json.loads(alive)
     here = parser.MachineSpecifiers(machine, about["name"], about["boot_id"])
     try:
-        spec, _ = parser.load(unit, json.loads(placement)["content"], here)
+        spec, _ = parser.load(unit, json.loads(placement)["content"].removeprefix(MOUNTS_MARK), here)
     except ValueError:  # it does not run there either
         return ()
     found: list[Grant] = []
