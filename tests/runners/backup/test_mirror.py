@@ -167,3 +167,18 @@ def test_what_replaces_an_entry_during_a_pass_is_not_opened(
     mirror.update(RECENT)
     mirror.finish()
     assert described(source.parent / TREE) == described(source)
+
+
+def test_zeros_replace_old_bytes_and_a_parted_link_keeps_its_own(source: Path, mirror: Mirror) -> None:
+    for name in ("zeros", "hole", "linked"):
+        (source / name).write_bytes(b"x" * 3 * BLOCK_BYTES)
+    os.link(source / "linked", source / "parted")
+    mirror.update(RECENT)
+    (source / "zeros").write_bytes(bytes(3 * BLOCK_BYTES))
+    for size in (0, 3 * BLOCK_BYTES):
+        os.truncate(source / "hole", size)
+    (source / "parted").unlink()
+    (source / "parted").write_text("new")
+    mirror.update(RECENT)
+    mirror.finish()
+    assert described(source.parent / TREE) == described(source)
