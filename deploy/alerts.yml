@@ -433,3 +433,29 @@ groups:
           summary: "The certificate {{ $labels.source }}/{{ $labels.name }} ends in {{ $value | humanizeDuration }}"
           description: >-
             Its routes may then get an internal certificate, which browsers reject; see 'argosy certificate list'.
+
+  - name: argosy-replicated-storage
+    rules:
+      - alert: ArgosyStorageBlocked
+        expr: max by (cluster) (argosy_storage_state{state=~"blocked|unknown"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The replicated storage is blocked or does not answer"
+          description: "Writes to replicated volumes wait; see 'argosy storage status'."
+
+      - alert: ArgosyStorageDegraded
+        expr: max by (cluster) (argosy_storage_state{state=~"degraded|repairing"}) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The replicated storage lacks a server or copies"
+          description: "One more failure may stop all writes; see 'argosy storage status'."
+
+      - alert: ArgosyStorageNearlyFull
+        expr: max by (cluster) (argosy_storage_used_bytes / argosy_storage_size_bytes) >= 0.85
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The replicated storage is nearly full"
+          description: "Delete volumes or snapshots, or enlarge its disks; see 'argosy storage status'."

@@ -179,6 +179,11 @@ CATALOGUE = {
         Metric(
             "gauge", "argosy_update_bad_versions", "Versions that did not work here, by how that was found.", ("found",)
         ),
+        Metric("gauge", "argosy_storage_state", "1 for the replicated storage's state, on the leader.", ("state",)),
+        Metric("gauge", "argosy_storage_copies", "The fewest current copies that any replicated data has."),
+        Metric("gauge", "argosy_storage_repaired_ratio", "Share of the replicated data that has all its copies."),
+        Metric("gauge", "argosy_storage_size_bytes", "Size of the storage's fullest disk."),
+        Metric("gauge", "argosy_storage_used_bytes", "Used bytes of the storage's fullest disk."),
         Metric("gauge", "argosy_ingress_up", "1 while HAProxy answers, on a machine that should run it."),
         Metric("counter", "argosy_ingress_requests", "Requests by route and class of status.", ("route", "code")),
         Metric("counter", "argosy_ingress_unrouted_requests", "Requests that matched no route."),

@@ -42,7 +42,8 @@ from fleet.scheduling.placement import Placements
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.storage.snapshots import SNAPSHOTS
-from fleet.storage.volumes import REPLICATED
+from fleet.storage.status import STATUS
+from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE
 from fleet.unitfile import names
 from fleet.version import Feature, is_older, lacking, require
 from kernel.errors import BadRequest, Missing
@@ -78,6 +79,9 @@ MIRRORED = (
     REPLICATED,
     CLUSTER,
     SNAPSHOTS,
+    STATUS,
+    CLIENTS,
+    USAGE,
     APPS,
 )
 #: Decoded placements and states that are kept, and other records; all of a kind are dropped when there are more.

@@ -30,9 +30,10 @@ from fleet.storage.cluster import CLIENT_KEY, CLUSTER, FAILURE, SERVER_SEED, Mem
 from fleet.storage.daemons import ROLE_KEY, STORAGE_UNITS, unit_file
 from fleet.storage.membership import Applicant
 from fleet.storage.server_port import StorageServers, Survey
-from fleet.storage.status import STATUS, StorageStatus
+from fleet.storage.status import STATUS, Health, StorageStatus
 from fleet.unitfile import readings
 from kernel.actor import Ref
+from metrics.sample import Sample
 from transport.handshake import AGENT
 from transport.router import Router
 
@@ -95,6 +96,19 @@ class StorageKeeper(LeaderActor):
 
     def _item(self, prefix: bytes, *names: str) -> Item | None:
         return self.items(prefix).get(key_of(prefix, *names))
+
+    def metrics(self) -> Iterator[Sample]:
+        """What ``storage status`` shows; only on the leader."""
+        if not (self.may_decide and self.is_mirrored) or (cluster := self._cluster) is None or not cluster.is_ready:
+            return
+        status = status_of(self._item(STATUS))
+        for health in Health:
+            yield Sample("argosy_storage_state", int(status.health is health), (health.value,))
+        if status.health is not Health.UNKNOWN:
+            yield Sample("argosy_storage_copies", status.copies)
+            yield Sample("argosy_storage_repaired_ratio", status.repaired_percent / 100)
+            yield Sample("argosy_storage_size_bytes", status.size)
+            yield Sample("argosy_storage_used_bytes", status.used)
 
     # -- observing ---------------------------------------------------------------------------------
 

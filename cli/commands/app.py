@@ -264,7 +264,11 @@ def app_status(session: ClientSession, name: str) -> Answer:
     """Show an application, its services and their units."""
     status = session.call(app_verbs.STATUS(name))
     tables = Table([status], _APP_COLUMNS), Table(status["services"], SERVICE_COLUMNS)
-    return Answer(status, tables[0], "", tables[1], "", Table(status["instances"], show.UNIT_USAGE_COLUMNS))
+    instances, verdict = Table(status["instances"], show.UNIT_USAGE_COLUMNS), []
+    if survival := status.get("survival"):
+        reasons = "; ".join(survival["reasons"]) or "spare capacity is not checked"
+        verdict = ["", f"Survives the loss of any one machine: {survival['answer']} ({reasons})"]
+    return Answer(status, tables[0], "", tables[1], "", instances, *verdict)
 
 
 @app.command("releases")

@@ -69,7 +69,9 @@ def volume_list(session: ClientSession) -> Answer:
     """List volumes, their machines, and the units that use them."""
     rows = session.call(volume_verbs.LIST())
     operations = [("OPERATION", "operation")] if any(row.get("operation") for row in rows) else []
-    return Answer(rows, Table(rows, _COLUMNS + operations))
+    room = [("KIND", "kind"), ("USED", "used"), ("SIZE", "size")] if any(row.get("size") for row in rows) else []
+    shown = [row | {key: format_size(row[key]) for key in ("used", "size") if row.get(key) is not None} for row in rows]
+    return Answer(rows, Table(shown, _COLUMNS + room + operations))
 
 
 @volume.command("show")

@@ -48,6 +48,8 @@ CHECK_OF = {
     Kind.DISK_LOW: Check.DISKS,
     Kind.STORE_FULL: Check.DISKS,
     Kind.MACHINE_PROBLEM: Check.MACHINES,
+    Kind.STORAGE: Check.DISKS,
+    Kind.VOLUME_FULL: Check.DISKS,
     Kind.RELEASE_FAILED: Check.UNITS,
     Kind.RESTART_LOOP: Check.UNITS,
     Kind.UNIT_FAILED: Check.UNITS,

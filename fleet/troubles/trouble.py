@@ -20,6 +20,8 @@ class Kind(StrEnum):
     DISK_LOW = "disk-low"  # nearly full
     STORE_FULL = "store-full"  # or nearly
     MACHINE_PROBLEM = "machine-problem"  # any other that a host reports of itself
+    STORAGE = "storage"  # the replicated one lacks copies or room
+    VOLUME_FULL = "volume-full"  # a replicated one, or nearly
     RELEASE_FAILED = "release-failed"  # of an application, or the update of a unit
     RESTART_LOOP = "restart-loop"
     UNIT_FAILED = "unit-failed"

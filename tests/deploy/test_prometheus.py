@@ -42,6 +42,8 @@ VARIABLES = {
 AFTER_A_LOSS = "argosy_scheduler_recovery_seconds_bucket"
 #: Have data only with containers and memory limits; ``test_container_units.py`` checks these metrics.
 OF_CONTAINERS = re.compile(r"argosy_unit_(memory_limit|network)")
+#: Metrics that the watched cluster lacks; test_storage_alerts.py has the rules of the storage.
+ABSENT = re.compile(f"{OF_CONTAINERS.pattern}|argosy_storage_")
 #: Alerts that depend on what else the machine of the tests does; other tests check them.
 OF_THIS_MACHINE = {
     "ArgosyDiskFilling",
@@ -327,7 +329,7 @@ def test_rules_are_loaded_and_evaluate(watched: Watched) -> None:
 
 def _await_data(prometheus: Prometheus, queries: dict[str, str]) -> None:
     """Ask every query until it has finite data; fail with those that have none at the deadline."""
-    open_ = {name: query for name, query in queries.items() if not OF_CONTAINERS.search(query)}
+    open_ = {name: query for name, query in queries.items() if not ABSENT.search(query)}
     for name in queries.keys() - open_.keys():
         prometheus.query(queries[name])  # it is valid
 
@@ -380,7 +382,7 @@ def test_every_metric_and_label_in_the_files_exists(watched: Watched) -> None:
     for text in texts:
         for name, labels in NAME.findall(text):
             selector = f"{name}{{{labels}}}" if labels else name
-            if not OF_CONTAINERS.match(name) and not watched.prometheus.query(selector):
+            if not ABSENT.match(name) and not watched.prometheus.query(selector):
                 missing.add(selector)
     assert not missing
 

@@ -31,7 +31,11 @@ from fleet.records import (
     Run,
     StateRecord,
 )
-from fleet.troubles import advice, ingress, links, machines, old_copies, releases, units
+from fleet.storage.cluster import Phase, StorageCluster
+from fleet.storage.ledger import Ledger
+from fleet.storage.status import StorageStatus
+from fleet.storage.volumes import ReplicatedVolume, VolumeUsage
+from fleet.troubles import advice, ingress, links, machines, old_copies, releases, storage, units
 from fleet.troubles.links import Reading
 from fleet.troubles.report import CHECK_OF, Check, Findings, Outcome
 from fleet.troubles.trouble import Kind, Severity, Troubles
@@ -100,6 +104,8 @@ def everything() -> Iterator[Any]:
     for renews in (False, True):
         yield from advice.of_context("bob.toml", "bob", NOW - 300 * DAY, NOW + DAY, NOW, renews)
     yield units.refused(units.unplaced(Copy("a.service", "")), units.DRAINED)
+    ledger = Ledger(StorageCluster("f", Phase.READY), {"db": ReplicatedVolume("v")}, usage={"v": VolumeUsage(10, 9)})
+    yield from storage.of_storage("c", ledger, StorageStatus(size=10, used=9))
     yield advice.failing_target("mail", "refused")
     yield advice.no_memory_limit(["a.service"], "shop")
     yield from (advice.no_backup("/var/lib/db", "m1", False), advice.no_health_check("a.service", "shop"))

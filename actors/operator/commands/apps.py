@@ -23,6 +23,7 @@ from ..access import Forbidden
 from ..arguments import Arguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..troubles.survival import Survival, of_units
 from ..verbs import volume as volume_verbs
 from ..verbs.app import AppArguments, RemoveArguments, StatusArguments, WaitArguments
 from ..verbs.secret import SecretArguments
@@ -86,6 +87,7 @@ class AppStatus(AppRow):
     token: str
     cpu: float | None = None  # the sums of the instances that were seen
     memory_bytes: int | None = None
+    survival: Survival = Survival()  # of the loss of any one machine
 
 
 # -- showing -----------------------------------------------------------------------------------------
@@ -129,6 +131,8 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
         status.cpu = round(sum(cpus), 4)
     if sizes := [one.memory_bytes for one in instances if one.memory_bytes is not None]:
         status.memory_bytes = sum(sizes)
+    if units:
+        status.survival = await of_units(call, units)
     return status
 
 

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from fleet.figures.values import SAMPLE_S
 from fleet.records import MachineRecord
+from fleet.storage.cluster import CLUSTER
 from fleet.troubles import advice
 from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, Report, as_problem, some
 from fleet.troubles.trouble import Kind, Troubles
@@ -18,7 +19,7 @@ from kernel.errors import ArgosyError
 
 from ..arguments import Arguments
 from ..call import Call
-from ..troubles import losses, precautions
+from ..troubles import losses, precautions, survival
 from ..troubles.network import MEMBERS_MAX, Network
 from ..troubles.probes import probe_all
 from ..troubles.stopped import stopped_services
@@ -107,6 +108,8 @@ async def _check_machines(
 
 async def _check_units(call: Call, findings: Findings) -> None:
     findings.made(Check.UNITS, await stopped_services(call))
+    if call.fleet.items(CLUSTER):
+        findings.made(Check.UNITS, await survival.unreplicated(call))
     findings.made(Check.CERTIFICATES, await losses.void_grants(call))
     services = await precautions.survey(call)
     findings.add(await precautions.without_memory_limit(call, services))

@@ -9,15 +9,18 @@ import msgspec
 from msgspec.structs import replace
 
 from fleet.records import LOCKS, MACHINES, UnitRecord, name_in
-from fleet.troubles import machines, units
+from fleet.storage.status import STATUS
+from fleet.troubles import machines, storage, units
 from fleet.troubles.trouble import TEXT_CHARS_MAX, Kind, Trouble, Troubles, urgency
 from fleet.unitfile import parser
 from kernel.errors import ArgosyError, BadRequest
 
+from ...leader import storage_ledger
 from ...leader.scheduler import Unplaced
 from ...lock_manager import GroupStatus, LockStatus
 from ...pace import Pace
 from ...replica.messages import ReplicaStatus
+from ...storage.access import status_of
 from ..call import Call
 from ..conditions import conditions
 from ..troubles.index import TroubleIndex
@@ -105,6 +108,8 @@ class _Survey:
         await self._read_index(status)
         await self._add_reasons(status.leader == call.host.machine)
         self._found = await with_lost_volumes(call, self._found)
+        ledger, seen = storage_ledger.of_items(fleet.items).ledger, status_of(fleet.items(STATUS).get(STATUS))
+        self._found += storage.of_storage(call.host.cluster, ledger, seen)
         if Kind.DISK_LOW in self._kinds:
             self._found += (await low_disks(call, self._found))[0]
         if Kind.LOCK_OVERDUE in self._kinds and fleet.items(LOCKS):

@@ -21,7 +21,7 @@ from fleet.records import (
     name_in,
     names_in,
 )
-from fleet.storage.volumes import REPLICATED, ReplicatedVolume
+from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, Clients, ReplicatedVolume, VolumeUsage
 from fleet.volumes import old_copies
 from fleet.volumes import operations as volume_operations
 from fleet.volumes.usage import is_awaited
@@ -91,7 +91,7 @@ def refuse_busy(operations: list[VolumeOperation]) -> None:
 class VolumeRow(Struct):
     """A volume on a machine.
 
-    ``state``: ready, old, lost, moving, restoring or missing; ``moving_to``: the name of its next machine;
+    ``state``: ready, old, lost, moving, converting, restoring or missing; ``moving_to``: the name of its next machine;
     ``operation``: a move or restore that is under way, or the last one if that has failed.
     """
 
@@ -101,6 +101,9 @@ class VolumeRow(Struct):
     moving_to: str
     units: list[str]
     operation: str = ""
+    kind: str = "local"  # or block, or shared
+    size: int | None = None  # bytes, of a replicated one
+    used: int | None = None
 
 
 def list_volumes(call: Call, _: Arguments) -> list[VolumeRow]:
@@ -117,21 +120,42 @@ def list_volumes(call: Call, _: Arguments) -> list[VolumeRow]:
     rows = [_row(fleet, *key, copy, last.get(key)) for key, copy in sorted(copies.items())]
     for volume in sorted({name_in(REPLICATED, key) for key in fleet.items(REPLICATED)} - known):
         if is_replicated(fleet, volume):  # a shared one is on no machine
-            busy = [volume_operations.summary(one) for one in running_on(fleet, volume)]
-            rows.append(VolumeRow(volume, "", "restoring" if busy else "ready", "", [], "; ".join(busy)))
+            busy = running_on(fleet, volume)
+            state, text = _activity(busy[0]) if busy else "ready", "; ".join(map(volume_operations.summary, busy))
+            rows.append(VolumeRow(volume, "", state, "", [], text))
+    _add_storage(fleet, rows)
     for one in absent:
         state = "missing" if one.phase.is_over else "restoring"
         rows.append(VolumeRow(one.volume, one.target_name, state, "", [], volume_operations.summary(one)))
     return rows
 
 
+def _activity(operation: VolumeOperation) -> str:
+    return "converting" if operation.conversion else "moving" if operation.kind == "move" else "restoring"
+
+
+def _add_storage(fleet: FleetMirror, rows: list[VolumeRow]) -> None:
+    """Add the kind and room of replicated volumes, and the units on the machines that mount shared ones."""
+    shared, machines = dict[str, VolumeRow](), set[str]()
+    for row in rows:
+        if (record := fleet.find(ReplicatedVolume, REPLICATED, row.volume)) is None or not record.is_active:
+            continue
+        usage = fleet.find(VolumeUsage, USAGE, record.name)
+        row.kind, row.size, row.used = record.kind, record.size, usage.used if usage is not None else None
+        if not row.machine and (clients := fleet.find(Clients, CLIENTS, record.name)) is not None:
+            shared[row.volume] = row
+            machines.update(one.machine for one in clients.entries if one.machine)
+    stored = fleet.stored_units()
+    for unit in sorted({unit for machine in machines for unit in fleet.units_on(machine)}):
+        if (spec := stored.spec(unit)) is not None:
+            for volume in shared.keys() & spec.volumes:
+                shared[volume].units.append(unit)
+
+
 def _row(fleet: FleetMirror, volume: str, machine: str, copy: VolumeCopy, last: VolumeOperation | None) -> VolumeRow:
     state, target, text = "ready", copy.target, ""
     if last is not None and not last.phase.is_over:
-        state, text = (
-            "moving" if last.kind == "move" or last.conversion else "restoring",
-            volume_operations.summary(last),
-        )
+        state, text = _activity(last), volume_operations.summary(last)
         target = last.target_name if last.target != machine else ""
     elif copy.target:
         state, text = "moving", f"a client began a move to {target}; 'argosy volume cancel {volume}' ends it"

@@ -1,7 +1,7 @@
 // The tables of routes, certificates and volumes, for the cluster and for one application.
 
 import { h } from "../core/dom.js";
-import { sentence } from "../core/format.js";
+import { bytes, sentence } from "../core/format.js";
 import { ask } from "../core/queries.js";
 import { address } from "../core/route.js";
 import { ago, faint, joined, link, machineLink, NOTHING, unitLink } from "./layout.js";
@@ -52,9 +52,11 @@ export function lastBackup({ volume }) {
 
 export const volumeKey = (row) => `${row.volume} ${row.machine}`;
 
+const room = ({ kind, size, used }) => size > 0 && faint(` · ${kind}, ${used === null ? "" : `${bytes(used)} of `}${bytes(size)}`);
+
 export const VOLUME_COLUMNS = [
-  ["Volume", (row) => [link(address("volumes", row.volume), row.volume), problems([row.operation])], "name"],
+  ["Volume", (row) => [link(address("volumes", row.volume), row.volume), room(row), problems([row.operation])], "name"],
   ["State", (row) => badge(row.state)],
-  ["Machine", (row) => [machineLink(row.machine), row.moving_to && [" → ", machineLink(row.moving_to)]]],
+  ["Machine", (row) => [row.machine ? machineLink(row.machine) : NOTHING, row.moving_to && [" → ", machineLink(row.moving_to)]]],
   ["Used by", (row) => unitLinks(row.units), "wide"],
 ];

@@ -4,7 +4,7 @@ import { h } from "../core/dom.js";
 
 const STATES = {
   ok: "active running ready healthy serving valid current done passing",
-  busy: "activating deactivating reloading starting updating deploying fetching removing rebooting moving restoring "
+  busy: "activating deactivating reloading starting updating deploying fetching removing rebooting moving converting restoring "
     + "rolling canary",
   warn: "degraded draining drained waiting paused rolling-back rolled-back provisional ending withdrawn",
   bad: "failed failing lost unreachable unhealthy expired unreadable missing forbidden bad",

@@ -15,7 +15,7 @@ import { troublesOf } from "../parts/troubles.js";
 export function volumes() {
   return [
     heading("Volumes"),
-    troublesOf(({ subject }) => subject === "volume"),
+    troublesOf(({ subject, kind }) => subject === "volume" || kind === "storage"),
     toolbar(searchField("Find a volume")),
     panel("", loaded(ask("volume.list"), (rows) => pagedTable(searched(rows, volumeKey), volumeKey, VOLUME_COLUMNS, "No volumes."))),
   ];
