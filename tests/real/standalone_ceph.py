@@ -101,6 +101,7 @@ class StandaloneCeph:
         monitors = (f"{address}:3300",)
         self.connection = Connection(fsid, monitors, "argosy", self._keys["client.argosy"], "volumes", "shared")
         self.admin = Helper()
+        self.config = folder / "ceph.conf"  # for Ceph's own tools
 
     def start(self, lost_clients: Sequence[str] = ()) -> None:
         """Create the cluster unless its folder has one, and wait until it serves."""
