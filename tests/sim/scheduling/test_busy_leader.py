@@ -123,7 +123,7 @@ def test_a_leader_that_stays_busy_hands_over(stage: Stage) -> None:
 def test_it_first_ends_the_lease_that_its_successor_would_renew(stage: Stage) -> None:
     stage.fleet.leader().keep_busy(TURN_S, 60)
     stage.world.run(7.5)
-    _lose(stage, stage.machine("a1"), LEASE_S + 4 * TURN_S, 5)
+    _lose(stage, stage.machine("a1"), LEASE_S + 0.5 + 4 * TURN_S, 5)
 
 
 @pytest.mark.parametrize("fault", ["off", "busy"])
