@@ -36,6 +36,7 @@ from .ingress.route_keeper import RouteKeeper
 from .leader.etcd_keys import EtcdKeys
 from .leader.file_collector import FileCollector
 from .leader.notifier import Notifier
+from .leader.reboots import Reboots
 from .leader.releases import Releases
 from .leader.rollouts import Rollouts
 from .leader.scheduler import Scheduler
@@ -167,6 +168,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     if (servers := ports.storage_servers) is not None:
         system.spawn(StorageKeeper, identity.id, servers, ports, raft, router, name="storage-keeper", limit=LIMIT)
     system.spawn(VolumeUpkeep, identity.id, ports, raft, router, name="volume-upkeep", limit=LIMIT)
+    system.spawn(Reboots, ports, raft, name="reboots", limit=LIMIT)
     system.spawn(FileCollector, ports, raft, name="files", limit=LIMIT)
     system.spawn(SubnetAllocator, ports, raft, name="subnets", limit=LIMIT)
     return actors

@@ -21,7 +21,7 @@ from fleet.cluster.leases import LEASE_S
 from fleet.files.records import piece_key
 from fleet.network.attachments import readiness
 from fleet.network.port import NetworkState
-from fleet.records import PLACES, SECRETS, STATES, MachineRecord, PlaceRecord, key_of, name_in
+from fleet.records import PLACES, SECRETS, STATES, DistributionState, MachineRecord, PlaceRecord, key_of, name_in
 from fleet.unitfile.draft import MachineSpecifiers
 from fleet.workloads import Containers
 from kernel.actor import ActorStop, Ref, handles
@@ -143,6 +143,7 @@ class Machine(StoreClient):
         self._shutdown = Shutdown(self, self._placements, self._units)
         self._volumes = UsedVolumes(self.system.publish)
         self._cannot_mount = ""
+        self._distribution: DistributionState | None = None
         self.show(self._lease)
 
     def on_start(self) -> None:
@@ -151,6 +152,7 @@ class Machine(StoreClient):
         self.system.subscribe(ProblemsChanged, self.actor_ref)
         self.system.subscribe(NetworkState, self.actor_ref)
         self.system.subscribe(MountAbility, self.actor_ref, replay=True)
+        self.system.subscribe(DistributionState, self.actor_ref, replay=True)
         self.start_task(self._lease.begin())
         if self._ports.containers is not None:
             self.start_task(self._follow_engine(self._ports.containers))
@@ -207,7 +209,14 @@ class Machine(StoreClient):
             network=network,
             shuts_down=self._shutdown.has_begun,
             cannot_mount=self._cannot_mount,
+            distribution=self._distribution,
         )
+
+    @handles(DistributionState)
+    def _on_distribution(self, message: DistributionState) -> None:
+        if message != self._distribution:
+            self._distribution = message
+            self._writer.changed()
 
     @handles(MountAbility)
     def _on_mount_ability(self, message: MountAbility) -> None:

@@ -15,6 +15,7 @@ from fleet.network.names_port import Names
 from fleet.network.port import MachineNetwork
 from fleet.notify.port import Sender
 from fleet.storage.server_port import StorageServers
+from fleet.updates.distribution import Distribution
 from fleet.volumes.backup_jobs import Backups
 from fleet.workloads import Containers, Processes
 from kernel.ports import Clock, Disk, Etcd, Net, PrivateFile, Rng, Slots, Volumes
@@ -66,6 +67,8 @@ class Ports:
     replicated: Replicated | None = None
     #: None where only the store runs
     storage_servers: StorageServers | None = None
+    #: None where the host must not reboot its machine
+    distribution: Distribution | None = None
 
     def paused_within(self, seconds: float) -> float:
         """For how many of the last seconds a backup has paused units of this machine."""

@@ -17,6 +17,7 @@ from .ingress import certificates
 from .records import Orders, R, RebalancePlan, RolloutPhase, RolloutRecord, UpdateStatus, VolumeOperation
 from .storage import cluster as storage
 from .storage.membership import CREATE_S
+from .updates import rounds
 from .updates.states import State
 from .volumes import operations as volumes
 
@@ -96,6 +97,13 @@ def of_update(_: str, status: UpdateStatus) -> Operation | None:
     return Operation("update", status.name, status.state, status.reason, cancel=cancel)
 
 
+def of_reboots(_: str, current: rounds.RebootRound) -> Operation:
+    """A round of reboots or security updates."""
+    cancel, left = rounds.CANCEL if current.left else "", f"{len(current.left)} left"
+    reason = current.failure or current.subject
+    return Operation("reboot", "cluster", current.state, reason, None, cancel, left, is_over=not current.left)
+
+
 def of_storage(_: str, cluster: storage.StorageCluster) -> Operation | None:
     """The creation or removal of the storage's servers."""
     if not (changing := [one for one in cluster.members if one.phase is not storage.Phase.READY]):
@@ -126,4 +134,5 @@ SOURCES: dict[bytes, Source] = {
     records.REBALANCE: _source(RebalancePlan, of_rebalance),
     certificates.ORDERS: _source(certificates.OrderRecord, of_certificate),
     records.UPDATES: _source(UpdateStatus, of_update),
+    rounds.ROUND: _source(rounds.RebootRound, of_reboots),
 }

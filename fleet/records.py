@@ -473,6 +473,19 @@ class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
 # -- machines ---------------------------------------------------------------------------------------
 
 
+class DistributionState(Record, frozen=True):
+    """A machine's operating system, and its updates."""
+
+    name: str = ""  # with its version
+    kernel: str = ""
+    needs_reboot: bool = False
+    is_managed: bool = False  # Argosy installs its updates
+    has_timer: bool = False  # it installs them at times of its own
+    updates: int | None = None  # pending packages; None: not known
+    is_disruptive: bool = False  # they restart the engine or the storage
+    problem: str = ""  # why the last search has failed
+
+
 class MachineRecord(Record, frozen=True):
     """A machine's public record: its identity, addresses and capabilities."""
 
@@ -503,6 +516,7 @@ class MachineRecord(Record, frozen=True):
     reads_compact: bool = False  # its version reads the compact format of snapshots
     shuts_down: bool = False  # from the beginning of an orderly shutdown until its host is back
     cannot_mount: str | None = None  # why it cannot mount replicated volumes; None: its version does not know them
+    distribution: DistributionState | None = None  # None: its host cannot reboot it
 
 
 class AliveRecord(Record, frozen=True):
@@ -527,12 +541,41 @@ class Drain(Record, frozen=True):
     by: str | None = None  # BY_UPDATER, or None for an operator
 
 
+class Fitness(Record, frozen=True):
+    """What worked on a machine before it was changed."""
+
+    problems: tuple[str, ...]  # the summaries of those that it had
+    has_engine: bool
+    units: tuple[str, ...]  # the healthy ones
+
+
+class Turn(Record, frozen=True, omit_defaults=True):
+    """A machine's turn in a round of reboots.  The leader sets the first three fields, its updater the others."""
+
+    round: int
+    installs: bool = False  # it installs security updates, and reboots only if that is required
+    is_canceled: bool = False
+    reason: str = ""  # what it does, or waits for
+    before: Fitness | None = None  # from when it first has the lock
+    deadline: float = 0.0  # when it must be healthy again, in seconds since 1970; 0 while it may wait
+    is_installed: bool = False
+    boot_id: str = ""  # the one in which it began to reboot
+    failure: str = ""
+    is_over: bool = False
+
+    @property
+    def purpose(self) -> str:
+        """The reason of its lock and its drain."""
+        return "security updates" if self.installs else "reboot"
+
+
 class Orders(Record, frozen=True):
     """What operators and its updater have requested for a machine."""
 
     metadata: dict[str, str] = {}  # overrides its own; an empty value removes a key
     drain: Drain | None = None
     rebooting: str | None = None  # the version that it reboots into
+    turn: Turn | None = None  # the current or last one
 
     def merged(self, metadata: dict[str, str]) -> dict[str, str]:
         """A machine's metadata with these overrides applied."""

@@ -72,6 +72,7 @@ BACKS_UP_APPLICATIONS = Feature("0.4.0", Scope.ALL, "a backup of an application,
 READS_DUMPS = Feature("0.4.0", Scope.CONCERNED, "reading a dump")
 REPAIRS_RELEASES = Feature("0.4.0", Scope.ALL, "a deployment during a rollback")
 REPLICATES_STORAGE = Feature("0.4.0", Scope.ALL, "replicated storage")
+REBOOTS_MACHINES = Feature("0.4.0", Scope.ALL, "a round of reboots or security updates")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

@@ -61,6 +61,7 @@ def machine_identity(
         supervisor=supervisor,
         slot=slots.running if slots else "",
         system=running_hash(kernel_command_line()) if config.efi else image.manifest,
+        trial_from=os.environ.get("ARGOSY_TRIAL_FROM", ""),  # set by cli/provision/trial.sh
     )
 
 

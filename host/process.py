@@ -33,6 +33,7 @@ from metrics.exporter import Exporter
 from runners.boot import REBOOT
 from runners.machine import descriptors, garbage_collector, priority
 from runners.machine.clock import RealRng
+from runners.machine.distribution import HostDistribution, is_system_service
 from runners.machine.turn_meter import TurnMeter
 from runners.storage.sealing import SealedFile
 from transport import tls
@@ -212,7 +213,11 @@ class HostProcess:
         self._host_ports = HostPorts(self.config, self.folder, self.membership, self._reboot)
         if self._store_only is not None:
             return self._host_ports.for_store(rng, self.net)
-        return self._host_ports.for_actors(rng, self.net, keyring)
+        ports, is_service = self._host_ports.for_actors(rng, self.net, keyring), is_system_service()
+        if command := self.config.reboot_command or ("systemctl reboot" if is_service else ""):
+            distribution = HostDistribution(lambda: self._run(reboot(command)), is_service and not self.config.efi)
+            return replace(ports, distribution=distribution)
+        return ports
 
     def _boot(self, ports: Ports, addresses: list[tuple[str, int]], dispatcher: LoopDispatcher) -> HostActors:
         """Start the actors."""

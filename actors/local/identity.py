@@ -7,7 +7,10 @@ from dataclasses import dataclass
 
 from fleet.records import MachineRecord
 from fleet.unitfile.draft import MachineSpecifiers
-from fleet.version import VERSION
+from fleet.version import VERSION, is_older
+
+#: The first version that reads the compact format of snapshots.
+_READS_COMPACT = "0.3.0"
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +43,8 @@ class Identity:
     kernel: str = ""  # its version
     release: tuple[tuple[str, str], ...] = ()  # the fields of os-release(5)
     manages_network: bool = False
+    #: while this version is on trial: the one that the machine may roll back to, and announces instead
+    trial_from: str = ""
 
     def specifiers(self, boot_id: str) -> MachineSpecifiers:
         """What specifiers and percentages in unit files stand for on this machine."""
@@ -49,6 +54,7 @@ class Identity:
 
     def record(self, engine_version: str, has_containers: bool) -> MachineRecord:
         """This machine's public record; ``engine_version`` is empty while no container engine answers."""
+        argosy = self.trial_from if self.trial_from and is_older(self.trial_from, VERSION) else VERSION
         return MachineRecord(
             id=self.id,
             name=self.name,
@@ -57,7 +63,7 @@ class Identity:
             metadata=self.metadata,
             role=self.role,
             version=self.version,
-            argosy=VERSION,
+            argosy=argosy,
             slot=self.slot,
             system=self.system,
             system_damaged=self.is_system_damaged(),
@@ -70,5 +76,5 @@ class Identity:
             engine=bool(engine_version) or has_containers,
             engine_version=engine_version,
             manages_network=self.manages_network,
-            reads_compact=True,
+            reads_compact=not is_older(argosy, _READS_COMPACT),
         )

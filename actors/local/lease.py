@@ -65,6 +65,7 @@ class MachineLease:
         self._store = store
         self._ports = ports
         self._name = identity.name
+        self._is_on_trial = bool(identity.trial_from)  # the lease must outlast a crash and the rollback
         self._boot_id = ports.processes.boot_id
         self._machine_key = key_of(MACHINES, identity.id)
         self._alive_key = key_of(ALIVE, identity.id)
@@ -97,7 +98,8 @@ class MachineLease:
         if alive is not None:
             former = AliveRecord.load(alive.value)
             self.resumes = former.boot_id == self._boot_id
-            if self.resumes and not former.restarting:  # a restart's lease is too long to detect failures
+            # a restart's lease is too long to detect failures
+            if self.resumes and not former.restarting and not self._is_on_trial:
                 self.id = alive.lease
                 self.may_have_stale_endpoints = not former.writes_endpoints
                 self._turns.start_task(self._register_again())
@@ -120,7 +122,7 @@ class MachineLease:
             self._on_unregistered()
 
     async def _register(self, lease: int) -> int:
-        alive = AliveRecord(self._name, self._boot_id, writes_endpoints=True).dump()
+        alive = AliveRecord(self._name, self._boot_id, restarting=self._is_on_trial, writes_endpoints=True).dump()
         return await self._store.write(
             [put(self._machine_key, self._record().dump()), put(self._alive_key, alive, lease)]
         )
@@ -143,7 +145,7 @@ class MachineLease:
         self._renewals += 1
         self._plan_renewal(now)
         try:
-            seconds = await self._store.renew(lease, self.seconds * RENEW_SHARE)
+            seconds = await self._store.renew(lease, self._pace_s * RENEW_SHARE)
         except Exception:
             return  # the next renewal is sent soon
         finally:
@@ -161,7 +163,7 @@ class MachineLease:
         self._acquiring = True
         lease, now = self._new_id(), self._turns.now()
         try:
-            seconds = await self._store.grant(lease, LEASE_S)
+            seconds = await self._store.grant(lease, RESTART_S if self._is_on_trial else LEASE_S)
             self._alive_revision = await self._register(lease)
         except Exception:
             return  # the next attempt follows soon
@@ -200,9 +202,14 @@ class MachineLease:
     def _write_deadlines(self, seconds: float, sent: float) -> None:
         self._ports.processes.set_lease(seconds * STOP_SHARE, seconds * KILL_SHARE, lambda: self._turns.now() - sent)
 
+    @property
+    def _pace_s(self) -> float:
+        """The length of lease by which renewals are timed; on trial, they show that the host works."""
+        return 2 * LEASE_S if self._is_on_trial else self.seconds
+
     def _plan_renewal(self, sent: float) -> None:
         """Renewals keep their pace without answers, too: slow voters must not get more of them."""
-        self._renew_at = sent + self.seconds * KEEP_ALIVE_SHARE - KEEP_ALIVE_S / 2  # the tick nearest to the share
+        self._renew_at = sent + self._pace_s * KEEP_ALIVE_SHARE - KEEP_ALIVE_S / 2  # the tick nearest to the share
 
     def _tell_shims(self, seconds: float, sent: float) -> bool:
         """Write the lease file; whether that worked.  Without it, fenced units stop and must run elsewhere."""

@@ -45,6 +45,7 @@ from fleet.storage.snapshots import SNAPSHOTS
 from fleet.storage.status import STATUS
 from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE
 from fleet.unitfile import names
+from fleet.updates.rounds import ROUND
 from fleet.version import Feature, is_older, lacking, require
 from kernel.errors import BadRequest, Missing
 from kernel.mailbox import Promise
@@ -83,6 +84,7 @@ MIRRORED = (
     CLIENTS,
     USAGE,
     APPS,
+    ROUND,
 )
 #: Decoded placements and states that are kept, and other records; all of a kind are dropped when there are more.
 OF_UNITS_MAX, RECORDS_MAX = 10_000, 50_000

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from brain.store import Item
 from fleet.records import (
     ALIVE,
+    MACHINES,
     ORDERS,
     PLACES,
     RELEASES,
@@ -18,7 +19,9 @@ from fleet.records import (
     UPDATE_POLICY,
     UPDATES,
     VOLUMES,
+    MachineRecord,
     Orders,
+    PlaceRecord,
     StateRecord,
     UpdateStatus,
     VolumeCopy,
@@ -50,7 +53,9 @@ class UpdateMirror:
         self._orders = key_of(ORDERS, identity.id)
         self._placements, self._states = key_of(PLACES, identity.id, ""), key_of(STATES, identity.id, "")
         prefixes = (RELEASES, ROLLOUTS_OF_RELEASES, TRUST, UPDATE_POLICY, UPDATES, ALIVE)
-        self._mirrors = {prefix: follow(prefix) for prefix in (*prefixes, self._orders, self._placements, self._states)}
+        self._record = key_of(MACHINES, identity.id)
+        own = (self._record, self._orders, self._placements, self._states)
+        self._mirrors = {prefix: follow(prefix) for prefix in (*prefixes, *own)}
         # It does not count for ``is_ready``: voters before 0.4.0 refuse it to an agent, and move no volume along.
         self._volumes = follow(key_of(VOLUMES, identity.id, ""))
 
@@ -98,6 +103,19 @@ class UpdateMirror:
         placed.update(unit for copy in copies if copy.target for unit in copy.units)
         placed.update(names_in(STATES, key)[1] for key in self.items(self._states))
         return tuple(sorted(placed - STORAGE_UNITS.keys()))
+
+    def condition(self) -> tuple[tuple[str, ...], bool, dict[str, bool]]:
+        """This machine's problems, whether its engine answers, and whether each of its started units is healthy."""
+        units = {}
+        for key, item in self.items(self._placements).items():
+            place, unit = PlaceRecord.load(item.value), names_in(PLACES, key)[1]
+            state = self.items(self._states).get(self._states + unit.encode())
+            if place.launched and not place.is_done:
+                units[unit] = state is not None and StateRecord.load(state.value).is_well(place.run_id)
+        if (stored := self.items(self._record).get(self._record)) is None:
+            return (), False, units
+        record = MachineRecord.load(stored.value)
+        return record.problems, bool(record.engine_version), units
 
     def blocking_storage(self) -> str:
         """Why the replicated storage cannot do without this machine now, however many slots the lock has."""

@@ -1,4 +1,4 @@
-"""The updater: installs this machine's next version, while its units run elsewhere.
+"""The updater: installs this machine's next version, or takes its turn to reboot, while its units run elsewhere.
 
 ``fleet/updates/states.py`` decides what to do from facts.  This actor collects them, takes one step of an
 update at a time, and publishes its state.  Everything that it needs after a restart is in the boot
@@ -8,17 +8,19 @@ record, in the store (orders, reboot lock), or checked again.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, TypeVar
 
 from msgspec.structs import replace as changed
 
 from brain import commands, locks
 from brain.commands import Compare
-from fleet.records import BY_UPDATER, LOCKS, ORDERS, UPDATES, Drain, UpdateResult, UpdateStatus, key_of
-from fleet.updates import states, waves
+from fleet.records import BY_UPDATER, LOCKS, ORDERS, UPDATES, Drain, Orders, UpdateResult, UpdateStatus, key_of
+from fleet.updates import states, turns, waves
 from fleet.updates.release import Statement
+from fleet.updates.rounds import INSTALL_S, RETURN_S
 from fleet.updates.states import Decision, Facts, State, Step
 from fleet.volumes.movable import SETTLE_S
 from fleet.withdrawal import CONFIRM_S_MAX
@@ -34,14 +36,17 @@ from ..ports import Ports
 from ..replica.messages import ReplicaError, TransferLeadership
 from ..store_client import StoreClient
 from .chunks import in_slots
+from .distribution import DistributionWatch
 from .download import Download
 from .health import Health
 from .mirror import UpdateMirror, updates_of
 from .releases import Releases, Target
+from .turn import OwnTurn
 
 logger = logging.getLogger("argosy.updater")
 
 T = TypeVar("T")
+_Steps = dict[Step, Callable[[Facts], Awaitable[None]]]
 #: Seconds between two polls of the facts.
 POLL_S = 0.5
 #: Seconds to wait in the queue of the lock, before asking again.
@@ -58,6 +63,8 @@ NO_QUORUM_S = 15.0
 RESULTS_MAX = 10
 #: How versions are found to be bad: by the launcher, or by this actor.
 FOUND_BAD = ("damaged", "crashed", "hung", "unwell")
+#: Seconds for which a machine without slots still polls after its turn: the lock may be granted late.
+LINGER_S = 30.0
 #: The name under which this actor holds the reboot lock.
 BY = "updater"
 
@@ -68,7 +75,7 @@ class ReadRecord:
 
 
 class Updater(StoreClient):
-    """Stages releases, drains and reboots the machine, then commits or rolls back.  Idle without slots."""
+    """Stages releases, drains and reboots the machine, then commits or rolls back."""
 
     def __init__(
         self, identity: Identity, ports: Ports, raft_ref: Ref, router: Router, product: str = "argosy"
@@ -90,11 +97,19 @@ class Updater(StoreClient):
         self._no_quorum = ""
         self._publishing = False
         self._last_units: tuple[tuple[str, ...], float] = (), 0.0  # on this machine, and when they were seen
+        self._watch: DistributionWatch | None = None
+        self._turn: OwnTurn | None = None
+        self._is_running = False
+        self._polls_until = 0.0  # without slots
 
     @property
     def has_slots(self) -> bool:
         """Whether this machine updates itself."""
         return self._ports.slots is not None
+
+    @property
+    def _running(self) -> str:
+        return self._slots.running if self.has_slots else ""
 
     @property
     def bad_versions(self) -> dict[str, int]:
@@ -111,17 +126,37 @@ class Updater(StoreClient):
                 yield Sample("argosy_update_bad_versions", count, (how,))
 
     def on_start(self) -> None:
+        """Without slots, only wait for a turn."""
+        if self._ports.distribution is not None:
+            self._watch = DistributionWatch(self, self._ports.distribution)
+            self._orders = self.mirror(key_of(ORDERS, self.identity.id), self._on_orders, self._on_orders)
+        if self.has_slots:
+            self._begin()
+
+    def _on_orders(self, *_: object) -> None:
+        item = self._orders.items.get(self._orders.prefix)
+        turn = Orders.load(item.value).turn if item is not None else None
+        has_turn = turn is not None and not turn.is_over
+        self._polls_until = float("inf") if has_turn else min(self._polls_until, self.now() + LINGER_S)
+        if has_turn and not self._is_running:
+            self._begin()
+
+    @property
+    def _is_polling(self) -> bool:
+        return self.has_slots or self.now() < self._polls_until
+
+    def _begin(self) -> None:
         """Mirror the releases, this machine's orders and its units."""
-        if not self.has_slots:
-            return
+        self._is_running = True
         self._stored = UpdateMirror(self.identity, self.mirror)
         self._releases = Releases(self._product, self._stored.items)
         self._started = self._drain_began = self.now()
         self.start_task(self._run())
 
     async def _run(self) -> None:
-        await self._read_record()
-        if self._boot.trial not in ("", self._slots.running) and self._slots.running:
+        if self.has_slots:
+            await self._read_record()
+        if self._running and self._boot.trial not in ("", self._running):
             await self._change_record(BootRecord.cancel_trial)  # the previous incarnation ended before the reboot
         self.start_task(self._check_health())
         while True:
@@ -152,31 +187,50 @@ class Updater(StoreClient):
 
     async def _check_health(self) -> None:
         while True:
-            has_lease, blockers = self.identity.id in self._stored.alive(), self._stored.policy().blockers()
-            await self._health.check(has_lease, self._slots.check_commands(), blockers)
+            if self._is_polling:
+                has_lease, blockers = self.identity.id in self._stored.alive(), self._stored.policy().blockers()
+                await self._health.check(has_lease, self._slots.check_commands() if self.has_slots else [], blockers)
             await self.sleep(POLL_S)
 
     # -- deciding ---------------------------------------------------------------------------------
 
     async def _poll(self) -> None:
         """Decide from the current facts, publish the decision, and take the next step."""
-        if not self._stored.is_ready:
+        if not self._is_polling or not self._stored.is_ready or (self._watch and not self._watch.is_ready):
             return
         try:
             claims = await self._ask_lock(ClaimsOf(self.identity.name), LOCAL_S)
         except Exception as error:  # the lock manager is being restarted
             logger.debug("the reboot lock is not known: %s", error)
             return
-        keys = self._releases.follow_keys()
+        keys = self._releases.follow_keys() if self.has_slots else None
         if keys is not None:
             self.start_task(self._save_keys(keys.dump()))
+        turn = self._follow_turn()
         facts = self._facts(self._claim(claims))
-        self.decision = states.decide(facts)
-        self._publish()
+        self.decision = states.decide(facts) if turn is None else turns.decide(facts, turn.facts(facts))
+        if self.has_slots and turn is None:
+            self._publish()
         step = self.decision.step
         # another step may be taken while this machine waits for the lock
         if step is not None and step not in self._steps and self._steps <= {Step.ACQUIRE}:
-            self.start_task(self._take(step, facts))
+            self.start_task(self._take(step, facts, turn))
+
+    def _follow_turn(self) -> OwnTurn | None:
+        """This machine's turn, which comes before a release unless that is on trial or settling."""
+        turn, last = self._stored.orders()[0].turn, self._boot.last
+        is_updating = self._boot.trial or (last is not None and not last.returned)
+        if turn is None or turn.is_over or is_updating or self._watch is None:
+            self._turn = None
+        elif self._turn is None or self._turn.number != turn.round:
+            boot_id = self._ports.processes.boot_id
+            self._turn = OwnTurn(turn.round, self, self._stored, self._watch, boot_id, self._change_orders)
+            self._health = Health(self, self._ports.processes, self.raft_ref)  # its results may be old
+            self._again_at = 0.0
+        return self._turn
+
+    def _purpose(self, facts: Facts) -> str:
+        return self._turn.record.purpose if self._turn is not None else f"update to {facts.target}"
 
     async def _save_keys(self, keys: bytes) -> None:
         try:
@@ -204,8 +258,8 @@ class Updater(StoreClient):
 
     def _facts(self, claim: Claim) -> Facts:
         now, policy, (orders, _) = self._ports.clock.wall(), self._stored.policy(), self._stored.orders()
-        target, running, last = self._target(), self._slots.running, self._boot.last
-        if orders.drain is None:
+        target, running, last = self._target(), self._running, self._boot.last
+        if orders.drain is None or not claim.token:
             self._drain_began = self.now()
         facts = Facts(
             now,
@@ -250,6 +304,8 @@ class Updater(StoreClient):
 
     def _target(self) -> Target:
         """The release to install next."""
+        if not self.has_slots or self._turn is not None:
+            return Target()
         wanted, running = self._stored.subscription(), self._slots.running
         if wanted.problem:
             return Target(refused=wanted.problem)
@@ -272,9 +328,9 @@ class Updater(StoreClient):
 
     # -- the steps of an update, in their order -------------------------------------------------------
 
-    async def _take(self, step: Step, facts: Facts) -> None:
+    async def _take(self, step: Step, facts: Facts, turn: OwnTurn | None) -> None:
         """Take a step.  If it fails, a later poll decides again."""
-        take = {
+        steps: _Steps = {
             Step.STAGE: self._stage,
             Step.ACQUIRE: self._acquire,
             Step.LEAVE_QUEUE: self._leave_queue,
@@ -285,7 +341,8 @@ class Updater(StoreClient):
             Step.COMMIT: self._commit,
             Step.ROLL_BACK: self._roll_back,
             Step.RETURN: self._return,
-        }[step]
+        }
+        take = (steps if turn is None else steps | self._steps_of(turn))[step]
         self._steps.add(step)
         try:
             await take(facts)
@@ -305,7 +362,7 @@ class Updater(StoreClient):
         """Wait for the reboot lock, then continue while holding it."""
         try:
             await self._ask_lock(
-                Acquire(self._group, self.identity.name, f"update to {facts.target}", WAIT_S, BY), WAIT_S + LOCK_S
+                Acquire(self._group, self.identity.name, self._purpose(facts), WAIT_S, BY), WAIT_S + LOCK_S
             )
         except ReplicaError:  # this machine left the queue, or there is no leader
             return
@@ -318,7 +375,7 @@ class Updater(StoreClient):
     async def _drain(self, facts: Facts) -> None:
         limit = self._stored.policy().drain_limit
         await self._set_phase(facts, "draining", limit + STOP_S + 30)
-        drain = Drain(round(facts.now, 3), round(facts.now + limit, 3), f"update to {facts.target}", BY_UPDATER)
+        drain = Drain(round(facts.now, 3), round(facts.now + limit, 3), self._purpose(facts), BY_UPDATER)
         await self._change_orders({"drain": drain})
 
     async def _give_up(self, facts: Facts) -> None:
@@ -329,20 +386,26 @@ class Updater(StoreClient):
     async def _transfer(self, _: Facts) -> None:
         self.raft_ref.tell(TransferLeadership())
 
-    async def _reboot(self, facts: Facts) -> None:
-        """Reboot into the inactive slot, if this machine still holds the lock and the quorum can spare it."""
-        limit = self._stored.policy().trial_limit
-        answer = await self._set_phase(facts, locks.REBOOTING, limit + 120)
+    async def _announce_reboot(self, facts: Facts, seconds: float, changes: dict[str, Any]) -> bool:
+        """Change the orders, if this machine still holds the lock and the quorum can spare it."""
+        answer = await self._set_phase(facts, locks.REBOOTING, seconds)
         if "quorum" in answer:
             self._no_quorum = answer["quorum"]
             self.after(NO_QUORUM_S, self._forget_quorum)
-            return
+            return False
         since = answer["revision"] + 1
         guards = [
             commands.compare(key, "mod", "<", since)
             for key in (key_of(LOCKS, self._group), locks.semaphore_key(self._group))
         ]
-        await self._change_orders({"rebooting": facts.target}, guards)
+        await self._change_orders(changes, guards)
+        return True
+
+    async def _reboot(self, facts: Facts) -> None:
+        """Reboot into the inactive slot."""
+        limit = self._stored.policy().trial_limit
+        if not await self._announce_reboot(facts, limit + 120, {"rebooting": facts.target}):
+            return
         try:
             await self._change_record(lambda record: record.begin_trial(record.other, limit + 60))
         except (OSError, ValueError):
@@ -368,14 +431,58 @@ class Updater(StoreClient):
 
     async def _return(self, facts: Facts) -> None:
         """End the drain, so that units may come back, then release the lock."""
+        await self._undrain(facts)
+        if facts.token:
+            await self._release(facts.token)
+        if self.has_slots:
+            await self._change_record(BootRecord.end_update)
+
+    async def _undrain(self, facts: Facts) -> None:
         orders, _ = self._stored.orders()
         if facts.draining and not facts.drained_by_operator:
             await self._change_orders({"drain": None, "rebooting": None})
         elif orders.rebooting is not None:
             await self._change_orders({"rebooting": None})
+
+    # -- the steps of a turn --------------------------------------------------------------------------
+
+    def _steps_of(self, turn: OwnTurn) -> _Steps:
+        return {
+            Step.REPORT: lambda _: turn.change(reason=self.decision.reason),
+            Step.SEARCH: lambda _: turn.watch.search(),
+            Step.BEGIN: turn.begin,
+            Step.GIVE_UP: partial(self._call_off, turn),
+            Step.INSTALL: partial(self._install, turn),
+            Step.REBOOT: partial(self._reboot_machine, turn),
+            Step.UNDRAIN: self._undrain,
+            Step.FINISH: partial(self._finish, turn),
+        }
+
+    async def _call_off(self, turn: OwnTurn, facts: Facts) -> None:
+        """Wait for another chance; but a drain that cannot finish would only stop units again."""
+        if facts.drained_for > facts.drain_limit:
+            await turn.change(failure=self.decision.reason)
+        elif turn.record.deadline:
+            await turn.change(deadline=0.0)
+        else:
+            await self._return(facts)
+
+    async def _install(self, turn: OwnTurn, facts: Facts) -> None:
+        await self._set_phase(facts, "installing", INSTALL_S)
+        await turn.install(facts)
+        self._drain_began = self.now()
+
+    async def _reboot_machine(self, turn: OwnTurn, facts: Facts) -> None:
+        away = changed(turn.record, boot_id=self._ports.processes.boot_id, deadline=round(facts.now + RETURN_S, 3))
+        if await self._announce_reboot(facts, RETURN_S, {"rebooting": self.identity.version, "turn": away}):
+            await self.outcome(lambda done: turn.watch.port.reboot())  # never returns
+
+    async def _finish(self, turn: OwnTurn, facts: Facts) -> None:
         if facts.token:
             await self._release(facts.token)
-        await self._change_record(BootRecord.end_update)
+        await self._change_orders({"rebooting": None, "turn": changed(turn.record, is_over=True)})
+
+    # -- the store and the lock -----------------------------------------------------------------------
 
     async def _change_orders(self, changes: dict[str, Any], guards: list[Compare] | None = None) -> None:
         """Change fields of this machine's orders, unless they, or what ``guards`` compares, have changed meanwhile."""

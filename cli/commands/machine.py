@@ -19,8 +19,9 @@ from .options import answers, lists, no_block_option, pass_session
 
 def _more_commands() -> list[click.Command]:
     from .install import machine_add
+    from .reboots import machine_reboot, machine_updates
 
-    return [machine_add]
+    return [machine_add, machine_reboot, machine_updates]
 
 
 @click.group(cls=LazyGroup, load=_more_commands)

@@ -32,6 +32,7 @@ class Kind(StrEnum):
     BACKUP_FAILED = "backup-failed"
     CERTIFICATE = "certificate"  # of a host or of the ingress: it cannot be renewed, or has expired
     LOCK_OVERDUE = "lock-overdue"
+    REBOOTS_HALTED = "reboots-halted"  # or security updates
 
 
 class Severity(StrEnum):

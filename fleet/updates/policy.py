@@ -99,6 +99,8 @@ class Policy(Record, frozen=True):
     trial_limit: _Limit = 120.0
     commit_after: Annotated[float, Meta(ge=0, le=DAY_S)] = 10.0
     rate: Annotated[int, Meta(ge=0, lt=2**40)] = 0  # bytes a second that one machine fetches; 0 is no limit
+    security_updates: bool = False  # whether machines install those of their distribution
+    soak: Annotated[float, Meta(ge=0, le=30 * DAY_S)] = 600.0  # how long their canary runs before the others follow
 
     def blockers(self) -> list[tuple[str, str]]:
         """What must pass on a machine before it reboots: (kind of check, target)."""

@@ -41,6 +41,13 @@ class Step(StrEnum):
     COMMIT = "commit"  # keep the version on trial
     ROLL_BACK = "roll-back"
     RETURN = "return"  # end the drain and release the lock
+    # only in a turn; see ``turns.py``
+    REPORT = "report"
+    SEARCH = "search"
+    BEGIN = "begin"
+    INSTALL = "install"
+    UNDRAIN = "undrain"
+    FINISH = "finish"
 
 
 #: Seconds beyond the drain limit after which an update is canceled because no other voter takes over leadership.

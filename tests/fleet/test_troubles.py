@@ -21,6 +21,7 @@ from fleet.ingress.certificate_status import CertificateRow, State
 from fleet.ingress.certificates import OrderRecord
 from fleet.ingress.records import IngressConfig
 from fleet.records import (
+    DistributionState,
     FormerVolume,
     MachineRecord,
     Orders,
@@ -35,11 +36,12 @@ from fleet.storage.cluster import Phase, StorageCluster
 from fleet.storage.ledger import Ledger
 from fleet.storage.status import StorageStatus
 from fleet.storage.volumes import ReplicatedVolume, VolumeUsage
-from fleet.troubles import advice, ingress, links, machines, old_copies, releases, storage, units
+from fleet.troubles import advice, distributions, ingress, links, machines, old_copies, releases, storage, units
 from fleet.troubles.links import Reading
 from fleet.troubles.report import CHECK_OF, Check, Findings, Outcome
 from fleet.troubles.trouble import Kind, Severity, Troubles
 from fleet.troubles.units import Copy
+from fleet.updates.rounds import RebootRound
 
 NOW, DAY = 1_700_000_000.0, 86400.0
 COPY = Copy("api@a\\x2db.service", "", "m1")
@@ -106,6 +108,9 @@ def everything() -> Iterator[Any]:
     yield units.refused(units.unplaced(Copy("a.service", "")), units.DRAINED)
     ledger = Ledger(StorageCluster("f", Phase.READY), {"db": ReplicatedVolume("v")}, usage={"v": VolumeUsage(10, 9)})
     yield from storage.of_storage("c", ledger, StorageStatus(size=10, used=9))
+    yield distributions.halted("c", RebootRound(failure="m1 has not returned"))
+    systems = {name: DistributionState("debian 13", name, True, has_timer=True, problem="apt") for name in "ab"}
+    yield from distributions.of_distributions([replace(MACHINE, name=n, distribution=s) for n, s in systems.items()])
     yield advice.failing_target("mail", "refused")
     yield advice.no_memory_limit(["a.service"], "shop")
     yield from (advice.no_backup("/var/lib/db", "m1", False), advice.no_health_check("a.service", "shop"))

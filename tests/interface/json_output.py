@@ -115,6 +115,8 @@ lock release m1 --force
 lock history
 machine list
 machine show m1
+machine updates
+machine reboot --cancel
 network enable
 network status
 network check

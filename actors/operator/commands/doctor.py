@@ -13,6 +13,7 @@ from fleet.figures.values import SAMPLE_S
 from fleet.records import MachineRecord
 from fleet.storage.cluster import CLUSTER
 from fleet.troubles import advice
+from fleet.troubles.distributions import of_distributions
 from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, Report, as_problem, some
 from fleet.troubles.trouble import Kind, Troubles
 from kernel.errors import ArgosyError
@@ -91,6 +92,7 @@ async def _check_machines(
     fleet = call.fleet
     findings.made(Check.MACHINES)
     findings.made(Check.VERSIONS, advice.of_versions(list(machines.values())))
+    findings.add(list(of_distributions(list(machines.values()))))
     findings.made(Check.CERTIFICATES, advice.of_host_certificates(machines, call.wall()))
     if older := [record.name for record in machines.values() if record.argosy in _RETICENT]:
         findings.skip(Check.MACHINES, f"{some(older)}: their version reports few of their problems")

@@ -31,6 +31,7 @@ DRAIN_DEADLINE_S_MAX = 30 * 86400
 UNITS_SHOWN, REFUSALS_SHOWN = 10, 3
 #: Seconds between checks whether the remaining units can leave a machine; and so many times what one took.
 STUCK_CHECK_S, STUCK_CHECK_REST = 2.0, 4.0
+_LEAVES_LAST = "leaves after the others"
 
 
 class Drained(Struct):
@@ -102,6 +103,11 @@ async def undrain(call: Call, args: MachineArguments) -> Drained:
     return Drained(call.fleet.machine_name(machine), [])
 
 
+async def stranded(call: Call, machine: str) -> list[str]:
+    """The units, other than global ones, that a drain of a machine would have to stop."""
+    return [unit for unit, why in (await _staying(call, machine)).items() if why != _LEAVES_LAST]
+
+
 async def _staying(call: Call, machine: str) -> dict[str, str]:
     """Why units cannot leave a machine; global units leave last, so they stay with the others."""
     stuck, last, pace = {}, {}, Pace(call.actor)
@@ -109,7 +115,7 @@ async def _staying(call: Call, machine: str) -> dict[str, str]:
         for unit in sorted(_left(call.fleet, machine)):
             spec = view.state.units.get(unit)
             if spec is not None and spec.is_global:
-                last[unit] = "leaves after the others"
+                last[unit] = _LEAVES_LAST
             elif spec is not None and (reason := await _why_stuck(spec, unit, machine, view.state, pace)):
                 stuck[unit] = reason
     return stuck | last if stuck else {}

@@ -10,12 +10,14 @@ from msgspec.structs import replace
 
 from fleet.records import LOCKS, MACHINES, UnitRecord, name_in
 from fleet.storage.status import STATUS
-from fleet.troubles import machines, storage, units
+from fleet.troubles import distributions, machines, storage, units
 from fleet.troubles.trouble import TEXT_CHARS_MAX, Kind, Trouble, Troubles, urgency
 from fleet.unitfile import parser
+from fleet.updates.rounds import ROUND
 from kernel.errors import ArgosyError, BadRequest
 
 from ...leader import storage_ledger
+from ...leader.reboots import round_of
 from ...leader.scheduler import Unplaced
 from ...lock_manager import GroupStatus, LockStatus
 from ...pace import Pace
@@ -110,6 +112,8 @@ class _Survey:
         self._found = await with_lost_volumes(call, self._found)
         ledger, seen = storage_ledger.of_items(fleet.items).ledger, status_of(fleet.items(STATUS).get(STATUS))
         self._found += storage.of_storage(call.host.cluster, ledger, seen)
+        if (reboots := round_of(fleet.items(ROUND).get(ROUND))).failure:
+            self._found.append(distributions.halted(call.host.cluster, reboots))
         if Kind.DISK_LOW in self._kinds:
             self._found += (await low_disks(call, self._found))[0]
         if Kind.LOCK_OVERDUE in self._kinds and fleet.items(LOCKS):

@@ -33,10 +33,21 @@ class MetadataArguments(MachineArguments, frozen=True):
     metadata: dict[str, str]
 
 
+class RebootArguments(Arguments, frozen=True):
+    """Machines in the order of their reboots, or ``all``."""
+
+    machines: list[str] = []
+    all: bool = False
+
+
 LIST = Verb("machine.list", Arguments)
 PAGE = Verb("machine.page", PageArguments)
 SHOW = Verb("machine.show", MachineArguments)
 DRAIN = Verb("machine.drain", DrainArguments)
 UNDRAIN = Verb("machine.undrain", MachineArguments)
 METADATA = Verb("machine.metadata", MetadataArguments)
+REBOOT = Verb("machine.reboot", RebootArguments)
+OUTAGES = Verb("machine.outages", RebootArguments)
+CANCEL_REBOOTS = Verb("machine.cancel-reboots", Arguments)
+UPDATES = Verb("machine.updates", Arguments)
 REMOVE = Verb("machine.remove", RemoveArguments)

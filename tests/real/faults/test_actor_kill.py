@@ -33,6 +33,7 @@ MORE_ACTORS = (
     "notifier",
     "relay",
     "releases",
+    "reboots",
     "routes",
     "secret-keys",
     "service-records",

@@ -1,0 +1,74 @@
+"""Gives machines their turns in a round of reboots or security updates; ``fleet/updates/rounds.py`` decides."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from msgspec.structs import replace
+
+from brain import commands
+from brain.store import Item
+from fleet.records import ALIVE, MACHINES, ORDERS, UPDATE_POLICY, MachineRecord, key_of, name_in
+from fleet.updates import rounds
+from fleet.updates.policy import Policy
+from fleet.updates.rounds import ROUND, Cluster, RebootRound
+from fleet.version import REBOOTS_MACHINES, lacking
+
+from .inventory import orders
+from .leader_actor import LeaderActor, Round
+
+#: Seconds between two looks at the deadlines.
+LOOK_S = 15.0
+
+
+def round_of(item: Item | None) -> RebootRound:
+    """The stored round."""
+    return RebootRound.load(item.value) if item is not None else RebootRound()
+
+
+def policy_of(item: Item | None) -> Policy:
+    """The stored policy."""
+    return Policy.load(item.value) if item is not None else Policy()
+
+
+def cluster_of(items: Callable[[bytes], Mapping[bytes, Item]], policy: Policy, now: float) -> Cluster:
+    """What a round depends on, from the items below each prefix."""
+    machines = {name_in(MACHINES, key): MachineRecord.load(item.value) for key, item in items(MACHINES).items()}
+    turns = {name_in(ORDERS, key): turn for key, item in items(ORDERS).items() if (turn := orders(item).turn)}
+    return Cluster(machines, {name_in(ALIVE, key) for key in items(ALIVE)}, turns, policy, now)
+
+
+class Reboots(LeaderActor):
+    """Idle until the first round, or until security updates are enabled."""
+
+    PREFIXES = (ROUND, UPDATE_POLICY)
+    WHILE_BUSY = (MACHINES, ALIVE, ORDERS)
+    gather_s = 1.0
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether there may be turns to give or to cancel."""
+        current = round_of(self.items(ROUND).get(ROUND))
+        return bool(current.left) or current.is_canceled or self._policy().security_updates
+
+    def _policy(self) -> Policy:
+        return policy_of(self.items(UPDATE_POLICY).get(UPDATE_POLICY))
+
+    async def reconcile(self) -> Round:
+        """Take one step of the round."""
+        if not self.is_busy:
+            return Round()
+        cluster = cluster_of(self.items, self._policy(), self._ports.clock.wall())
+        item = self.items(ROUND).get(ROUND)
+        current = round_of(item)
+        following, turns = rounds.advance(current, cluster)
+        is_held_back = following.number != current.number and lacking(REBOOTS_MACHINES, cluster.machines.values())
+        if is_held_back or (following == current and not turns):
+            return Round(again_s=LOOK_S)
+        guards = [commands.modified_at(ROUND, item.mod if item is not None else 0)]
+        changes = [commands.put(ROUND, following.dump())]
+        for machine, turn in turns.items():
+            stored = self.items(ORDERS).get(key := key_of(ORDERS, machine))
+            guards.append(commands.modified_at(key, stored.mod if stored is not None else 0))
+            changes.append(commands.put(key, replace(orders(stored), turn=turn).dump()))
+        return Round([(guards, changes)])

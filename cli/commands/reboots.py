@@ -1,0 +1,108 @@
+"""Commands that reboot machines in turn, and let them install their distribution's security updates."""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+import click
+
+from actors.operator.verbs import machine as machine_verbs
+from actors.operator.verbs import release as release_verbs
+from fleet.unitfile import syntax
+from fleet.updates.rounds import CANCEL, RETURN_S
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
+
+from ..output import show
+from ..output.show import Answer, Table
+from ..session import FAILED, UNREACHABLE, USAGE, ClientSession, die, warn
+from . import complete
+from .options import answers, no_block_option, pass_session
+
+#: Seconds between two looks at a round, and for each answer.
+POLL_S, ANSWER_S = 1.0, 10.0
+_COLUMNS: show.Columns = [
+    ("MACHINE", "machine"),
+    ("DISTRIBUTION", lambda row: row.get("name")),
+    ("KERNEL", lambda row: row.get("kernel")),
+    ("ENGINE", "engine"),
+    ("UPDATED BY", lambda row: "timer" if row.get("has_timer") else "Argosy" if row.get("is_managed") else ""),
+    ("PENDING", lambda row: row.get("updates")),
+    ("REBOOT", lambda row: "required" if row.get("needs_reboot") else ""),
+]
+
+
+@click.command("reboot")
+@click.argument("names", metavar="[MACHINE]...", nargs=-1, shell_complete=complete.machines)
+@click.option("--all", "all_", is_flag=True, help="All machines, the leader last.")
+@click.option("--cancel", is_flag=True, help="End the round of reboots or security updates, also one that has halted.")
+@no_block_option
+@answers
+@pass_session
+def machine_reboot(session: ClientSession, names: tuple[str, ...], all_: bool, cancel: bool, no_block: bool) -> Answer:
+    """Drain and reboot machines, one at a time.
+
+    Each holds the reboot lock until it and its units are healthy again; one that does not return halts the rest.  The
+    blockers of `release policy` apply, its windows do not.  The cluster continues if you interrupt the command.
+    """
+    if bool(names) + all_ + cancel != 1:
+        die("name the machines to reboot, or use either --all or --cancel", USAGE)
+    if cancel:
+        return Answer(session.call(machine_verbs.CANCEL_REBOOTS()), "no further machine reboots in this round")
+    for text in session.call(machine_verbs.OUTAGES(machines=list(names), all=all_)):
+        warn(text)
+    begun = session.call(machine_verbs.REBOOT(machines=list(names), all=all_))
+    if no_block:
+        return Answer(begun, _describe(begun), hint="'argosy machine updates' shows the progress")
+    end = _follow(session, begun)
+    if (end["number"], end["state"]) != (begun["number"], "done"):
+        return Answer(end, error=_describe(end), status=FAILED)
+    return Answer(end, f"rebooted {', '.join(begun['left'])}")
+
+
+def _follow(session: ClientSession, begun: dict[str, Any]) -> dict[str, Any]:
+    """Print the steps of a round until it ends; the host that answers may reboot, too."""
+    status, shown, answered = begun, "", time.monotonic()
+    while (status["number"], status["state"]) == (begun["number"], "running"):
+        if status["reason"] != shown:
+            click.echo(shown := status["reason"], err=True)
+        time.sleep(POLL_S)
+        try:
+            status, answered = session.try_call(machine_verbs.UPDATES(), ANSWER_S)["round"], time.monotonic()
+        except (RemoteError, ClientTimeout, UnreachableError) as error:
+            if time.monotonic() > answered + RETURN_S:
+                die(f"the cluster has not answered for {RETURN_S / 60:.0f} minutes: {error}", UNREACHABLE)
+    return status
+
+
+def _describe(status: dict[str, Any]) -> str:
+    text = f"round {status['number']}, of {status['subject']}, is {status['state']}"
+    return show.cell(f"{text}: {status['reason']}; '{CANCEL}' ends it" if status["left"] else text)
+
+
+@click.command("updates")
+@click.argument("choice", type=click.Choice(["enable", "disable"]), required=False)
+@click.option("--soak", metavar="TIME", help="How long the first updated machine runs before the next; at first 10min.")
+@answers
+@pass_session
+def machine_updates(session: ClientSession, choice: str | None, soak: str | None) -> Answer:
+    """Show, enable or disable the distribution's security updates.
+
+    Machines install them with unattended-upgrades, one at a time, and reboot when that is required.  The windows and
+    blockers of `release policy` apply.
+    """
+    changes: dict[str, object] = {"security_updates": choice == "enable"} if choice else {}
+    try:
+        changes |= {"soak": syntax.duration(soak)} if soak else {}
+    except ValueError as error:
+        die(f"--soak: {error}", USAGE)
+    warnings = session.call(machine_verbs.OUTAGES(all=True)) if choice == "enable" else []
+    if changes and not session.call(release_verbs.POLICY(policy=changes))["windows"] and choice == "enable":
+        warnings.append("machines may reboot at any time; 'argosy release policy --window' limits that")
+    found = session.call(machine_verbs.UPDATES())
+    rows = [row | (row["distribution"] or {}) for row in found["machines"]]
+    warnings += [f"{row['machine']}: {row['problem']}" for row in rows if row.get("problem")][: show.PROBLEMS_SHOWN]
+    lines = [f"security updates are {'enabled' if found['enabled'] else 'disabled'}"]
+    lines += [_describe(found["round"])] if found["round"]["number"] else []
+    return Answer(found, Table(rows, _COLUMNS), *lines, warnings=warnings)

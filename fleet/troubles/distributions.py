@@ -1,0 +1,67 @@
+"""What is wrong with the machines' distributions, and with their updates."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from ..records import MachineRecord
+from ..updates.rounds import CANCEL, RebootRound
+from .report import Check, Problem, some
+from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
+
+_DETAILS, _ENABLE = argosy("machine", "updates"), argosy("machine", "updates", "enable")
+#: The most machines that a fix names.
+FIXED_MAX = 10
+
+
+def halted(cluster: str, current: RebootRound) -> Trouble:
+    """A machine has failed in its turn."""
+    return Trouble(
+        id=id_of(Kind.REBOOTS_HALTED),
+        kind=Kind.REBOOTS_HALTED,
+        severity=Severity.WARNING,
+        subject=Subject.CLUSTER,
+        name=cluster,
+        summary=f"the round of {current.subject} has halted",
+        reason=current.failure,
+        remedy="No other machine is updated or rebooted until you have repaired that one, and ended the round",
+        fix=CANCEL,
+        details=_DETAILS,
+    )
+
+
+def of_distributions(machines: Sequence[MachineRecord]) -> Iterator[Problem]:
+    """Pending reboots, updates that fail or are not coordinated, and machines that differ."""
+    states = {machine.name: machine.distribution for machine in machines if machine.distribution is not None}
+    if due := sorted(name for name, state in states.items() if state.needs_reboot):
+        reason, fix = f"{some(due)}: installed updates are not in effect", argosy("machine", "reboot", *due[:FIXED_MAX])
+        yield _problem("reboot-required", "machines need a reboot", reason, "Reboot them, one at a time", fix)
+    if failing := [f"{name}: {state.problem}" for name, state in states.items() if state.problem]:
+        remedy = "Repair apt there; the search is repeated every 15 minutes, and this shows its result"
+        yield _problem("updates-failing", "machines cannot look for updates", some(failing), remedy, _DETAILS)
+    if len(timed := [name for name, state in states.items() if state.has_timer]) > 1:
+        reason = f"{some(timed)}: the timer of unattended-upgrades may restart Docker or Ceph on several at once"
+        yield _problem("updates-uncoordinated", "updates are not coordinated", reason, "Let them take turns", _ENABLE)
+    if differences := list(_differences(machines)):
+        summary, remedy = "machines with the same distribution differ", "Update them by hand, or regularly"
+        yield _problem("distributions", summary, some(differences), remedy, _ENABLE)
+
+
+def _differences(machines: Sequence[MachineRecord]) -> Iterator[str]:
+    """Kernels and engines that differ from the most common one of their distribution and architecture."""
+    groups = defaultdict[tuple[str, str, str], dict[str, list[str]]](dict)
+    for one in machines:
+        if one.distribution is not None and not one.slot:
+            for part, version in (("kernel", one.distribution.kernel), ("engine", one.engine_version)):
+                if version:
+                    groups[part, one.distribution.name, one.architecture].setdefault(version, []).append(one.name)
+    for (part, _, _), versions in groups.items():
+        (usual, _names), *others = sorted(versions.items(), key=lambda item: (len(item[1]), item[0]), reverse=True)
+        yield from (f"{name} has {part} {version}, not {usual}" for version, names in others for name in names)
+
+
+def _problem(ident: str, summary: str, reason: str, remedy: str, fix: str) -> Problem:
+    return Problem(
+        check=Check.VERSIONS, id=ident, summary=summary, reason=reason, remedy=remedy, fix=fix, details=_DETAILS
+    )

@@ -1,0 +1,40 @@
+"""The port through which a host reboots its machine, and installs its distribution's updates."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable
+from typing import Protocol, TypeVar
+
+from ..records import DistributionState
+
+T = TypeVar("T")
+#: Packages whose upgrade restarts or replaces what runs containers and serves volumes.
+_DISRUPTIVE = re.compile(r"docker\.io|docker-ce|moby-engine|(moby-)?containerd(\.io)?|ceph(-.+)?|rbd-.+|librados\d+")
+
+
+def is_disruptive(packages: Iterable[str]) -> bool:
+    """Whether a machine must be drained before these packages are upgraded, and rebooted afterwards."""
+    return any(_DISRUPTIVE.fullmatch(name) for name in packages)
+
+
+class Distribution(Protocol):
+    """Methods other than :meth:`call` and :meth:`reboot` block, and raise ``OSError``."""
+
+    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+        """Run blocking work outside the actors, one piece at a time."""
+
+    def reboot(self) -> None:
+        """Begin an orderly reboot."""
+
+    def state(self) -> DistributionState:
+        """What the machine runs, and what the last search has found."""
+
+    def manage(self, is_managed: bool) -> None:
+        """Take the installation of updates over from the distribution's timer, or give it back."""
+
+    def search(self) -> None:
+        """Find and download the pending updates."""
+
+    def install(self) -> None:
+        """Install them.  This continues if the host process ends."""

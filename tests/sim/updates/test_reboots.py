@@ -1,0 +1,277 @@
+"""Rounds of reboots and of the distribution's updates, with every actor of a host."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from actors.operator.command import Command
+from actors.update import updater
+from fleet.records import DistributionState
+from fleet.updates.distribution import is_disruptive
+from kernel.sim import Faults, World
+
+from ..fleet import Fleet, FleetMachine
+from ..slots import Publisher
+from ..stage import Stage
+
+thorough = pytest.mark.thorough
+
+
+class SimDistribution:
+    """A machine's system; it outlives reboots.  ``log`` gets (machine, what happens, the units that run there)."""
+
+    def __init__(self, machine: FleetMachine, fleet: Fleet, log: list[tuple[str, str, int]]) -> None:
+        self.machine, self.fleet, self.log = machine, fleet, log
+        self.available: list[str] = []
+        self.pending: list[str] = []
+        self.needs_reboot = self.is_managed = False
+        self.returns, self.failing, self.kernel = True, "", "6.1"
+
+    def _note(self, what: str) -> None:
+        name = self.machine.name
+        self.log.append((name, what, sum(name in where for where in self.fleet.books.running.values())))
+
+    def call(self, work: Callable[[], Any], done: Callable[..., None]) -> None:
+        life = self.machine.life
+        outcome = (None, OSError("apt has failed")) if work.__name__ == self.failing else (work(), None)
+        seconds = 3.0 if work == self.install else 0.01
+        self.machine.world.call_later(seconds, lambda: self.machine.life == life and done(*outcome))
+
+    def reboot(self) -> None:
+        assert all(machine.alive for machine in self.fleet.machines)
+        self._note("reboot")
+        self.needs_reboot = False
+        self.machine.world.call_later(0.01, lambda: self.machine.crash(power=True))
+        if self.returns:
+            self.machine.world.call_later(6.0, self.machine.start)
+
+    def state(self) -> DistributionState:
+        found = len(self.pending), is_disruptive(self.pending)
+        return DistributionState("debian 13", self.kernel, self.needs_reboot, self.is_managed, False, *found)
+
+    def manage(self, is_managed: bool) -> None:
+        self.is_managed = is_managed
+
+    def search(self) -> None:
+        self.pending = list(self.available)
+
+    def install(self) -> None:
+        self._note("install")
+        self.needs_reboot = "linux" in self.pending or is_disruptive(self.pending)
+        self.available, self.pending = [], []
+
+
+class Site(Stage):
+    """Three voters with a global unit, and three instances of a template."""
+
+    def __init__(self, world: World, agents: int = 0, slots: Path | None = None) -> None:
+        self.events: list[tuple[str, str, int]] = []
+        self._slots = slots
+        super().__init__(world, 1, before=self._equip, agents=agents)
+        self.ask = self.fleet.do
+        self.put(web_="Restart=always", agent="[X-Fleet]\nGlobal=yes")
+        self.ask("unit.start", units=["web@{1..3}", "agent"])
+        self.ask("release.policy", policy={"commit_after": 1.0, "drain_limit": 5.0, "soak": 0.0})
+        world.run(2)
+
+    def _equip(self, fleet: Fleet) -> None:
+        self.systems = {machine.name: SimDistribution(machine, fleet, self.events) for machine in fleet.machines}
+        plain = fleet._ports
+        if self._slots is not None:
+            Publisher(fleet, self._slots)
+
+        def ports(machine: FleetMachine) -> Any:
+            machine.offset = 0.0
+            made, *others = plain(machine)
+            return replace(made, distribution=self.systems[machine.name]), *others
+
+        fleet._ports = ports
+
+    def round(self, text: str) -> dict[str, Any]:
+        """Wait for a round with this state, or this text in its reason."""
+        for _ in range(200):
+            found = self.ask("machine.updates")["round"]
+            if found["number"] and (text == found["state"] or f" {text}" in found["reason"].removesuffix("done")):
+                return found
+            self.world.run(1)
+        raise AssertionError(found)
+
+    def offer(self, package: str, **policy: Any) -> None:
+        for system in self.systems.values():
+            system.available = [package]
+        self.ask("release.policy", policy={"security_updates": True, **policy})
+
+    def holders(self) -> list[str]:
+        return [one["machine"] for lock in self.ask("lock.status") for one in lock["holders"]]
+
+    def refused(self, **args: Any) -> str:
+        future = self.fleet.machines[0].host.control.ask(Command("machine.reboot", args), block=False)
+        self.world.run(1)
+        return str(future.error)
+
+    def problems(self) -> dict[str, str]:
+        return {one["id"]: one["reason"] for one in self.ask("doctor")["problems"]}
+
+
+@pytest.fixture
+def world(monkeypatch: pytest.MonkeyPatch) -> Iterator[World]:
+    monkeypatch.setattr(updater, "RETURN_S", 25.0)
+    with World(3, Faults()) as world:
+        yield world
+
+
+@thorough
+def test_all_machines_reboot_empty_and_in_turn(world: World) -> None:
+    site = Site(world, agents=1)
+    leader = site.fleet.leader().name
+    site.ask("lock.set-max", max=4)
+    site.ask("release.policy", policy={"windows": ["2031-01-01 00:00 UTC for 1h"]})
+    order = site.ask("machine.reboot", all=True)["left"]
+    assert "is running" in site.refused(machines=["m2"])
+    site.round("done")
+    assert site.events == [(name, "reboot", 0) for name in order] and order[-1] == leader
+    assert not site.holders() and site.where("agent") == "a1m1m2m3" and len(site.running()) == 4
+    assert {row["state"] for row in site.ask("machine.list")} == {"ready"}
+
+
+@thorough
+def test_a_machine_that_does_not_return_halts_the_rest(world: World) -> None:
+    site = Site(world)
+    site.systems["m2"].returns = False
+    site.ask("machine.reboot", machines=["m2", "m3"])
+    site.round("halted")
+    assert site.problems()["reboots-halted"] == "m2 has not returned" and site.holders() == ["m2"]
+    site.machine("m2").start()
+    world.run(20)
+    assert site.state("m2") == "ready" and len(site.events) == 1 and "--cancel" in site.refused(machines=["m3"])
+    site.ask("machine.cancel-reboots")
+    site.ask("machine.reboot", machines=["m3"])
+    site.round("done")
+    assert site.events[1:] == [("m3", "reboot", 0)]
+
+
+@thorough
+def test_a_unit_that_cannot_leave_is_named_and_must_work_again(world: World) -> None:
+    site = Site(world)
+    site.put(db="[X-Fleet]\nMachineID=m2")
+    site.do("unit.start", "db")
+    assert site.ask("machine.outages", all=True) == ["db.service cannot leave m2: down while it reboots"]
+    site.ask("machine.reboot", machines=["m2", "m3"])
+    site.wait(lambda: site.events and site.where("db"), 60)
+    site.end("db")
+    assert "db.service is not healthy" in site.round("halted")["reason"] and len(site.events) == 1
+
+
+@thorough
+def test_blockers_and_the_lock_delay_a_reboot_and_canceling_leaves_nothing(world: World) -> None:
+    site = Site(world)
+    site.ask("release.policy", policy={"block_commands": ["/bin/bad"]})
+    token = site.ask("lock.acquire", machine="other")["token"]
+    site.ask("machine.reboot", machines=["m2"])
+    site.round("bad: exit status 1")
+    site.ask("release.policy", policy={"block_commands": []})
+    site.round("number 1 in the queue")
+    site.ask("machine.cancel-reboots")
+    site.ask("lock.release", machine="other", token=token)
+    world.run(10)
+    assert not site.events and not site.holders() and site.state("m2") == "ready"
+
+
+@thorough
+def test_a_drained_machine_with_slots_reboots_and_stays_drained(world: World, tmp_path: Path) -> None:
+    site = Site(world, slots=tmp_path)
+    site.ask("machine.drain", machine="m2")
+    site.ask("machine.reboot", machines=["m2"])
+    site.round("done")
+    assert site.events == [("m2", "reboot", 0)] and site.state("m2") == "drained" and not site.holders()
+
+
+@thorough
+@pytest.mark.parametrize("step", ["moving units", "rebooting", "checking"])
+def test_a_restart_of_the_host_is_not_taken_for_the_reboot(world: World, step: str) -> None:
+    site = Site(world)
+    site.ask("machine.reboot", machines=["m2"])
+    site.wait(lambda: step in site.ask("machine.updates")["round"]["reason"] and site.machine("m2").alive, 60)
+    site.machine("m2").crash(power=False)
+    site.machine("m2").start()
+    site.round("done")
+    assert site.events == [("m2", "reboot", 0)] and not site.holders()
+
+
+@pytest.mark.parametrize(
+    ("package", "steps"),
+    [
+        ("libssl3", [("install", True)]),
+        pytest.param("linux", [("install", True), ("reboot", False)], marks=thorough),
+        pytest.param("docker.io", [("install", False), ("reboot", False)], marks=thorough),
+        pytest.param("ceph-osd", [("install", False), ("reboot", False)], marks=thorough),
+    ],
+)
+def test_updates_reach_one_machine_at_a_time_and_drain_only_if_needed(world: World, package: str, steps: Any) -> None:
+    site = Site(world)
+    for name in site.systems:
+        site.ask("machine.metadata", machine=name, metadata={"reboot-group": name})
+    site.offer(package)
+    site.round("done")
+    seen = [(name, what, bool(units)) for name, what, units in site.events]
+    assert seen == [(name, *step) for name in site.systems for step in steps] and not site.holders()
+
+
+@thorough
+def test_updates_wait_for_the_window_and_for_their_canary(world: World) -> None:
+    site = Site(world, agents=1)
+    site.offer("libssl3", windows=["2031-01-01 00:00 UTC for 1h"], soak=20.0)
+    site.round("the next window opens")
+    assert not site.events
+    site.ask("release.policy", policy={"windows": []})
+    site.round("the canary a1 must run")
+    site.machine("a1").crash(power=True)
+    assert site.round("halted")["reason"] == "the canary a1 has failed: it is lost" and len(site.events) == 1
+
+
+@thorough
+def test_a_failed_installation_halts_the_round_but_a_failed_search_does_not(world: World) -> None:
+    site = Site(world)
+    site.systems["m1"].failing, site.systems["m1"].needs_reboot = "search", True
+    site.systems["m2"].failing = "install"
+    site.offer("docker.io")
+    assert site.round("halted")["reason"] == "m2: apt has failed"
+    world.run(10)
+    assert site.events == [("m1", "reboot", 0)] and site.state("m2") == "ready"
+    assert site.problems()["updates-failing"] == "m1: apt has failed"
+
+
+@thorough
+def test_without_consent_the_doctor_only_reports(world: World) -> None:
+    site = Site(world)
+    site.systems["m2"].needs_reboot, site.systems["m3"].kernel = True, "6.0"
+    world.run(70)
+    found = site.problems()
+    assert found["reboot-required"].startswith("m2:") and found["distributions"] == "m3 has kernel 6.0, not 6.1"
+    assert not site.events
+
+
+@pytest.mark.parametrize("name", ["m2", pytest.param("a1", marks=thorough)])
+def test_a_host_on_trial_enables_no_feature_and_its_crash_stops_no_unit(world: World, name: str) -> None:
+    site = Site(world, agents=1)
+    site.put(db=f"[X-Fleet]\nMachineID={name}\n[X-Argosy]\nOnPartition=stop")
+    site.do("unit.start", "db")
+    machine = site.machine(name)
+    assert site.fleet.stop_host(machine)
+    site.fleet._about[name] = {"trial_from": "0.3.0"}
+    machine.start()
+    world.run(5)
+    assert f"upgrade {name}" in site.refused(all=True)
+    machine.crash(power=False)
+    world.run(30)
+    del site.fleet._about[name]
+    machine.start()
+    world.run(5)
+    assert site.where("db") == name and "-db" not in site.log()
+    machine.crash(power=True)
+    site.wait(lambda: site.state(name) == "lost", 10)
