@@ -5,7 +5,6 @@ Each method imports its libraries itself: that takes long, and so happens in a t
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable
 from functools import cached_property
 from typing import TYPE_CHECKING, TypeVar
@@ -13,6 +12,8 @@ from typing import TYPE_CHECKING, TypeVar
 from fleet.ingress.certificates import AuthorityRecord
 from fleet.ingress.issuer import Account, Issued, Issuer, Pending, Window
 from fleet.ingress.records import IngressConfig
+
+from ..machine.threads import call_in_thread
 
 if TYPE_CHECKING:
     from .acme_client import AcmeClient
@@ -24,15 +25,7 @@ class HostIssuer(Issuer):
     """Works in daemon threads, so that a silent server cannot delay the end of the host."""
 
     def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
-        def run() -> None:
-            try:
-                value = work()
-            except Exception as error:
-                done(None, error)
-            else:
-                done(value, None)
-
-        threading.Thread(target=run, name="certificates", daemon=True).start()
+        call_in_thread("certificates", work, done)
 
     def new_key(self) -> bytes:
         from . import x509

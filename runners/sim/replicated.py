@@ -21,6 +21,8 @@ from kernel.replicated import (
 )
 from kernel.sim import SimMachine
 
+from .calls import call_later
+
 T = TypeVar("T")
 #: Seconds of one call, and of one that gets no answer.
 STEP_S, TIMEOUT_S = 0.05, 5.0
@@ -89,18 +91,9 @@ class SimReplicated(Replicated):
         self._connection: Connection | None = None
 
     def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
-        """The host may end before the work, or between the work and its answer."""
-
-        def run() -> None:
-            value, failure = None, None
-            try:
-                value = work()
-            except Exception as error:
-                failure = error
-            delay = TIMEOUT_S if isinstance(failure, StorageTimeout) else STEP_S / 2
-            self._machine.later(delay, lambda: done(value, failure))
-
-        self._machine.later(STEP_S / 2, run)
+        call_later(
+            self._machine, work, done, lambda error: TIMEOUT_S if isinstance(error, StorageTimeout) else STEP_S / 2
+        )
 
     def configure(self, connection: Connection | None) -> None:
         self._connection = connection

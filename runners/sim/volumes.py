@@ -12,6 +12,7 @@ from kernel.ports import Room, VolumeError, Volumes
 from kernel.replicated import Stored
 from kernel.sim import SimMachine
 
+from .calls import call_later
 from .replicated import SimStorage
 
 T = TypeVar("T")
@@ -44,17 +45,7 @@ class SimVolumes(Volumes):
         self._streams: dict[str, _Stream] = {}
 
     def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
-        """The host may end before the work, or between the work and its answer."""
-
-        def run() -> None:
-            value, failure = None, None
-            try:
-                value = work()
-            except Exception as error:
-                failure = error
-            self._machine.later(STEP_S / 2, lambda: done(value, failure))
-
-        self._machine.later(STEP_S / 2, run)
+        call_later(self._machine, work, done, lambda _: STEP_S / 2)
 
     def path(self, volume: str) -> str:
         """It is in no directory."""

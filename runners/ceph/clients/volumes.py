@@ -6,7 +6,6 @@ import errno
 import re
 import secrets
 import shutil
-import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -23,6 +22,7 @@ from kernel.replicated import (
     Usage,
 )
 
+from ...machine.threads import call_in_thread
 from ...volumes.mounted import mirror_commands
 from ..helper import Helper
 from . import requirements
@@ -68,15 +68,7 @@ class CephVolumes(Replicated):
     def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         """Each call has its own thread, so that no fence waits behind a volume that hangs."""
 
-        def run() -> None:
-            try:
-                value = work()
-            except Exception as error:
-                done(None, error)
-            else:
-                done(value, None)
-
-        threading.Thread(target=run, name="replicated", daemon=True).start()
+        call_in_thread("replicated", work, done)
 
     def configure(self, connection: Connection | None) -> None:
         self._helper.configure(connection)

@@ -1,0 +1,23 @@
+"""Runs blocking work that may never end."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from typing import TypeVar
+
+T = TypeVar("T")
+
+
+def call_in_thread(name: str, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    """Call ``done`` with the result or the error.  The thread delays neither other work nor the end of the host."""
+
+    def run() -> None:
+        try:
+            value = work()
+        except Exception as error:
+            done(None, error)
+        else:
+            done(value, None)
+
+    threading.Thread(target=run, name=name, daemon=True).start()
