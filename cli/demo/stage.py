@@ -96,7 +96,7 @@ class Stage:
                     return last
             except Exception as error:
                 last = error
-            time.sleep(0.05)
+            time.sleep(0.2)
         raise DemoFailed(f"{what}: not within {seconds:g} s (last seen: {last})")
 
 

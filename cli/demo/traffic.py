@@ -73,4 +73,4 @@ class Traffic:
             else:
                 self.failed += 1
             self.slowest_s = max(self.slowest_s, time.monotonic() - begun)
-            time.sleep(0.01)
+            time.sleep(0.04)
