@@ -388,6 +388,10 @@ class FormerVolume(Record, frozen=True):
     is_set_aside: bool = False  # until then, its machine has the data under the former name
 
 
+#: The id and the name under which 0.3.0 sees the replicated storage as a machine; see ``actors/leader/downgrade.py``.
+STORAGE_ID, STORAGE_NAME = "-", "the replicated storage"
+
+
 class VolumeCopy(Record, frozen=True):
     """A volume that a machine has, and the units that keep their data in it, whether they still exist or not."""
 
@@ -395,6 +399,20 @@ class VolumeCopy(Record, frozen=True):
     units: tuple[str, ...]
     target: str = ""  # while no unit may use it: the name of the machine that it is being moved to or restored on
     former: FormerVolume | msgspec.UnsetType = msgspec.UNSET  # only of an old copy
+    is_home: bool = False  # of a replicated block volume; it is stored as a target, which 0.3.0 heeds
+
+    def __post_init__(self) -> None:
+        """Read the mark of a home."""
+        if self.target == STORAGE_NAME:
+            force_setattr(self, "target", "")
+            force_setattr(self, "is_home", True)
+
+    def dump(self) -> bytes:
+        """The stored form."""
+        fields = msgspec.to_builtins(self)
+        if fields.pop("is_home") and not self.target:
+            fields["target"] = STORAGE_NAME
+        return msgspec.json.encode(fields, order="sorted")
 
     def with_unit(self, unit: str) -> VolumeCopy:
         """The same with one more unit."""

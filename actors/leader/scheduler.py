@@ -52,6 +52,7 @@ from metrics.sample import Sample
 from ..ports import Ports
 from ..replica.messages import Silent
 from .decisions import Pass, Reason
+from .downgrade import mark_volumes
 from .leader_actor import LeaderActor, NotWritten
 from .leaving import drain, drop_unwanted, leave_failed, leave_halted, rebalance
 from .losses import Losses
@@ -317,6 +318,7 @@ class Scheduler(LeaderActor):
         self._losses.brake(view, silent)
         machines_changed, self._machines_changed = self._machines_changed, False
         turn = Pass(view, units, self._losses)
+        mark_volumes(turn)
         create_volumes(turn)
         keep_data(turn)
         drop_unwanted(turn)

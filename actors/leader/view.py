@@ -509,6 +509,11 @@ class View:
             for volume, copy in self.placements.volumes.bind(spec, machine, name).items():
                 self._assumed_data[machine, volume] = copy
 
+    def assume_copy(self, volume: str, machine: str, copy: VolumeCopy) -> None:
+        """Change the record of a volume on a machine."""
+        self.placements.volumes.set(volume, machine, copy)
+        self._assumed_data[machine, volume] = copy
+
     def unbind(self, volume: str, machine: str) -> None:
         """Take back what this pass has bound to a volume on a machine."""
         self._assumed_data.pop((machine, volume), None)

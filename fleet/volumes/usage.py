@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
 from ..container.section import named_volumes
-from ..records import VolumeCopy, VolumeOperation, VolumePhase
+from ..records import STORAGE_ID, VolumeCopy, VolumeOperation, VolumePhase
 from ..storage.volumes import ReplicatedVolume
 from ..unitfile import names
 from ..unitfile.spec import DIRECTORY_ROOTS, UnitSpec
@@ -82,6 +82,8 @@ class Volumes:
         self._outdated: dict[tuple[str, str], str] = {}  # by volume and machine: the old copy that still has its name
         #: the active replicated volumes
         self.replicated: dict[str, ReplicatedVolume] = {}
+        #: the volumes that are marked as replicated for 0.3.0, each with the units that its marker lists
+        self.markers: dict[str, frozenset[str]] = {}
 
     def set_replicated(self, volume: str, record: ReplicatedVolume | None) -> None:
         """Set the record of a replicated volume, or remove it (None)."""
@@ -131,6 +133,11 @@ class Volumes:
 
     def set(self, volume: str, machine: str, copy: VolumeCopy | None) -> set[str]:
         """Set a machine's copy of a volume, or remove it (None); returns the units that have data in it."""
+        if machine == STORAGE_ID:
+            self.markers.pop(volume, None)
+            if copy is not None:
+                self.markers[volume] = frozenset(copy.units)
+            return set()
         copies = self._copies.setdefault(volume, {})
         before = copies.pop(machine, None)
         self._outdated.pop((old_copies.former_name(before), machine), None)
@@ -169,7 +176,8 @@ class Volumes:
             if self.kind(volume) == "block" and self.copies(volume) and machine not in self.copies(volume):
                 continue  # it has just moved, and the unit follows
             if not self.home(volume, unit) and self.kind(volume) != "shared":
-                bound[volume] = (self.copies(volume).get(machine) or VolumeCopy(name, ())).with_unit(unit)
+                copy = self.copies(volume).get(machine) or VolumeCopy(name, (), is_home=self.kind(volume) == "block")
+                bound[volume] = copy.with_unit(unit)
                 self.set(volume, machine, bound[volume])
         return bound
 

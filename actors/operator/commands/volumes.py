@@ -12,6 +12,7 @@ from brain import commands
 from brain.commands import Compare, Operation
 from fleet.records import (
     MACHINES,
+    STORAGE_ID,
     VOLUME_OPERATIONS,
     VOLUMES,
     VolumeCopy,
@@ -46,7 +47,8 @@ def all_copies(fleet: FleetMirror) -> dict[tuple[str, str], VolumeCopy]:
     found = {}
     for key, item in fleet.items(VOLUMES).items():
         machine, volume = names_in(VOLUMES, key)
-        found[volume, machine] = VolumeCopy.load(item.value)
+        if machine != STORAGE_ID:
+            found[volume, machine] = VolumeCopy.load(item.value)
     return found
 
 

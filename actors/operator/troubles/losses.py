@@ -6,7 +6,7 @@ from brain.store import Store, prefix_end
 from fleet.apps.backups import tasks
 from fleet.images import names as image_names
 from fleet.images.records import IMAGES, ImageRecord
-from fleet.records import ACCESS, MACHINES, UNITS, VOLUMES, Access, VolumeCopy, key_of, name_in, names_in
+from fleet.records import ACCESS, MACHINES, STORAGE_ID, UNITS, VOLUMES, Access, VolumeCopy, key_of, name_in, names_in
 from fleet.troubles import losses
 from fleet.troubles.report import Problem
 from fleet.troubles.trouble import Kind, Trouble
@@ -35,7 +35,7 @@ class _LostVolumes:
             for unit in copy.units:
                 spec = fleet.stored_units().spec(unit) if fleet.unit(unit) is not None else None
                 if spec is not None and volume in spec.volumes:
-                    if key_of(MACHINES, machine) not in fleet.items(MACHINES):
+                    if machine != STORAGE_ID and key_of(MACHINES, machine) not in fleet.items(MACHINES):
                         self.of_unit.setdefault(unit, (volume, copy.machine))
                         self._apps_with_loss.add(spec.application)
                     elif volume not in spec.movable_volumes:  # such a one may have started empty

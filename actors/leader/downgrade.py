@@ -1,0 +1,38 @@
+"""Keeps a leader of 0.3.0 from running units with replicated volumes: it would give them empty local ones.
+
+That version reads only the records of local volumes.  To it, every replicated volume is on a machine that does not
+exist, and the home of a block volume is being moved there.  So it refuses all their units, whatever their files say.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from brain import commands
+from fleet.records import STORAGE_ID, STORAGE_NAME, VOLUMES, VolumeCopy, key_of
+from fleet.storage.volumes import REPLICATED
+
+from .decisions import Pass
+
+#: The most users of a shared volume that its marker lists.
+USERS_MAX = 5_000
+
+
+def mark_volumes(turn: Pass) -> None:
+    """Mark the volumes that are replicated, and unmark those that no longer are."""
+    view, known = turn.view, turn.view.placements.volumes
+    for volume in {**known.markers, **known.replicated}:
+        kind, listed = known.kind(volume), known.markers.get(volume)
+        for machine, copy in list(known.copies(volume).items()):
+            if copy.is_home != (kind == "block") and not copy.target:
+                view.assume_copy(volume, machine, replace(copy, is_home=kind == "block"))
+        # 0.3.0 would bind the volume of an unlisted user to the machine on which that runs.
+        users = view.volume_users.get(volume, ()) if kind == "shared" else ()
+        key = key_of(VOLUMES, STORAGE_ID, volume)
+        if kind == "local":
+            step = commands.delete(key)
+        elif listed is None or not (listed.issuperset(users) or len(users) > len(listed) == USERS_MAX):
+            step = commands.put(key, VolumeCopy(STORAGE_NAME, tuple(sorted(users)[:USERS_MAX])).dump())
+        else:
+            continue
+        turn.steps.add([view.unchanged(REPLICATED, volume)], [step])
