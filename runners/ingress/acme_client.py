@@ -222,7 +222,11 @@ def _register(client: ClientV2, email: str) -> messages.RegistrationResource:
 
 
 def _authorizations(client: ClientV2, order: messages.Order) -> Iterator[messages.Authorization]:
-    return (messages.Authorization.from_json(_post(client, url).json()) for url in order.authorizations or ())
+    for url in order.authorizations or ():
+        body = _post(client, url).json()
+        if body["status"] not in ("pending", "processing", "valid", "invalid"):  # the library cannot read "expired"
+            raise AcmeError(f"the ACME server's authorization is {body['status']}; a new order follows", True)
+        yield messages.Authorization.from_json(body)
 
 
 def _answer_challenges(client: ClientV2, order: messages.Order) -> None:

@@ -19,7 +19,7 @@ from .protocol import OUTCOMES, Address, Listener, Settings
 
 #: Seconds that a query waits for the host process, and one from an unknown container for its networks.
 HOST_S, CLIENT_S = 2.0, 1.0
-#: Seconds that other servers have to answer; and for a name that a service could have, which they seldom know.
+#: Seconds that other servers have to answer; and for a name of one label, which they seldom know.
 FORWARD_S, FORWARD_LOCAL_S = 4.0, 1.0
 _ANYBODY = Client()
 
@@ -70,9 +70,12 @@ class Answering:
             return self._counted("forwarded", reply) if reply else self._counted("failed", query.error(Rcode.SERVFAIL))
         is_absent = isinstance(meaning, Absent) or self._is_absent(meaning)
         if isinstance(meaning, Unknown) and meaning.may_be_foreign:  # companies and clouds use .internal too
-            reply = await self._forwarder.ask(source, servers, query, FORWARD_LOCAL_S)
+            is_qualified = "." in query.name
+            reply = await self._forwarder.ask(source, servers, query, FORWARD_S if is_qualified else FORWARD_LOCAL_S)
             if reply and code_of(reply) == Rcode.NOERROR:
                 return self._counted("forwarded", reply)
+            if is_qualified and servers and not (reply and code_of(reply) == Rcode.NXDOMAIN):
+                is_absent = False  # clients try again after a failure, but believe a denial
         if is_absent:
             return self._counted("nxdomain", query.error(Rcode.NXDOMAIN))
         return self._counted("failed", query.error(Rcode.SERVFAIL))

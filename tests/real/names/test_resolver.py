@@ -52,11 +52,13 @@ class Upstream:
             query, _, sender = dns.query.receive_udp(self.socket)
             response, name = dns.message.make_response(query), query.question[0].name
             self.asked.append(str(name))
-            if str(name) in ("www.example.test.", "wiki.internal."):
+            if str(name) in ("www.example.test.", "wiki.internal.", "slow.cloud.internal."):
                 response.answer.append(dns.rrset.from_text(name, 60, "IN", "A", "192.0.2.7"))
             else:
-                response.set_rcode(Rcode.NXDOMAIN)
-            self.socket.sendto(response.to_wire(), sender)
+                response.set_rcode(Rcode.SERVFAIL if name[0] == b"failing" else Rcode.NXDOMAIN)
+            if name[0] != b"silent":
+                delay = 1.5 if name[0] == b"slow" else 0.0
+                threading.Timer(delay, self.socket.sendto, (response.to_wire(), sender)).start()
 
 
 class Host:
@@ -161,6 +163,13 @@ def test_other_names_are_forwarded_past_a_dead_server(host: Host, upstream: Upst
     assert host.ask("nothing.internal").rcode() == Rcode.NXDOMAIN
     assert host.ask("www.example.test", tcp=True).rcode() == Rcode.SERVFAIL, "this server has no TCP"
     assert not {"db.", "db.internal."} & set(upstream.asked)
+
+
+@pytest.mark.thorough
+def test_only_the_upstream_server_can_deny_a_name_of_a_cloud(host: Host) -> None:
+    codes = [host.ask(f"{label}.cloud.internal").rcode() for label in ("slow", "failing", "silent", "absent")]
+    assert codes == [Rcode.NOERROR, Rcode.SERVFAIL, Rcode.SERVFAIL, Rcode.NXDOMAIN]
+    assert host.ask("failing").rcode() == Rcode.NXDOMAIN, "systemd-resolved fails for every name of one label"
 
 
 def test_answers_depend_on_the_networks_of_the_client(host: Host, upstream: Upstream) -> None:

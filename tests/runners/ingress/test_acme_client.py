@@ -136,6 +136,39 @@ def test_wrong_settings_are_named(server: Pebble) -> None:
         assert not caught.value.is_refusal
 
 
+@contextmanager
+def scripted(about_orders: Respond, folder: Path) -> Iterator[Account]:
+    """An account at a server that knows only how to register it."""
+
+    def respond(url: str, path: str) -> tuple[int, dict[str, str], str]:
+        if path not in ("/", "/newNonce", "/newAccount"):
+            return about_orders(url, path)
+        directory = json.dumps({name: f"{url}/{name}" for name in ("newNonce", "newAccount", "newOrder")})
+        headers = {"Replay-Nonce": "bm9uY2U", "Location": f"{url}/account"}
+        return (201, headers, "{}") if path == "/newAccount" else (200, headers, directory * (path == "/"))
+
+    root = pki.make("Root")
+    own = pki.make("server", IPAddress(ip_address("127.0.0.1")), issuer=root)
+    (folder / "own.pem").write_bytes(own.pem + own.key_pem)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(folder / "own.pem")
+    with serving(respond, context) as port:
+        yield Account(IngressConfig(acme=f"https://127.0.0.1:{port}/", acme_authority=root.pem.decode()), KEY)
+
+
+@pytest.mark.parametrize(
+    ("order", "status"), [("pending", "expired"), ("invalid", "expired"), ("pending", "revoked"), ("invalid", "novel")]
+)
+def test_an_order_whose_authorization_has_ended_is_given_up(order: str, status: str, tmp_path: Path) -> None:
+    def respond(url: str, path: str) -> tuple[int, dict[str, str], str]:
+        body = {"status": order, "authorizations": [f"{url}/authz"]} if path == "/order" else {"status": status}
+        return 200, {"Replay-Nonce": "bm9uY2U"}, json.dumps(body)
+
+    with scripted(respond, tmp_path) as account, pytest.raises(AcmeError, match=status) as caught:
+        HostIssuer().advance(account, f"{account.config.acme}order", "a.test", KEY)
+    assert caught.value.is_refusal
+
+
 LIMITED = json.dumps({"type": "urn:ietf:params:acme:error:rateLimited", "detail": "too many certificates"})
 
 
@@ -152,21 +185,9 @@ LIMITED = json.dumps({"type": "urn:ietf:params:acme:error:rateLimited", "detail"
 def test_limits_and_outages_are_no_refusals_and_name_their_pause(
     status: int, wait: Callable[[], str], body: str, reason: str, seconds: int, tmp_path: Path
 ) -> None:
-    def respond(url: str, path: str) -> tuple[int, dict[str, str], str]:
-        if path == "/newOrder":
-            return status, {"Retry-After": wait()}, body
-        directory = json.dumps({name: f"{url}/{name}" for name in ("newNonce", "newAccount", "newOrder")})
-        headers = {"Replay-Nonce": "bm9uY2U", "Location": f"{url}/account"}
-        return (201, headers, "{}") if path == "/newAccount" else (200, headers, directory * (path == "/"))
-
-    root = pki.make("Root")
-    own = pki.make("server", IPAddress(ip_address("127.0.0.1")), issuer=root)
-    (tmp_path / "own.pem").write_bytes(own.pem + own.key_pem)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(tmp_path / "own.pem")
-    with serving(respond, context) as port, pytest.raises(AcmeError, match=reason) as caught:
-        config = IngressConfig(acme=f"https://127.0.0.1:{port}/", acme_authority=root.pem.decode())
-        HostIssuer().order(Account(config, KEY), "a.test", "")
+    limited = scripted(lambda *_: (status, {"Retry-After": wait()}, body), tmp_path)
+    with limited as account, pytest.raises(AcmeError, match=reason) as caught:
+        HostIssuer().order(account, "a.test", "")
     assert not caught.value.is_refusal and seconds - 200 < caught.value.retry_after_s <= seconds
 
 
