@@ -17,6 +17,7 @@ from brain.records import Change
 from brain.store import Event, Item, StoreError, prefix_end
 from fleet.records import DONE, MOVES, PLACES, STATES, UNITS
 from kernel.actor import Actor, handles
+from kernel.errors import ArgosyError
 from kernel.task import Resume, Wait
 from kernel.weak import weakly
 
@@ -79,6 +80,7 @@ class Follower(ABC, Generic[Items]):
         self._on_change = on_change
         self.revision = 0
         self.ready = False
+        self.last_error = ""  # the code of the error with which a read has last failed
         self._watch = 0
         self._overflowed = 0  # the previous watch: it keeps a window as it is, until the range is read again
         self._attempt = 0
@@ -121,6 +123,7 @@ class Follower(ABC, Generic[Items]):
                 start = Watch(self.prefix, self._end, revision + 1, subscriber)
                 watch, early = await owner.watch_events(start, self._take)
             except Exception as error:  # the peer is busy, cut off or starting
+                self.last_error = error.code if isinstance(error, ArgosyError) else ""
                 if is_refusal(error, "compacted"):  # writes have outrun the pages
                     page *= 2
                 await owner.sleep(RETRY_S)

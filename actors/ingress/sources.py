@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from brain.store import Item
+from fleet.ingress.front import FRONT, Front
 from fleet.ingress.handovers import Handovers
 from fleet.ingress.proxy import Layout, Wanted
 from fleet.ingress.records import ROUTES, RouteRecord, Tls
@@ -12,6 +13,7 @@ from fleet.ingress.routes import host_of
 from fleet.ingress.table import RouteTable
 from fleet.records import ENDPOINTS, EndpointRecord, name_in
 
+from ..agent.errors import NotAllowed
 from ..store_client import StoreClient
 from .certificate_mirror import CertificateMirror
 
@@ -34,6 +36,7 @@ class Sources:
         self._routes = owner.mirror(ROUTES, self._on_routes, self._on_route)
         self._endpoints = owner.mirror(ENDPOINTS, self._on_endpoints, self._on_endpoint)
         self._place = owner.mirror(place, is_single=True)
+        self._front = owner.mirror(FRONT, lambda _: self._outdate(), lambda *_: self._outdate(), is_single=True)
         self._certificates = CertificateMirror(owner, self._outdate)
 
     def stop(self) -> None:
@@ -41,6 +44,7 @@ class Sources:
         self._owner.drop_mirror(self._routes)
         self._owner.drop_mirror(self._endpoints)
         self._owner.drop_mirror(self._place)
+        self._owner.drop_mirror(self._front)
         self._certificates.stop()
 
     @property
@@ -53,16 +57,23 @@ class Sources:
         """Why a certificate is missing; empty if none is."""
         return min(self._certificates.problems.values(), default="")
 
+    @property
+    def front(self) -> Front | None:
+        """None until it has been read.  A voter of an earlier version refuses that to agents, and has none."""
+        if item := self._front.items.get(FRONT):
+            return Front.load(item.value)
+        return Front() if self._front.ready or self._front.last_error == NotAllowed.code else None
+
     def wanted(self) -> Wanted | None:
         """None until the routes and endpoints have been read: an empty table must never replace a good one."""
         if not (self._routes.ready and self._endpoints.ready):
             return None
-        if self._is_outdated and self._certificates.ready:
+        if self._is_outdated and self._certificates.ready and (front := self.front) is not None:
             routes = self.table.routes.items()
             bundles = self._certificates.by_host((host_of(name), record.tls) for name, record in routes)
             pems = {host: bundle.pem for host, bundle in bundles.items()}
             layout = Layout(
-                {name: record.tls is not Tls.NONE for name, record in routes}, self._certificates.thumbprint
+                {name: record.tls is not Tls.NONE for name, record in routes}, self._certificates.thumbprint, front
             )
             self._pems = self._pems if pems == self._pems else pems
             self._layout = self._layout if layout == self._layout else layout

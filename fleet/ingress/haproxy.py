@@ -13,8 +13,9 @@ from functools import lru_cache
 
 from kernel.host_port import join_host_port
 
-from . import waiting_room
+from . import listeners, request_log, waiting_room
 from .address import Address
+from .front import Front
 from .proxy import Layout, Server, short_digest
 from .routes import CHALLENGES, ROUTES_MAX, host_of
 
@@ -53,8 +54,6 @@ _COUNT_STREAMS = f"""\
 _CHECKS = "check inter 2s fastinter 500ms downinter 500ms rise 1 fall 2 observe layer4 error-limit 3"
 #: The defaults of a configuration file; without them, HAProxy 2.6 reuses no connection to a server added at runtime.
 _POOL = "pool-max-conn -1 pool-purge-delay 5s"
-#: Headers that a client could forge.  CGI and WSGI read an underscore as a hyphen.
-_CLIENT_HEADERS = "'^(x[-_]forwarded[-_]|x[-_]real[-_]ip$|forwarded$)'"
 #: The host name and path of a request, with a final slash so that only whole segments match.
 _LOCATION = "req.hdr(host),field(1,:/),rtrim(.),lower,concat(,txn.path,/)"
 
@@ -116,13 +115,18 @@ def add_certificate(name: str, host: str, pem: bytes) -> list[str]:
         f"new ssl cert {name}",
         f"set ssl cert {name} <<\n{payload}\n",
         f"commit ssl cert {name}",
-        f"add ssl crt-list {CERTIFICATE_LIST} <<\n{name} {host}\n",
+        f"add ssl crt-list {CERTIFICATE_LIST} <<\n{_listed(name, host)}",
     ]
+
+
+def _listed(name: str, host: str) -> str:
+    """Some clients send the final dot of an absolute name."""
+    return f"{name} {host} {host}.\n"
 
 
 def certificate_list(hosts: Mapping[str, str]) -> str:
     """The list of certificates, given the host name of each file; the first serves all other names."""
-    return "".join([f"{DEFAULT_CERTIFICATE} !*\n", *(f"{name} {host}\n" for name, host in sorted(hosts.items()))])
+    return "".join([f"{DEFAULT_CERTIFICATE} !*\n", *(_listed(name, host) for name, host in sorted(hosts.items()))])
 
 
 def maps(layout: Layout) -> dict[str, str]:
@@ -131,7 +135,10 @@ def maps(layout: Layout) -> dict[str, str]:
     plain = {f"{route}/": "redirect" if has_tls else backend_name(route) for route, has_tls in layout.routes.items()}
     if layout.thumbprint:
         hosts = {host_of(route) for route, has_tls in layout.routes.items() if has_tls}
-        plain |= {f"{host}{CHALLENGES}/": "challenges" for host in hosts}
+        challenges = {f"{host}{CHALLENGES}/": "challenges" for host in hosts}
+        plain |= challenges
+        if listeners.has_proxies(layout.front):  # which may redirect the ACME server to HTTPS
+            secure |= challenges
     return {
         name: "".join(f"{location} {backend}\n" for location, backend in sorted(entries.items(), reverse=True))
         for name, entries in ((HTTP_MAP, plain), (HTTPS_MAP, secure), (_FLAGS, {}))
@@ -141,7 +148,7 @@ def maps(layout: Layout) -> dict[str, str]:
 def identity(machine: Machine, layout: Layout) -> str:
     """A digest of all that only a reload can change; a worker shows it as its description."""
     fixed = _fixed_part(machine, layout, "") + waiting_room.script()
-    return short_digest(repr((fixed, sorted(layout.routes.items()))).encode())
+    return short_digest(repr((fixed, listeners.files(layout.front, False), sorted(layout.routes.items()))).encode())
 
 
 def configuration(
@@ -164,20 +171,29 @@ def _binds(machine: Machine, address: Address, options: str = "") -> str:
     return "\n".join(f"  bind {place} {options}".rstrip() for place in places)
 
 
-def _frontend(scheme: str, binds: str, map_file: str) -> str:
+def _to_route(map_file: str, condition: str = "") -> str:
+    return f"  use_backend %[{_LOCATION},map_beg({map_file},{UNROUTED})]{condition and f' if {condition}'}"
+
+
+def _by_scheme() -> str:
+    return f"{_to_route(HTTPS_MAP, listeners.IS_SECURE)}\n{_to_route(HTTP_MAP)}"
+
+
+def _frontend(scheme: str, binds: str, map_file: str, front: Front) -> str:
     return f"""\
 frontend {scheme}
 {binds}
   option forwardfor
+{listeners.visitor_rules(front, scheme)}
+{request_log.rules()}
 {_COUNT_STREAMS}
-  # req.hdr() would take the last value of a list, and the unit perhaps another.
-  http-request deny deny_status 400 if {{ req.fhdr(host) -m sub , }}
-  http-request del-header {_CLIENT_HEADERS} -m reg
-  http-request add-header x-forwarded-proto {scheme}
-  http-request add-header x-forwarded-host %[req.hdr(host)]
   http-request set-var(txn.path) path
+  # req.hdr() would take the last value of a list, and the unit perhaps another.
+  use_backend several-hosts if {{ req.fhdr(host) -m sub , }}
+{listeners.TO_ALIVE}
   use_backend successor if {{ stopping }} {{ str(replaced) -m str -f {_FLAGS} }}
-  use_backend %[{_LOCATION},map_beg({map_file},{UNROUTED})]
+{listeners.TO_READY}
+{_by_scheme() if listeners.has_proxies(front) else _to_route(map_file)}
   default_backend {UNROUTED}
 """
 
@@ -200,6 +216,7 @@ global
   mworker-max-reloads {OLD_WORKERS_MAX}
   ssl-default-bind-options ssl-min-ver TLSv1.2
   ssl-default-bind-ciphers ECDHE+AESGCM:ECDHE+CHACHA20
+{listeners.TUNING}
 .if feature(LUA)
 .if version_atleast(3.2)
   tune.lua.bool-sample-conversion normal
@@ -207,8 +224,11 @@ global
   lua-load {waiting_room.SCRIPT}
 .endif
 
+{request_log.SECTIONS}
 defaults
   mode http
+  # Otherwise the kernel holds each part of a streamed response for 200 ms.
+  option http-no-delay
   balance roundrobin
   option idle-close-on-response
   # Only a request whose connection was not established is tried on another instance.
@@ -228,19 +248,21 @@ defaults
   http-error status 503 {_NO_INSTANCE}
   http-error status 504 content-type text/plain string "504 Gateway Timeout: the instance did not respond in time\\n"
 
-{_frontend("http", _binds(machine, machine.http), HTTP_MAP)}
-{_frontend("https", tls, HTTPS_MAP)}
+{_frontend("http", _binds(machine, machine.http), HTTP_MAP, layout.front)}
+{_frontend("https", tls, HTTPS_MAP, layout.front)}
 # The servers of a replaced worker cannot be changed, so it passes its last requests to the current worker.
 backend successor
   server current {_in_jail(machine, _SUCCESSOR_SOCKET)}
 
 frontend predecessors
   bind unix@{JAIL}/{_SUCCESSOR_SOCKET} mode 600{owner}
+{request_log.rules("%[var(txn.log_client)]")}
+  http-request set-var(txn.log_client) req.hdr_ip(x-forwarded-for)
 {_COUNT_STREAMS}
   http-request set-var(txn.path) path
   use_backend successor if {{ stopping }} {{ str(replaced) -m str -f {_FLAGS} }}
-  use_backend %[{_LOCATION},map_beg({HTTPS_MAP},{UNROUTED})] if {{ req.hdr(x-forwarded-proto) -m str https }}
-  use_backend %[{_LOCATION},map_beg({HTTP_MAP},{UNROUTED})]
+{listeners.TO_READY}
+{_by_scheme()}
   default_backend {UNROUTED}
 
 frontend waiting-room
@@ -262,7 +284,12 @@ backend {STREAMS}
 backend {UNROUTED}
   http-request return status 404 content-type text/plain string "404 Not Found: no route for this host name and path\\n"
 
+{listeners.READY_BACKEND}
+backend several-hosts
+  http-request deny deny_status 400
+
 backend redirect
+  http-request redirect code 308 location https://%[req.hdr(host),field(1,:/)]%[pathq] if {listeners.IS_PROXIED}
   http-request redirect code 308 location https://%[req.hdr(host),field(1,:/)]{redirect_port}%[pathq]
 
 backend challenges

@@ -9,6 +9,9 @@ from typing import NamedTuple, Protocol
 
 from kernel.errors import ArgosyError
 
+from .front import Front
+from .request_log import Search
+
 #: Gets the result or an error, once, from any thread.  It fits ``Actor.outcome``.
 Done = Callable[[object, BaseException | None], None]
 #: Seconds that a request waits for an instance: enough for the longest withdrawal, a container's stop, and a start.
@@ -42,6 +45,7 @@ class Layout:
     routes: Mapping[str, bool]
     #: of the ACME account; empty without one
     thumbprint: str = ""
+    front: Front = field(default_factory=Front)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +60,8 @@ class Wanted:
     held: frozenset[str] = frozenset()
     #: instances whose WebSockets and event streams are closed, because a graceful shutdown would wait for them
     stopping: frozenset[str] = frozenset()
+    #: the health path fails, because the proxy is about to stop
+    is_leaving: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +92,7 @@ class Statistics:
     routes: Mapping[str, RouteCounts]
     unrouted: int  # requests that matched no route
     connections: int  # of clients, that are open
+    health_checks: int = 0  # requests for the health path
 
 
 class Proxy(Protocol):
@@ -109,6 +116,9 @@ class Proxy(Protocol):
 
     def statistics(self, routes: tuple[str, ...], done: Done) -> None:
         """Read the :class:`Statistics` of these routes."""
+
+    def requests(self, search: Search, routes: tuple[str, ...], done: Done) -> None:
+        """Search the log; the result is a list of :class:`~fleet.ingress.request_log.Request`."""
 
     def remove(self) -> None:
         """Delete the files, and with them the keys."""

@@ -5,6 +5,9 @@ from __future__ import annotations
 import os
 import re
 import socket
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -32,32 +35,51 @@ class Processes(NamedTuple):
     has_failed: bool  # the last reload
 
 
+@contextmanager
+def _as_proxy_errors() -> Iterator[None]:
+    try:
+        yield
+    except (FileNotFoundError, ConnectionRefusedError):
+        raise NotRunning("HAProxy is not running") from None
+    except OSError as error:
+        raise ProxyError(f"HAProxy does not answer: {error.strerror or error}") from None
+
+
+def _answer(connection: socket.socket, command: str, is_master: bool = False) -> str:
+    answer = bytearray()
+    with _as_proxy_errors():
+        connection.sendall(f"{command}\n".encode())
+        if is_master:  # unlike a worker, it waits for further commands
+            connection.shutdown(socket.SHUT_WR)
+        while data := connection.recv(1 << 20):
+            answer += data
+    return answer.decode("utf-8", "replace")
+
+
 class Control:
     """The sockets in one directory.  Every method raises :class:`ProxyError`."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
 
-    def _exchange(self, name: str, command: str) -> str:
-        answer = bytearray()
-        try:
+    def _connect(self, name: str, stack: ExitStack) -> socket.socket:
+        with _as_proxy_errors():
             folder = os.open(self._directory, os.O_PATH | os.O_CLOEXEC)
-            try:
-                with socket.socket(socket.AF_UNIX) as connection:
-                    connection.settimeout(ANSWER_S)
-                    connection.connect(f"/proc/self/fd/{folder}/{name}")  # the path of a socket has at most 107 bytes
-                    connection.sendall(f"{command}\n".encode())
-                    if name == MASTER_SOCKET:  # unlike a worker, it waits for further commands
-                        connection.shutdown(socket.SHUT_WR)
-                    while data := connection.recv(1 << 20):
-                        answer += data
-            finally:
-                os.close(folder)
-        except (FileNotFoundError, ConnectionRefusedError):
-            raise NotRunning("HAProxy is not running") from None
-        except OSError as error:
-            raise ProxyError(f"HAProxy does not answer: {error.strerror or error}") from None
-        return answer.decode("utf-8", "replace")
+            stack.callback(os.close, folder)
+            connection = stack.enter_context(socket.socket(socket.AF_UNIX))
+            connection.settimeout(ANSWER_S)
+            connection.connect(f"/proc/self/fd/{folder}/{name}")  # the path of a socket has at most 107 bytes
+        return connection
+
+    def _exchange(self, name: str, command: str) -> str:
+        with ExitStack() as stack:
+            return _answer(self._connect(name, stack), command, name == MASTER_SOCKET)
+
+    @contextmanager
+    def connected(self, count: int) -> Iterator[list[Callable[[str], str]]]:
+        """Functions that each send one command to the worker that is now the current one."""
+        with ExitStack() as stack:
+            yield [partial(_answer, self._connect(WORKER_SOCKET, stack)) for _ in range(count)]
 
     def ask(self, command: str, old_worker: int = 0) -> str:
         """The answer of the current worker, or of an old one; that of an old one which has ended is an error text."""

@@ -10,13 +10,13 @@ import logging
 import math
 import time
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
-from fleet.ingress import haproxy, waiting_room
+from fleet.ingress import haproxy, listeners, waiting_room
 from fleet.ingress.proxy import Applied, Layout, ProxyError, Wanted
 from fleet.ingress.records import UNIT
 
-from . import requirements
+from . import logged_requests, requirements
 from .addresses import Addresses
 from .control import Control, NotRunning, Processes
 from .files import Files
@@ -54,6 +54,7 @@ class Driver:
         self._save_at = self._save_by = math.inf  # if nothing else changes, and at the latest
         self._needs_reload = False
         self._reload_at = 0.0
+        self._is_leaving = False
 
     def prepare(self, wanted: Wanted | None) -> None:
         """See :meth:`fleet.ingress.proxy.Proxy.prepare`."""
@@ -66,13 +67,15 @@ class Driver:
             self._save(wanted.layout, self._addresses.backends(wanted.servers))
         elif not self._files.exist():
             raise ProxyError("this machine has not read the routes and certificates yet, which takes a quorum")
+        self._files.write(listeners.NOTICE_FILE, b"")
 
     def apply(self, wanted: Wanted) -> Applied:
         """See :meth:`fleet.ingress.proxy.Proxy.apply`."""
         if not self._files.exist():
             return Applied(is_running=False)
         try:
-            return self._apply(wanted)
+            with ExitStack() as until_applied:
+                return self._apply(wanted, until_applied)
         except NotRunning:
             self._worker = None
             return Applied(is_running=False)
@@ -80,10 +83,12 @@ class Driver:
             self._worker = None
             raise
 
-    def _apply(self, wanted: Wanted) -> Applied:
+    def _apply(self, wanted: Wanted, until_applied: ExitStack) -> Applied:
         servers = self._addresses.backends(wanted.servers)
         processes = self._control.processes()
         worker = self._current(processes)
+        self._is_leaving = wanted.is_leaving
+        worker.set_leaving(wanted.is_leaving)
         is_due = time.monotonic() >= self._reload_at
         self._held = frozenset(map(haproxy.backend_name, wanted.held))
         try:
@@ -100,6 +105,7 @@ class Driver:
             is_stale = self._needs_reload or worker.identity != self._identity(wanted.layout)
             if is_stale and is_due:
                 self._save(wanted.layout, servers)
+                until_applied.enter_context(logged_requests.kept_across_reload(self._control, self._files))
                 processes, is_stale = self._reload(processes), False
                 worker = self._current(processes)
                 worker.set_servers(servers)
@@ -178,6 +184,6 @@ class Driver:
         listed = {name: found.values() for name, found in servers.items()}
         text = haproxy.configuration(self._machine, layout, listed, self._held)
         files = {**haproxy.maps(layout), waiting_room.SCRIPT: waiting_room.script(), haproxy.CONFIG: text}
-        for name, content in files.items():
+        for name, content in (listeners.files(layout.front, self._is_leaving) | files).items():
             self._files.write(name, content.encode())
         self._servers, self._save_at, self._save_by = servers, math.inf, math.inf

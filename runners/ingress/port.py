@@ -8,12 +8,12 @@ from functools import cached_property
 from itertools import zip_longest
 from pathlib import Path
 
-from fleet.ingress import haproxy
+from fleet.ingress import haproxy, listeners, request_log
 from fleet.ingress.address import Address
 from fleet.ingress.proxy import Done, Proxy, ProxyError, RouteCounts, Statistics, Wanted
 
 from ..units.credentials import Credentials
-from . import requirements
+from . import logged_requests, requirements
 from .control import BACKENDS, FRONTENDS, SERVERS, Control, NotRunning
 from .driver import Driver
 from .files import Files
@@ -50,6 +50,9 @@ class HaproxyPort(Proxy):
     def statistics(self, routes: tuple[str, ...], done: Done) -> None:
         self._readings.submit(_run, lambda: self._statistics(routes), done)
 
+    def requests(self, search: request_log.Search, routes: tuple[str, ...], done: Done) -> None:
+        self._readings.submit(_run, lambda: self._requests(search, routes), done)
+
     def remove(self) -> None:
         self._changes.submit(self._remove)
 
@@ -62,12 +65,19 @@ class HaproxyPort(Proxy):
         self._files.remove()
         vars(self).pop("_driver", None)  # it has the keys, too
 
-    def _statistics(self, routes: tuple[str, ...]) -> Statistics:
+    def _control(self) -> Control:
         if not self._files.exist():
             raise NotRunning("HAProxy is not running")
+        return Control(self._files.directory)
+
+    def _requests(self, search: request_log.Search, routes: tuple[str, ...]) -> list[request_log.Request]:
+        logs = logged_requests.read(self._control(), self._files)
+        return request_log.find(logs, search, {haproxy.backend_name(route): route for route in routes})
+
+    def _statistics(self, routes: tuple[str, ...]) -> Statistics:
         kinds, columns = FRONTENDS + BACKENDS + SERVERS, ("svname", *_COLUMNS)
         rows, held = dict[str, list[int]](), dict[str, list[int]]()
-        for server, name, *figures in Control(self._files.directory).table(kinds, columns, server_id=haproxy.HOLD_ID):
+        for server, name, *figures in self._control().table(kinds, columns, server_id=haproxy.HOLD_ID):
             if server in ("FRONTEND", "BACKEND", haproxy.HOLD):
                 (held if server == haproxy.HOLD else rows)[name] = [int(figure or 0) for figure in figures]
         if haproxy.UNROUTED not in rows:
@@ -77,6 +87,7 @@ class HaproxyPort(Proxy):
             {route: _route_counts(rows[name], held.get(name, [])) for route, name in names.items()},
             unrouted=rows[haproxy.UNROUTED][1],
             connections=sum(rows[name][0] for name in haproxy.FRONTENDS),
+            health_checks=rows[listeners.READY][1] if listeners.READY in rows else 0,
         )
 
 

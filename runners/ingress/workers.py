@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Collection, Mapping
 
-from fleet.ingress import haproxy
+from fleet.ingress import haproxy, listeners
 from fleet.ingress.proxy import ProxyError, Server
 
 from . import open_requests
@@ -55,6 +55,13 @@ class CurrentWorker:
         self._applied: dict[str, Mapping[str, Server]] = {}
         listed = control.ask(f"show ssl crt-list {haproxy.CERTIFICATE_LIST}").split()
         self._certificates = {word for word in listed if word.startswith("certificate-")}
+        self._is_leaving: bool | None = None
+
+    def set_leaving(self, is_leaving: bool) -> None:
+        """Let the health path fail or pass; the configuration of an earlier version has none."""
+        if is_leaving != self._is_leaving:
+            self._control.run(listeners.set_leaving(is_leaving), "Unknown ACL")
+            self._is_leaving = is_leaving
 
     def set_held(self, backends: Collection[str]) -> None:
         """Let the requests of exactly these backends wait while they find no server."""

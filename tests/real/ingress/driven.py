@@ -6,12 +6,15 @@ import subprocess
 import threading
 from concurrent.futures import Future
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from fleet.ingress.address import Address
+from fleet.ingress.front import Front
 from fleet.ingress.proxy import Applied, Layout, ProxyError, Server, Statistics, Wanted
 from fleet.ingress.records import UNIT
+from fleet.ingress.request_log import Request, Search
 from fleet.ingress.unit import DIRECTORY_VARIABLE, unit_file
 from fleet.unitfile import parser
 from fleet.unitfile.execution import SEARCH_PATH
@@ -34,6 +37,7 @@ class Ingress:
         self.servers: dict[str, frozenset[Server]] = {}
         self.certificates: dict[str, bytes] = {}
         self.thumbprint = ""
+        self.front, self.is_leaving = Front(), False
         self.held: set[str] = set()
         self.stopping: set[str] = set()
         self._folder, self._stack = folder, stack
@@ -82,9 +86,16 @@ class Ingress:
         counted: Statistics = self._call(self.port.statistics, tuple(self.routes))
         return counted
 
+    def requests(self, **filters: Any) -> list[Request]:
+        """From the log."""
+        found: list[Request] = self._call(partial(self.port.requests, Search(**filters)), tuple(self.routes))
+        return found
+
     def _wanted(self) -> Wanted:
-        layout, held = Layout(dict(self.routes), self.thumbprint), frozenset(self.held)
-        return Wanted(layout, dict(self.servers), dict(self.certificates), held, frozenset(self.stopping))
+        layout, held = Layout(dict(self.routes), self.thumbprint, self.front), frozenset(self.held)
+        return Wanted(
+            layout, dict(self.servers), dict(self.certificates), held, frozenset(self.stopping), self.is_leaving
+        )
 
     @staticmethod
     def _call(method: Any, argument: object) -> Any:
