@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network, ip_address
 from typing import NamedTuple
 
+from . import docker_names
 from .names_table import Client, Instance, Service, Table
 from .resolv_conf import DOMAIN
 from .services import is_name
@@ -76,17 +78,35 @@ def look_up(table: Table, client: Client, name: str) -> Meaning:
     is_local = is_qualified or "." not in name
     if not is_name(base):
         return Foreign()
-    if is_local and any(network not in table.networks for network in client.networks):
+    may_be_dockers = base.startswith(docker_names.TASKS) or "_" in base.rpartition(".")[2]
+    if (is_local or may_be_dockers) and any(network not in table.networks for network in client.networks):
         return Unknown()
     networks = [table.networks[network] for network in client.networks if network in table.networks]
     if names := [service for network in networks for service in network.services.get(base, ())]:
-        missing = [service for service in names if service not in table.services]
-        return Unknown(missing[0]) if missing else _records({one: table.services[one] for one in names}, prefix)
+        return _of_services(table, names, prefix)
     if addresses := [address for network in networks for address in network.addresses.get(base, ())]:
         return Absent() if prefix else Found(tuple(dict.fromkeys(addresses)))
+    if prefix is None and base not in table.services and (meaning := _as_in_docker(table, client, base)):
+        return meaning
     if not is_local:
         return Foreign()
     return _records({base: table.services[base]}, prefix) if base in table.services else Unknown(base, True)
+
+
+def _of_services(table: Table, names: Sequence[str], prefix: re.Match[str] | None) -> Meaning:
+    missing = [service for service in names if service not in table.services]
+    return Unknown(missing[0]) if missing else _records({one: table.services[one] for one in names}, prefix)
+
+
+def _as_in_docker(table: Table, client: Client, name: str) -> Meaning | None:
+    networks = {network: table.networks[network] for network in client.networks if network in table.networks}
+    for host in dict.fromkeys((name, name.removeprefix(docker_names.TASKS))):
+        services, addresses = docker_names.meant_by(host, networks)
+        if services:
+            return _of_services(table, services, None if host == name else _PREFIX.match(f"{INSTANCES}."))
+        if addresses:
+            return Found(addresses)
+    return None
 
 
 def _is_private(table: Table, reversed_address: str) -> bool:
