@@ -161,6 +161,9 @@ class Volumes(Protocol):
     def search(self, cluster: str, question: Question) -> Findings:
         """Look for existing data, and for its users other than the units of a cluster."""
 
+    def compare(self, volume: str, mount: str, tree: bytes, seconds: float) -> bytes:
+        """What a packed folder would change in a volume, in JSON.  ``mount``: where a replicated one is mounted."""
+
     def duplicate(self, volume: str, operation: str, source: str, stamp: str) -> None:
         """As :meth:`fetch`, from another volume of this machine, which must be unused and keep its stamp."""
 

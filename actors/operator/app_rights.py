@@ -63,7 +63,9 @@ async def _volumes_of_root(call: Call, application: str) -> dict[str, str]:
 
 
 def _check_volumes(unit: str, text: str, stored: str, trusted: Mapping[str, str]) -> None:
-    for pattern in sorted(confinement.written_volumes(unit, text) - confinement.written_volumes(unit, stored)):
+    edited = {volume for volume, _ in confinement.synced_volumes(unit, text) - confinement.synced_volumes(unit, stored)}
+    written = confinement.written_volumes(unit, text) | edited
+    for pattern in sorted(written - confinement.written_volumes(unit, stored)):
         for volume in (volume for volume in trusted if fnmatchcase(volume, pattern)):
             raise Forbidden(
                 f"{unit}: only administrators let it change the volume {volume}: {trusted[volume]} uses it, and has "

@@ -20,6 +20,7 @@ from ..files.shipping import Shipment
 from ..images.project import fix_images
 from ..images.volumes import keep_volumes
 from ..session import FAILED, USAGE, ClientSession, die, warn
+from . import edits
 from .compose import compose_file, read_compose
 from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
 from .folder import Units, read_folder, units_of
@@ -104,6 +105,8 @@ def prepare(
         sources=sources,
     )
     files, kept = (files, []) if older_machines(session) else keep_volumes(session, files, project.name, sources)
+    synced = edits.by_volume(files, shipment.synced)
+    kept += edits.notes(session, project.name, synced)
     values = {scoped(project.name, name): value for name, value in project.secrets.items()}
     imports, checkout = imports_of(project, files), checkout_of(project)
     search = search_of(project, imports, adopt)
@@ -121,7 +124,7 @@ def prepare(
     if adopt.project and not dry_run and not data.copies:
         warn("--adopt-project copies nothing: it fills only volumes that do not exist yet")
     copy_volumes(session, planned.files, data.copies)
-    imported = import_folders(session, planned.files, imports, dry_run, data.homes)
+    imported = import_folders(session, planned.files, imports, dry_run, data.homes, synced)
     return planned if dry_run else release(is_plan=False), _lines(kept) + [f"note: {note}" for note in imported]
 
 

@@ -18,6 +18,7 @@ from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs import volume as volume_verbs
 from fleet.apps.project import Project, scoped
 from fleet.container import companions
+from fleet.files.sync import FIRST_MARKS
 from fleet.sizes import format_size
 from fleet.unitfile import syntax
 from fleet.unitfile.syntax import UnitFileError
@@ -28,6 +29,7 @@ from transport.errors import RemoteError
 
 from ..output import volume_progress
 from ..session import FAILED, TIMED_OUT, USAGE, ClientSession, die, warn
+from .synced import SyncedFolder
 from .writers import open_for_writing
 
 if TYPE_CHECKING:
@@ -56,24 +58,29 @@ def import_folders(
     imports: Mapping[str, Path],
     dry_run: bool,
     homes: Mapping[str, str] | None = None,
+    synced: Mapping[str, SyncedFolder] | None = None,
 ) -> list[str]:
     """Fill each volume that no machine has with its folder; returns notes for the plan, and exits on an error.
 
     ``imports``: by the volumes' names in the cluster.  ``files``: the units that will use them.
-    ``homes``: the machines of those that belong beside existing data.
+    ``homes``: the machines of those that belong beside existing data.  ``synced``: those that get later edits.
     """
     known = {row["volume"]: row for row in session.call(volume_verbs.LIST())} if imports else {}
-    notes, sizes = [], {}
+    notes, sizes, synced = [], {}, synced or {}
     for volume, folder in imports.items():
+        if volume in known and volume in synced:
+            continue
         if volume in known:
             place = known[volume]["machine"] or "the replicated storage"
             notes.append(f"{folder} is not imported: the volume {volume} exists on {place}")
         elif (size := _measure(folder, volume)) is not None:
-            notes.append(f"{folder} ({format_size(size)}) is imported into the new volume {volume}, once")
+            once = ", once" * (volume not in synced)
+            notes.append(f"{folder} ({format_size(size)}) is imported into the new volume {volume}{once}")
             sizes[volume] = size
     if sizes and not dry_run:
         for volume, size in sizes.items():
-            _import(session, files, volume, imports[volume], size, (homes or {}).get(volume, ""))
+            marks = synced[volume].first_marks() if volume in synced and synced[volume].tree.children else b""
+            _import(session, files, volume, imports[volume], size, (homes or {}).get(volume, ""), marks)
     return notes
 
 
@@ -103,12 +110,14 @@ def _measure(folder: Path, volume: str) -> int | None:
     return None if is_empty else size
 
 
-def _import(session: ClientSession, files: list[UnitFile], volume: str, folder: Path, size: int, machine: str) -> None:
+def _import(
+    session: ClientSession, files: list[UnitFile], volume: str, folder: Path, size: int, machine: str, marks: bytes
+) -> None:
     failure = f"{folder} was not imported into the volume {volume}"
     try:
         command = volume_verbs.IMPORT(files, volume, size, machine, stamp=stamp_of(str(folder)))
         row = volume_progress.read(session.try_call(command))
-        row = volume_progress.follow(session, _fill(session, row, folder, size))
+        row = volume_progress.follow(session, _fill(session, row, folder, size, marks))
     except RemoteError as error:
         cause = "its machine has restarted; repeat the command" if error.code == "not_now" else error
         die(f"{failure}: {cause}", outcome_of(error).exit)
@@ -118,14 +127,14 @@ def _import(session: ClientSession, files: list[UnitFile], volume: str, folder: 
         die(f"{failure}: {row.summary}", FAILED)
 
 
-def _fill(session: ClientSession, row: OperationRow, folder: Path, size: int) -> OperationRow:
+def _fill(session: ClientSession, row: OperationRow, folder: Path, size: int, marks: bytes) -> OperationRow:
     """Send the data once the machine is checked; whatever interrupts that cancels the import."""
     try:
         row = _wait(session, row, lambda now: now.phase != "checking")
         if row.phase != "failed":
             warn(f"importing {folder} ({format_size(size)}) into the volume {row.volume} on {row.machine}")
             with _nearest(session, row.machine) as nearest:
-                _send(nearest, row.id, folder)
+                _send(nearest, row.id, folder, marks)
     except BaseException as error:
         with suppress(RemoteError, ClientTimeout, UnreachableError):  # the leader then ends it by itself
             session.try_call(volume_verbs.CANCEL(row.volume), volume_progress.ANSWER_S)
@@ -156,12 +165,15 @@ def _wait(session: ClientSession, row: OperationRow, is_reached: Callable[[Opera
     return row
 
 
-def _send(session: ClientSession, operation: str, folder: Path) -> None:
+def _send(session: ClientSession, operation: str, folder: Path, marks: bytes = b"") -> None:
     """Send a folder as a tar stream, and end the stream only if tar has read all of it, unchanged."""
     command = ["tar", "--create", "--numeric-owner", "--file=-", "."]
     ticket, offset, seconds = "", 0, max(session.timeout, 2 * VOLUME.timeout_s)
     before = stamp_of(str(folder), None)  # tar notices only changes of the file that it is reading
-    with tempfile.TemporaryFile() as errors:
+    with tempfile.TemporaryFile() as errors, tempfile.TemporaryDirectory() as beside:
+        if marks:
+            Path(beside, FIRST_MARKS).write_bytes(marks)
+            command += ["-C", beside, f"./{FIRST_MARKS}"]
         try:
             tar = subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, stderr=errors)
         except OSError as error:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from actors.operator.arguments import UnitFile
 from actors.operator.verbs import file as file_verbs
-from fleet.files import archive
+from fleet.files import archive, sync
 from fleet.files.records import OWNER_BYTES_MAX, UNIT_BYTES_MAX
 from fleet.sizes import format_size
 from fleet.unitfile import names, pins
@@ -18,6 +18,7 @@ from fleet.unitfile.syntax import Problem, UnitFileError
 from ..session import USAGE, ClientSession, die, warn
 from .parts import with_lines
 from .sources import leaving_links, packed, read_source
+from .synced import SyncedFolder
 
 #: The most bytes of archives that one command sends.
 COMMAND_BYTES_MAX = OWNER_BYTES_MAX
@@ -42,8 +43,9 @@ class Shipment:
 
     def __init__(self, application: str = "") -> None:
         self.notes: list[str] = []
+        self.synced: dict[Path, SyncedFolder] = {}
         self._application = application
-        self._digests: dict[Path, str] = {}
+        self._digests: dict[tuple[Path, bool], str] = {}
         self._archives: dict[str, bytes] = {}  # by digest
         self._wanted: dict[tuple[str, str], None] = {}  # owners and digests
 
@@ -63,12 +65,13 @@ class Shipment:
 
     def _lines(self, file: UnitFile, text: str) -> list[str]:
         sources, lines, size = pins.sources(text), [], 0
+        synced = pins.synced_sources(text)
         for source, known in sources.items() if len(sources) <= FILES_MAX else ():
             path = Path(file.path).parent / source
             if known and not os.path.lexists(path):
                 continue  # the text is that of 'unit cat'
             try:
-                digest = self._read(path)
+                digest = self._read(path, source in synced)
                 size += len(self._archives[digest])
                 if size > UNIT_BYTES_MAX:
                     raise ValueError(f"unit_bytes_max: the files of a unit have at most {format_size(UNIT_BYTES_MAX)}")
@@ -80,18 +83,24 @@ class Shipment:
                 lines.append(f"{FILE_VERSION_KEY}={source} {owner}/{digest}")
         return lines
 
-    def _read(self, path: Path) -> str:
-        if path not in self._digests:
-            entries = read_source(path)
+    def _read(self, path: Path, is_synced: bool) -> str:
+        if (path, is_synced) not in self._digests:
+            entries = self._read_synced(path) if is_synced else read_source(path)
             data = packed(entries)
-            self._digests[path] = archive.digest_of(len(data), _hashes(data))
-            self._archives[self._digests[path]] = data
+            digest = self._digests[path, is_synced] = archive.digest_of(len(data), _hashes(data))
+            self._archives[digest] = data
             if sum(map(len, self._archives.values())) > COMMAND_BYTES_MAX:
                 raise ValueError(f"shipped_bytes_max: one command ships at most {format_size(COMMAND_BYTES_MAX)}")
             if links := leaving_links(entries):
                 shown = ", ".join(sorted(links)[:5])
                 self.notes.append(f"{path}: these links lead out of it, to what is not shipped: {shown}")
-        return self._digests[path]
+        return self._digests[path, is_synced]
+
+    def _read_synced(self, path: Path) -> list[archive.Entry]:
+        folder = self.synced[path] = SyncedFolder(path)
+        if not self._application:  # the plan of an application has them
+            self.notes += [f"{path}: {warning}" for warning in folder.warnings()]
+        return [archive.Entry(b"", archive.Kind.FILE, sync.pack(folder.tree))]
 
     def send(self, session: ClientSession) -> None:
         """Store the pieces that the cluster lacks; exits on an error."""

@@ -118,6 +118,13 @@ def _remote_url(repository: Path) -> str:
     return _git(repository, "remote", "get-url", "--", remotes[0] if len(remotes) == 1 else "origin")
 
 
+def tracked_files(folder: Path) -> set[bytes] | None:
+    """The paths below a folder that git tracks; None outside a repository."""
+    if not any((one / ".git").exists() for one in (folder.resolve(), *folder.resolve().parents)):
+        return None
+    return set(os.fsencode(_git(folder, "ls-files", "-z", "--recurse-submodules")).split(b"\0"))
+
+
 def _git(folder: Path, *arguments: str) -> str:
     """What git prints; empty if it fails or is not installed."""
     # hooks run with variables that point git at their own repository, whatever the folder

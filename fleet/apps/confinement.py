@@ -12,6 +12,7 @@ from contextlib import suppress
 
 from ..container.powers import Writer, written_by
 from ..container.section import ContainerSpec
+from ..files.layout import synced_versions
 from ..images.names import may_be_id
 from ..scheduling.dependencies import RELATIONS, SERVICE_RELATIONS
 from ..unitfile import instances, names, parser, syntax
@@ -111,6 +112,15 @@ def written_volumes(unit: str, text: str) -> set[str]:
     return {re.sub("|".join(_SAMPLES), "*", volume) for volume in found}
 
 
+def synced_volumes(unit: str, text: str) -> set[tuple[str, str]]:
+    """Likewise, the volumes that get the edits of a folder, each with the version of that."""
+    found: set[tuple[str, str]] = set()
+    for name in _variants(unit, text) if unit.endswith(".service") else ():
+        with suppress(ValueError):
+            found.update(synced_versions(parser.load_shared(name, text)))
+    return {(re.sub("|".join(_SAMPLES), "*", volume), version) for volume, version in found}
+
+
 def _variants(unit: str, text: str) -> list[str]:
     """The names under which a file is checked."""
     if not names.parse(unit).is_template:
@@ -198,6 +208,8 @@ def _named(spec: UnitSpec, inner: ContainerSpec) -> Iterator[tuple[str, str]]:
         yield "the volume {}", source
         if is_written:
             yield "the volume {}, which it would change,", source
+    for volume, version in synced_versions(spec):
+        yield f"the volume {{}}, which would get the files {version[-12:]},", volume
     yield from (("the volume {} in WithVolumes=", name) for name in spec.with_volumes)
     yield from (("the volume {} in MovableVolumes=", name) for name in spec.movable_volumes)
     yield from (("the volume {} in VolumeStorage=", one.volume) for one in spec.volume_storage)

@@ -9,6 +9,7 @@ from functools import cache
 from msgspec.structs import replace
 
 from ..deploy.health import Run
+from ..files.layout import synced_versions
 from ..records import RolloutRecord
 from ..scheduling.dependencies import START_ORDER, START_REQUIRES, Graph, started_after
 from ..unitfile import names, parser, syntax
@@ -106,6 +107,7 @@ def contents_of(
             policy=replace(spec.update, on_failure="rollback"),
             after=_others(name, map(part_of, earlier)),
             requires=_others(name, (part_of(other) for unit in own for other in named(specs[unit], _REQUIRES))),
+            synced=synced_versions(spec),
         )
     return Contents(parts)
 

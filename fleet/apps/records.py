@@ -17,7 +17,7 @@ RELEASES = b"/_argosy/app-releases/"
 #: The number of releases that an application can return to, with the current one; as many failed ones are listed.
 RELEASES_KEPT = 10
 #: The most applications of a cluster; the most unit files of one, their bytes, and the units that they make.
-APPS_MAX, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX = 1_000, 200, 2 * 1024 * 1024, 2_000
+APPS_MAX, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX = 1_000, 500, 2 * 1024 * 1024, 2_000
 #: How ``Release.failure`` ends if the rollback is incomplete.
 ROLLBACK_STOPPED = "was stopped, because the old version fails too; healthy instances stay until you deploy again"
 _SET_PREFIX = "app:"
@@ -55,6 +55,8 @@ class Part(Record, frozen=True, omit_defaults=True):
     #: the parts that it is ordered after, and those without which it does not start
     after: tuple[str, ...] = ()
     requires: tuple[str, ...] = ()
+    #: the volumes that get the edits of a folder, each with the version of that
+    synced: tuple[tuple[str, str], ...] = ()
 
 
 class Contents(Record, frozen=True):

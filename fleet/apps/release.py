@@ -17,7 +17,7 @@ from kernel._aliases import keep_old_names
 from ..deploy.health import Run, settling_time
 from ..deploy.rollout import TRIAL_S, failure_of
 from ..records import Desired, RolloutKind, RolloutPhase, RolloutPolicy
-from . import handover
+from . import handover, synced
 from .parts import Seen
 from .records import (
     RELEASES_KEPT,
@@ -455,6 +455,10 @@ class _Turn:
             failure = f"{self._release.failure}; the rollback of {', '.join(stuck[:5])} {ROLLBACK_STOPPED}"
             releases = (*self._record.releases[:-1], replace(self._release, failure=failure))
             self._record = replace(self._record, releases=releases)
+        else:
+            facts = self._facts
+            stale = synced.restarts(facts.new, facts.old, facts.seen, self._progress, self._release.began)
+            self._add([Put(unit, part, again=True) for unit, part in stale.items()])
         return self._end()
 
     def _is_stuck(self, name: str) -> bool:

@@ -228,6 +228,8 @@ class Preparation:
     owned_volumes: tuple[VolumeSpec, ...] = ()
     chowned: tuple[str, ...] = ()
     folders: tuple[MountedFolder, ...] = ()
+    #: for ``mount=sync``: the machine's file with a packed tree, and the mount point of the volume that gets it
+    synced: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -221,9 +221,18 @@ def mounted_at(spec: ContainerSpec) -> list[str]:
 
 def named_volumes(spec: ContainerSpec) -> list[str]:
     """The volumes whose data the engine keeps; one with a device or another driver has its data elsewhere."""
-    found = [bind.partition(":")[0] for bind in spec.binds if not bind.startswith("/")]
+    return [volume for _, volume in _volume_mounts(spec)]
+
+
+def volumes_by_target(spec: ContainerSpec) -> dict[str, str]:
+    """The same volumes by their mount points."""
+    return {target.rstrip("/"): volume for target, volume in _volume_mounts(spec)}
+
+
+def _volume_mounts(spec: ContainerSpec) -> list[tuple[str, str]]:
+    found = [(bind.split(":")[1], bind.partition(":")[0]) for bind in spec.binds if not bind.startswith("/")]
     return found + [
-        mount["Source"]
+        (mount["Target"], mount["Source"])
         for mount in spec.mounts
         if mount["Type"] == "volume" and "Source" in mount and "DriverConfig" not in mount.get("VolumeOptions", ())
     ]

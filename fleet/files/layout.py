@@ -9,8 +9,8 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
-from ..container.section import mounted_at
-from ..unitfile.files import ShippedFile
+from ..container.section import mounted_at, volumes_by_target
+from ..unitfile.files import SYNCED, ShippedFile
 from ..unitfile.native import Native
 from ..unitfile.spec import UnitSpec
 from . import archive
@@ -77,6 +77,17 @@ def delivery_of(spec: UnitSpec) -> Delivery:
     mounts = [(path, Kind.FOLDER) for path in mounted_at(spec.container)]
     mounts += [(secret.target, Kind.FILE) for secret in spec.container.secrets if not secret.is_variable]
     return Delivery(files, is_container=True, mounts=tuple(mounts))
+
+
+def synced_volumes(spec: UnitSpec) -> dict[str, ShippedFile]:
+    """The folders with ``mount=sync``, by the volumes that get their edits."""
+    volumes = volumes_by_target(spec.container) if spec.container is not None and spec.files else {}
+    return {volumes[one.mount_point]: one for one in spec.files if one.mount == SYNCED and one.mount_point in volumes}
+
+
+def synced_versions(spec: UnitSpec) -> tuple[tuple[str, str], ...]:
+    """Those volumes, each with the version of its folder."""
+    return tuple((volume, spec.file_versions.get(one.source, "")) for volume, one in synced_volumes(spec).items())
 
 
 def exposing(native: Native, folder: str) -> Native:

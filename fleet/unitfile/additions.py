@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from . import ignored, native, syntax, values
+from . import files, ignored, native, syntax, values
 from .syntax import Setting
 
 #: The keys that 0.3.0 refuses, too.  They count in any section, also in those of companion files and instances.
@@ -102,7 +102,11 @@ def first(unit: str, settings: Sequence[Setting]) -> Setting | None:
 
 def first_since_0_4(settings: Sequence[Setting]) -> Setting | None:
     """The first assignment of a valid file that 0.3.0 refuses, if there is one."""
-    return next((setting for setting in settings if setting.key in SINCE_0_4), None)
+    return next((setting for setting in settings if setting.key in SINCE_0_4 or _has_mount(setting)), None)
+
+
+def _has_mount(setting: Setting) -> bool:
+    return (setting.section, setting.key) == ("X-Argosy", "File") and bool(files.mount_of(setting.value))
 
 
 def _is_new(setting: Setting, is_timer: bool) -> bool:

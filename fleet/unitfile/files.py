@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import pairwise
 
 from . import secrets
@@ -18,7 +18,9 @@ FILE_VERSION_KEY, SECRET_VERSION_KEY = "FileVersion", "SecretVersion"
 _OWNER = r"[A-Za-z0-9:_.@\\-]{1,256}"
 _FILE_VERSION = re.compile(rf"(.+) ({_OWNER}/[0-9a-f]{{64}})")
 _SECRET_VERSION = re.compile(r"([^@]+)@[0-9a-f]{32}")
-_OPTIONS = ("target", "mode", "uid", "gid")
+_OPTIONS = ("target", "mode", "uid", "gid", "mount")
+#: The values of ``mount=``: the container may change its copy; the folder's edits go into the volume at its target.
+WRITABLE, SYNCED = "rw", "sync"
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +32,8 @@ class ShippedFile:
     mode: int | None = None  # of each file; None: 0755 if it is executable, else 0644
     uid: int = 0
     gid: int = 0
+    #: empty: read-only.  Machines compare the repr with what an earlier version has written.
+    mount: str = field(default="", repr=False)
 
     @property
     def is_private(self) -> bool:
@@ -57,6 +61,11 @@ def options_of(value: str) -> str:
     return value[len(_split(value)[0]) :].lstrip()
 
 
+def mount_of(value: str) -> str:
+    """The option ``mount=`` in a value of ``File=``; empty if it has none."""
+    return next((word.removeprefix("mount=") for word in _split(value)[:0:-1] if word.startswith("mount=")), "")
+
+
 def _split(value: str) -> list[str]:
     """A name may have commas: only one that begins an option ends it."""
     return [part.rstrip() for part in re.split(r",\s*(?=[A-Za-z]+=)", value)]
@@ -68,8 +77,12 @@ def parse(source: str, options: str) -> ShippedFile:
     for word in _split(options)[1:]:
         key, _, text = word.partition("=")
         if key not in _OPTIONS:
-            raise ValueError(f"{word!r} is not one of target=, mode=, uid=, gid=")
+            raise ValueError(f"{word!r} is not one of target=, mode=, uid=, gid=, mount=")
         given[key] = text
+    if given.get("mount", WRITABLE) not in (WRITABLE, SYNCED):
+        raise ValueError(f"mount={given['mount']}: expected {WRITABLE} or {SYNCED}")
+    if given.get("mount") == SYNCED and given.keys() != {"target", "mount"}:
+        raise ValueError(f"mount={SYNCED} needs target=, and takes no other option")
     is_beside = not source.startswith(("/", "../"))
     target = given.get("target", source if is_beside else posixpath.basename(source))
     parts = [part for part in target.split("/") if part not in ("", ".")]
@@ -81,6 +94,7 @@ def parse(source: str, options: str) -> ShippedFile:
         secrets.number(given, "mode", 0, 8) if "mode" in given else None,
         secrets.number(given, "uid", 0, 10),
         secrets.number(given, "gid", 0, 10),
+        given.get("mount", ""),
     )
 
 
@@ -111,6 +125,8 @@ def problems_of_process(files: Sequence[ShippedFile], has_dynamic_user: bool) ->
     for file in files:
         if file.target.startswith("/"):
             found.append(f"target={file.target}: a process finds its files below $ARGOSY_FILES; use a relative path")
+        if file.mount:
+            found.append("mount= is for containers")
         if file.uid or file.gid:
             found.append("uid= and gid= are for containers; the unit's user can read its files")
         if has_dynamic_user and file.is_private:
@@ -121,11 +137,19 @@ def problems_of_process(files: Sequence[ShippedFile], has_dynamic_user: bool) ->
     return found
 
 
-def problems_of_container(files: Iterable[ShippedFile], mounted: Iterable[str]) -> list[str]:
-    """What is wrong with the files of a container that has these other mount points."""
-    found, taken = [], set(mounted)
+def problems_of_container(
+    files: Iterable[ShippedFile], mounted: Iterable[str], of_volumes: Iterable[str] = ()
+) -> list[str]:
+    """What is wrong with the files of a container that has these other mount points, some of named volumes."""
+    found, taken, volumes, is_synced = [], set(mounted), set(of_volumes), dict[str, bool]()
     for file in files:
-        if file.mount_point in taken:
+        if is_synced.setdefault(file.source, file.mount == SYNCED) != (file.mount == SYNCED):
+            found.append(f"{file.source} is shipped both with and without mount={SYNCED}")
+        if file.mount == SYNCED:
+            if file.mount_point not in volumes:
+                found.append(f"mount={SYNCED} needs a named volume of its own at {file.mount_point}")
+            volumes.discard(file.mount_point)
+        elif file.mount_point in taken:
             found.append(f"{file.mount_point} is mounted twice")
         taken.add(file.mount_point)
     return found

@@ -51,6 +51,12 @@ def sources(text: str) -> dict[str, str]:
     return _sources(_settings(text)) if may_have(text) else {}
 
 
+def synced_sources(text: str) -> set[str]:
+    """Those of the sources that have ``mount=sync``."""
+    settings = _settings(text) if may_have(text) else []
+    return {*_sources([one for one in settings if files.mount_of(one.value) == files.SYNCED])}
+
+
 def _settings(text: str) -> list[syntax.Setting]:
     own = [one for one in syntax.read("", text).settings if one.key in _KEYS.get(one.section, ())]
     return resets.apply(own, _KEYS)

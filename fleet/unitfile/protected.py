@@ -10,6 +10,8 @@ from dataclasses import fields, replace
 
 import msgspec
 
+from ..container.section import ContainerSpec
+from .files import SYNCED
 from .spec import UnitSpec
 
 #: What an operator chooses, and what follows from it.
@@ -42,5 +44,15 @@ def _fields(spec: UnitSpec) -> dict[str, object]:
     found["conditions"] = [replace(condition, is_legacy=False) for condition in spec.conditions]
     if spec.container is not None:
         found["container"] = True
+        found["synced files of a read-only volume"] = _read_only_versions(spec, spec.container)
         found |= {f"container.{field.name}": getattr(spec.container, field.name) for field in fields(spec.container)}
     return found
+
+
+def _read_only_versions(spec: UnitSpec, container: ContainerSpec) -> list[str | None]:
+    """With these, an operator could change a volume that the container cannot."""
+    binds = ([*bind.split(":"), ""] for bind in container.binds)
+    written = {target for _, target, options, *_ in binds if "ro" not in options.split(",")}
+    written |= {mount["Target"] for mount in container.mounts if not mount["ReadOnly"]}
+    synced = (file for file in spec.files if file.mount == SYNCED and file.mount_point not in written)
+    return [spec.file_versions.get(file.source) for file in synced]

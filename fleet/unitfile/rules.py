@@ -6,7 +6,7 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from ..container import assembly, service
-from ..container.section import ContainerSpec, mounted_at
+from ..container.section import ContainerSpec, mounted_at, volumes_by_target
 from ..scheduling import placement
 from ..volumes import of_images, usage, writers
 from . import files, routes, syntax
@@ -143,7 +143,9 @@ def _file_problems(spec: UnitSpec) -> list[str]:
     if spec.container is None:
         return files.problems_of_process(spec.files, spec.has_dynamic_user)
     of_secrets = [secret.target for secret in spec.container.secrets if not secret.is_variable]
-    return files.problems_of_container(spec.files, mounted_at(spec.container) + of_secrets)
+    return files.problems_of_container(
+        spec.files, mounted_at(spec.container) + of_secrets, volumes_by_target(spec.container)
+    )
 
 
 def _placement_problems(spec: UnitSpec) -> Problems:

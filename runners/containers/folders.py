@@ -7,8 +7,11 @@ from __future__ import annotations
 
 import os
 import subprocess
+import sys
 import threading
 from collections.abc import Callable
+
+from . import volume_sync
 
 #: Seconds between two checks whether the start was cancelled.
 _CHECK_S = 0.2
@@ -35,6 +38,11 @@ def chown_tree(folder: str, uid: int, gid: int, check: Callable[[], None]) -> No
     """Give a folder and all in it to an owner, unless it has that one; links are not followed."""
     script = '[ "$(stat -c +%u:+%g "$1")" = "$2" ] || chown -hRP "$2" "$1"'
     _run(script, [folder, _owner(uid, gid)], check)
+
+
+def sync(action: str, folder: str, source: str, check: Callable[[], None]) -> bytes:
+    """Run ``volume_sync.py``, also for a local volume; returns its report in JSON."""
+    return _run('exec "$@"', [sys.executable, "-P", "-m", volume_sync.__name__, action, folder, source], check)
 
 
 def _has_content(source: str) -> bool:

@@ -8,13 +8,18 @@ import posixpath
 import tarfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import Any
+
+import msgspec
 
 from fleet.container.arguments import ContainerRun, MountedFolder
 from fleet.container.section import VolumeSpec
+from fleet.files.sync import Report
 
 from . import folders, owners, paths
 from .engine import Engine, Missing
+from .engine_log import write_note
 
 #: Bytes of an archive that are read to find its second entry, and to read /etc/passwd or /etc/group.
 _HEAD_BYTES, _ACCOUNTS_BYTES_MAX = 16 * 1024, 1024 * 1024
@@ -102,6 +107,20 @@ class Preparer:
             if not source:  # the driver of a volume may have no path before it mounts it
                 raise OSError(f"option U cannot be applied to {target}: the engine does not say where its files are")
             owners.chown_tree(source, uid, gid, check)
+
+    def sync(self, container: str, log: Path, check: Callable[[], None]) -> None:
+        """Bring the folders with ``mount=sync`` into the volumes of a container that has not started.
+
+        An automatic restart does not: a crashing service would take the next release's files away from its job.
+        """
+        _, mounted = self._engine.user_and_mounts(container)
+        for source, target in self._wanted.synced:
+            if (done := Path(f"{source}.merged")).exists():
+                continue
+            report = msgspec.json.decode(folders.sync("merge", mounted[target], source, check), type=Report)
+            done.touch()
+            if lines := report.changes() + report.warnings():
+                write_note(log, "\n".join(f"{target}: {line}" for line in lines))
 
     def _text(self, container: str, path: str) -> str:
         """A plain file of a container; empty if it has none."""

@@ -90,6 +90,10 @@ class ContainerStart:
             if self._preparer.sets_owners:
                 set_owners = partial(self._preparer.set_owners, existing.id, self._raise_if_cancelled)
                 await self._context.calls.call_long(self._unit, set_owners)
+            if self._wanted.preparation.synced:
+                log = self._context.folder(self._unit)
+                sync = partial(self._preparer.sync, existing.id, log, self._raise_if_cancelled)
+                await self._context.calls.call_long(self._unit, sync)
             await self._connector.join(existing.id)
             async with self._context.bridge.admitting(self._wanted.networking):
                 await self._call(self._check_fence)

@@ -100,6 +100,9 @@ class SimVolumes(Volumes):
             ),
         )
 
+    def compare(self, volume: str, mount: str, tree: bytes, seconds: float) -> bytes:
+        raise VolumeError(f"volume {volume}: a simulated volume has no files")
+
     def duplicate(self, volume: str, operation: str, source: str, stamp: str) -> None:
         if self._data.get(source, b"").hex() != stamp:
             raise VolumeError(f"volume {source} was changed meanwhile")

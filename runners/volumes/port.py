@@ -29,7 +29,7 @@ from kernel.backups import Repository, Snapshot
 from kernel.findings import Findings, Question
 from kernel.ports import Room, VolumeError
 
-from ..containers import engine_volumes
+from ..containers import engine_volumes, folders
 from ..containers.engine import Engine, EngineUnavailable, Refused
 from . import restic
 from .duplicates import copy_folder
@@ -277,6 +277,18 @@ class MachineVolumes:
             return search(self._engine, cluster, question)
         except (OSError, EngineUnavailable, Refused) as error:
             raise VolumeError(str(error)) from None
+
+    def compare(self, volume: str, mount: str, tree: bytes, seconds: float) -> bytes:
+        deadline = time.monotonic() + seconds
+
+        def check() -> None:
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"it could not be read within {seconds:g} s")
+
+        with _reported(volume), tempfile.NamedTemporaryFile() as source:
+            source.write(tree)
+            source.flush()
+            return folders.sync("compare", mount or self._locator.path(volume), source.name, check)
 
     def duplicate(self, volume: str, operation: str, source: str, stamp: str) -> None:
         with self._fetching(volume) as fetch, self._staging(volume, operation) as staging, self._open(source) as old:

@@ -47,6 +47,28 @@ class PinArguments(Arguments, frozen=True):
         return self.application
 
 
+class CompareArguments(Arguments, frozen=True):
+    """A volume of an application, and the packed tree of its folder, which needs no data."""
+
+    application: str
+    volume: str
+    tree: bytes
+
+    def named_application(self) -> str:
+        """The application in the arguments."""
+        return self.application
+
+
+class CompareHereArguments(Arguments, frozen=True):
+    """``stored``: the name of a replicated volume in the storage."""
+
+    volume: str
+    stored: str
+    tree: bytes
+
+
+COMPARE = Verb("file.compare", CompareArguments)
+COMPARE_HERE = Verb("host.file-compare", CompareHereArguments)
 OFFER = Verb("file.offer", OfferArguments)
 PUT = Verb("file.put", PutArguments)
 PLAN_SECRET = Verb("secret.plan-version", PinArguments)

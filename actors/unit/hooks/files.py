@@ -11,7 +11,7 @@ from fleet.files import layout
 from fleet.files.archive import PIECE_BYTES, PIECES_MAX
 from fleet.files.layout import Done, UnitFolders
 from fleet.recovery import Notes
-from fleet.unitfile.files import CONTAINER_FOLDER
+from fleet.unitfile.files import CONTAINER_FOLDER, SYNCED
 from fleet.unitfile.spec import UnitSpec
 from fleet.workloads import Process
 
@@ -77,12 +77,17 @@ class FilesHook(Hook):
         if not spec.files:
             return run
         folder, options = self._folders.path(self.context.unit), run.create["HostConfig"]
+        files = {f"{folder}/{layout.slot(number)}": file for number, file in enumerate(spec.files)}
         mounts = [
-            {"Type": "bind", "Source": f"{folder}/{layout.slot(number)}", "Target": file.mount_point, "ReadOnly": True}
-            for number, file in enumerate(spec.files)
+            {"Type": "bind", "Source": path, "Target": file.mount_point, "ReadOnly": not file.mount}
+            for path, file in files.items()
+            if file.mount != SYNCED
         ]
+        synced = tuple((path, file.mount_point) for path, file in files.items() if file.mount == SYNCED)
         options = options | {"Mounts": [*options.get("Mounts", ()), *mounts]}
-        return replace(run, create=run.create | {"HostConfig": options})
+        return replace(
+            run, create=run.create | {"HostConfig": options}, preparation=replace(run.preparation, synced=synced)
+        )
 
     def complete_process(self, process: Process) -> Process:
         if not process.native.keys or (folders := self.context.ports.files) is None:

@@ -1,0 +1,53 @@
+"""Compares the folder of a ``File=...,mount=sync`` with its volume, on the machines that have that."""
+
+from __future__ import annotations
+
+import msgspec
+
+from fleet.apps.project import scoped
+from fleet.files.sync import Report
+from fleet.volumes.usage import check_name
+from kernel.errors import BadRequest, Failed
+from kernel.replicated import Stored
+
+from ..access import Forbidden
+from ..call import Call
+from ..verbs import file as file_verbs
+from ..verbs.file import CompareArguments, CompareHereArguments
+from .app_data import SEARCH_S
+from .app_exports import known_volumes
+from .volumes import with_volumes
+
+#: The most machines that are asked about one volume.
+MACHINES_MAX = 16
+
+
+async def compare(call: Call, args: CompareArguments) -> list[Report]:
+    """The different results for the copies of a volume; none if it does not exist yet."""
+    if call.keeps_rights and not args.volume.startswith(scoped(args.application, "")):
+        raise Forbidden(f"the volume {args.volume} does not belong to {args.application}")
+    fleet = call.fleet
+    await fleet.wait_until_ready()
+    volumes = known_volumes(fleet)
+    record, holders = volumes.replicated.get(args.volume), list(volumes.copies(args.volume))
+    if record is None and not holders:
+        return []
+    command = file_verbs.COMPARE_HERE(args.volume, record.name if record is not None else "", args.tree)
+    asked = [machine for machine in holders or fleet.machines() if fleet.is_alive(machine)][:MACHINES_MAX]
+    replies = await call.on_all([(machine, command) for machine in asked], SEARCH_S)
+    answers = dict.fromkeys(reply for reply in replies if isinstance(reply, bytes))
+    if not answers and record is not None:
+        raise Failed("no machine has the volume mounted")
+    if not answers:
+        raise Failed(str(replies[0]) if replies else "its machine is lost")
+    return [msgspec.json.decode(answer, type=Report) for answer in answers]
+
+
+async def compare_here(call: Call, args: CompareHereArguments) -> bytes:
+    """The report about this machine's copy, in JSON."""
+    if "/" in args.volume + args.stored:
+        raise BadRequest("expected the name of a container's volume")
+    check_name(args.volume)
+    replicated = call.host.ports.replicated
+    mount = replicated.path(Stored(args.stored)) if args.stored and replicated is not None else ""
+    return await with_volumes(call, lambda volumes: volumes.compare(args.volume, mount, args.tree, SEARCH_S))
