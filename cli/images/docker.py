@@ -11,6 +11,7 @@ from pathlib import Path
 
 import msgspec
 
+from fleet.container import dockerfile
 from fleet.container.build_file import BuildFile
 from fleet.images import names
 
@@ -99,6 +100,21 @@ def build(name: str, wanted: BuildFile, folder: Path, tags: list[str]) -> str:
             tail = "".join(f"\n  {line}" for line in (done.stdout or "").splitlines()[-TAIL_LINES:])
             raise ImageError(f"{folder / name}: the build failed{':' * bool(tail)}{tail}")
     return image_id(tags[0])  # with BuildKit and the containerd store, --iidfile has a digest that is no id
+
+
+def needed_images(name: str, wanted: BuildFile, folder: Path) -> set[str]:
+    """The canonical names of the images that a build reads, as far as this computer has its Dockerfile."""
+
+    def pairs(option: str) -> dict[str, str]:
+        split = (one.split("=", 2) for one in wanted.options)
+        return {parts[1]: parts[2] for parts in split if parts[0] == option and len(parts) == 3}
+
+    file = "" if wanted.is_remote else _local_file(name, wanted, folder)
+    try:
+        text = Path(file).read_text(errors="replace") if file else wanted.inline
+    except OSError as error:
+        raise ImageError(f"{file}: {error.strerror}") from None
+    return dockerfile.needed_images(text, pairs("--build-arg"), pairs("--build-context").values())
 
 
 def _local_file(name: str, wanted: BuildFile, folder: Path) -> str:

@@ -27,7 +27,7 @@ RESOLVE_S = 30.0
 
 def build_images(session: ClientSession, files: list[UnitFile], dry_run: bool = False) -> list[UnitFile]:
     """Build the images of ``.build`` files, push them with their ``ImageTag=``, and fix them; exits on an error."""
-    builder = _Builder(session, "", dry_run, {})
+    builder = _Builder(session, "", dry_run, {}, files)
     return [builder.built(file) for file in files]
 
 
@@ -47,7 +47,7 @@ def fix_images(
     ``secrets``: the project's, for the arguments of builds.  ``sources`` receives, for each image that comes from the
     client's engine, its name there.
     """
-    builder = _Builder(session, application, dry_run, secrets or {})
+    builder = _Builder(session, application, dry_run, secrets or {}, files)
     files = [builder.built(file) for file in files]
     named = [named_images(file) for file in files]
     pins: dict[str, str] = {}
@@ -110,9 +110,16 @@ def _push(session: ClientSession, subject: str, source: str, tag: str, dry_run: 
 
 
 class _Builder:
-    """Builds each ``.build`` file once."""
+    """Builds each ``.build`` file once, and after those whose images it needs."""
 
-    def __init__(self, session: ClientSession, application: str, dry_run: bool, secrets: Mapping[str, bytes]) -> None:
+    def __init__(
+        self,
+        session: ClientSession,
+        application: str,
+        dry_run: bool,
+        secrets: Mapping[str, bytes],
+        files: list[UnitFile],
+    ) -> None:
         self._secrets = secrets
         self._session = session
         self._application = application
@@ -122,6 +129,15 @@ class _Builder:
         self.by_tag: dict[str, str] = {}
         #: their names in the client's engine
         self.sources: dict[str, str] = {}
+        self._begun: set[Path] = set()
+        self._makers = {
+            names.canonical(setting.value): (Path(file.path).parent.absolute(), named)
+            for file in files
+            if any(path.endswith(".build") for path in file.paths)
+            for named in named_images(file).values()
+            for setting in named.settings
+            if setting.key == "ImageTag"
+        }
 
     def built(self, file: UnitFile) -> UnitFile:
         """The file with the images that it has built."""
@@ -152,8 +168,17 @@ class _Builder:
             default = build_file.default_tag(name)
             tag = image_prefix(self._application) + default.removeprefix("localhost/")
             local = [tag, *(one for one in wanted.tags if one != default)]
+        self._build_bases(folder, name, wanted)
         source = docker.build(name, wanted, folder, local)
         outcome = _push(self._session, name, source, tag, self._dry_run)
         self.sources[outcome.pinned] = source
         self.by_tag |= dict.fromkeys(map(names.canonical, local), outcome.pinned)
         return outcome.pinned
+
+    def _build_bases(self, folder: Path, name: str, wanted: build_file.BuildFile) -> None:
+        if folder / name in self._begun:
+            raise docker.ImageError(f"{folder / name}: it is built from an image that is built from its own")
+        self._begun.add(folder / name)
+        others = self._makers.keys() - set(map(names.canonical, wanted.tags))
+        for image in sorted(others & docker.needed_images(name, wanted, folder)) if others else ():
+            self._image(*self._makers[image])

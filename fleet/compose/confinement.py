@@ -40,7 +40,7 @@ def _limits(unit: Unit) -> None:
     text.add("cpuset", "CpuSet", service.cpuset)
     text.add("pids_limit", "PidsLimit", limits.pids or service.pids_limit or -1)  # Quadlet has a limit by default
     text.add("oom_score_adj", "Service.OOMScoreAdjust", service.oom_score_adj)
-    text.add("shm_size", "ShmSize", _size(service.shm_size))
+    unit.network_text.add("shm_size", "ShmSize", _size(service.shm_size))
     text.add("mem_reservation", "X-Argosy.Memory", _size(reserved.memory or service.mem_reservation))
     text.add("deploy.resources", "X-Argosy.Cpu", f"{reserved.cpus:g}" if reserved.cpus else "")
     if reserved.cpus or reserved.memory or service.mem_reservation:

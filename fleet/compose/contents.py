@@ -9,11 +9,13 @@ from ..apps.project import scoped
 from ..files.archive import ARCHIVE_BYTES_MAX
 from ..sizes import format_size
 from ..unitfile import secrets
+from ..unitfile.files import SYNCED
 from .context import Context, Unit
 from .model import Content, Grant
 from .report import Place
 from .source import Kind
 
+_OPTION = re.compile(r",\s*[A-Za-z]+=")
 #: Files that programs refuse if others can read them: by their names, and by their first bytes.
 _PRIVATE_NAME = re.compile(r"(?i).*keyfile|\.pgpass")
 _PRIVATE_KEY = re.compile(rb"-----BEGIN [A-Z ]*PRIVATE KEY-----")
@@ -92,15 +94,25 @@ def translate(context: Context, unit: Unit, names: dict[tuple[str, str], str]) -
 
 def ship(context: Context, unit: Unit, origin: str, path: str, target: str, **options: str) -> None:
     """Let a file or a folder of the author's disk travel with a unit."""
-    source = context.relative(path)
-    if re.search(r",\s*[A-Za-z]+=", f"{source} {target}"):
+    source, mount = context.relative(path), options.pop("mount", "")
+    if _OPTION.search(f"{source} {target}"):
         unit.text.refuse(origin, f"{context.shown(path)} or its target has a part like ',name='; rename it")
     elif not context.can_ship(path, (*unit.text.place, origin)):
         limit, remedy = format_size(ARCHIVE_BYTES_MAX), "mount a folder that contains it, which becomes a volume"
         unit.text.refuse(origin, f"{context.shown(path)} is larger than the {limit} that can be shipped; {remedy}")
     else:
         options = options if any(options.values()) else _protection(context, unit, origin, path)
-        unit.text.add(origin, "X-Argosy.File", ",".join((source, *_options({"target": target, **options}))))
+        given = _options({"target": target, **options, "mount": mount})
+        unit.text.add(origin, "X-Argosy.File", ",".join((source, *given)))
+
+
+def sync(context: Context, unit: Unit, origin: str, path: str, target: str) -> bool:
+    """Let each release bring the edits in a folder into its volume; returns whether that can be written."""
+    source = context.relative(path)
+    is_plain = source.isprintable() and source == source.strip() and not _OPTION.search(f"{source} {target}")
+    if can_sync := is_plain and context.source.is_upgraded:
+        unit.text.add(origin, "X-Argosy.File", f"{source},target={target},mount={SYNCED}")
+    return can_sync
 
 
 def _protection(context: Context, unit: Unit, origin: str, path: str) -> dict[str, str]:

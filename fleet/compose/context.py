@@ -57,6 +57,12 @@ class Unit:
     text: UnitText
     is_job: bool
     replicas: int | None  # None: it is no template
+    pod: UnitText | None = None  # if it shares its network with other services
+
+    @property
+    def network_text(self) -> UnitText:
+        """The file that has its networks, ports and shared memory, and that chooses its machine."""
+        return self.pod or self.text
 
     @property
     def is_global(self) -> bool:

@@ -71,6 +71,11 @@ def is_database(image: str) -> bool:
     return _DATABASE.fullmatch(image) is not None
 
 
+def is_of_database(image: str, target: str) -> bool:
+    """Whether a database server is known to keep its data at a path."""
+    return is_database(image) and any(is_within(target, folder) for folder in ("/var/lib", "/data", "/bitnami"))
+
+
 def is_meeting_place(path: str) -> bool:
     """Whether services that write to this path of the machine mean to reach each other there."""
     return path not in _MEETING_PLACES and any(is_within(path, folder) for folder in _MEETING_PLACES)

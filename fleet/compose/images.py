@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import posixpath
 import re
+from contextlib import suppress
 
+from ..container import dockerfile
 from ..container.build_file import secret_argument
+from ..images.names import canonical
 from .context import Context, Unit
 from .model import Build
 from .passwords import Passwords, is_password
@@ -38,6 +41,41 @@ def translate(context: Context, unit: Unit, passwords: Passwords) -> None:
     text.add("pull_policy", "Pull", _PULLS.get(service.pull_policy, ""))
     if service.pull_policy not in _PULLS:
         text.note("pull_policy", f"{service.pull_policy} has no effect: a release fixes its images")
+
+
+def tag_bases(context: Context) -> None:
+    """Give Compose's name to each built image from which another is built; the client then builds it first."""
+    built = [(one, one.service.build) for one in context.units.values() if not _why_pulled(context, one)]
+    needed = {
+        image
+        for unit, build in built
+        if build is not None
+        for image in _needed_images(context, build) - {canonical(_name_of(context, unit))}
+    }
+    for unit, build in built:
+        if build and canonical(name := _name_of(context, unit)) in needed and (builder := _builder_of(context, unit)):
+            context.companions[f"{builder.stem}.build"].add("", "ImageTag", name)
+
+
+def _name_of(context: Context, unit: Unit) -> str:
+    return unit.service.image or f"{context.model.name}-{unit.name}".lower()
+
+
+def _needed_images(context: Context, build: Build) -> set[str]:
+    text, disk = build.dockerfile_inline, context.source.disk
+    file = posixpath.normpath(posixpath.join(build.context, build.dockerfile or "Dockerfile"))
+    with suppress(OSError):  # the build reports it
+        if not text and file.startswith("/") and disk.kind(file) is Kind.FILE:
+            text = disk.read(file, dockerfile.BYTES_MAX).decode(errors="replace")
+    arguments = {name: value for name, value in build.args.items() if value is not None}
+    contexts = (_of_service(context, place) for place in build.additional_contexts.values())
+    return dockerfile.needed_images(text, arguments, contexts)
+
+
+def _of_service(context: Context, place: str) -> str:
+    """A context of a build, with the image of the service if it names one."""
+    unit = context.units.get(place.removeprefix("service:")) if place.startswith("service:") else None
+    return place if unit is None else dockerfile.IMAGE_CONTEXT + _name_of(context, unit)
 
 
 def _builder_of(context: Context, unit: Unit) -> Unit | None:
@@ -127,8 +165,8 @@ def _add_options(context: Context, unit: Unit, build: Build, text: UnitText) -> 
 
 def _location(context: Context, text: UnitText, origin: str, place: str) -> str:
     """A context of a build, as the file names it."""
-    if place.startswith("service:"):
-        text.refuse(origin, f"{place} is not supported: build both images from the stages of one Dockerfile")
+    if (place := _of_service(context, place)).startswith("service:"):
+        text.refuse(origin, f"{place} names no deployed service; choose its profile with --profile")
     if _REMOTE.match(place) or not place.startswith("/"):
         return place
     if context.kind(place, (*text.place, origin)) is Kind.MISSING:

@@ -72,7 +72,7 @@ IGNORED: _Table = {
 }
 #: Keys that cannot work, each with the reason and the remedy.
 REFUSED: _Table = {
-    model.Model: {"models": _NO_MODELS, model.EXTENSION: "it belongs in a service or a volume"},
+    model.Model: {"models": _NO_MODELS},
     model.Service: {
         "env_file": _UNRESOLVED,
         "external_links": "containers of one engine have no names in the cluster; share an external network",

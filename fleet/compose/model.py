@@ -190,6 +190,7 @@ class VolumeExtension(Struct, frozen=True):
     storage: str = ""
     size: str | int = ""
     sync: bool | None = None
+    edits: bool = True  # whether those of a folder arrive
 
 
 class Mount(Struct):
@@ -314,6 +315,12 @@ class Content(Struct):
     external: bool = False
 
 
+class ProjectExtension(Struct):
+    """``x-argosy`` at the top."""
+
+    kind: str = ""
+
+
 class Model(Struct):
     """A Compose project, with only the services of its active profiles."""
 
@@ -323,6 +330,7 @@ class Model(Struct):
     volumes: dict[str, Volume] = {}
     secrets: dict[str, Content] = {}
     configs: dict[str, Content] = {}
+    extension: ProjectExtension = field(default_factory=ProjectExtension, name=EXTENSION)
 
     def has_own_name(self, key: str, thing: Network | Volume) -> bool:
         """Whether a network or a volume has a name without the project's, by which other projects can share it."""

@@ -6,6 +6,7 @@ import ipaddress
 import re
 
 from ..container.networks import ALIAS
+from . import pods
 from .context import Context, Names, Unit
 from .model import EXTENSION, Port
 
@@ -21,6 +22,7 @@ class Networks:
     def __init__(self, context: Context) -> None:
         self._context = context
         self._names = Names()
+        self._guests = pods.form(context)
         self._linked: dict[str, list[str]] = {}  # by service, the names that links give it
         for unit in context.units.values():
             for name, _, alias in (link.partition(":") for link in unit.service.links):
@@ -28,8 +30,11 @@ class Networks:
 
     def translate(self, unit: Unit) -> None:
         """Add the keys about the network."""
-        service, text = unit.service, unit.text
-        if service.network_mode in ("", "default"):
+        service, text = unit.service, unit.network_text
+        if unit.name in self._guests:
+            if service.ports or service.hostname:
+                unit.text.refuse("network_mode", "ports and hostname belong in the service whose network it shares")
+        elif service.network_mode in ("", "default"):
             self._join(unit)
         elif service.network_mode in _ENGINES_OWN:
             text.add("network_mode", "Network", service.network_mode)
@@ -41,10 +46,10 @@ class Networks:
                     "network_mode", "it uses the ports of whichever machine runs it; other services may be elsewhere"
                 )
         else:
-            remedy = "let them reach each other by name, or convert the project without it and put both into a .pod"
-            text.refuse("network_mode", f"{service.network_mode} is not supported: services run apart; {remedy}")
+            remedy = "use service:NAME, with a deployed service of this project"
+            text.refuse("network_mode", f"{service.network_mode} is not supported: {remedy}")
         text.add("hostname", "HostName", service.hostname)
-        text.add("domainname", "DomainName", service.domainname)
+        unit.text.add("domainname", "DomainName", service.domainname)
         text.add("extra_hosts", "AddHost", *(line.replace("=", ":", 1) for line in service.extra_hosts))
         if any(line.endswith("host-gateway") for line in service.extra_hosts):
             text.note("extra_hosts", "host-gateway is whichever machine runs the service")
@@ -52,13 +57,14 @@ class Networks:
         text.add("dns_opt", "DNSOption", *service.dns_opt)
         text.add("dns_search", "DNSSearch", *service.dns_search)
         _ports(unit)
+        text = unit.text
         routes = service.extension.route
         text.add(f"{EXTENSION}.route", "X-Argosy.Route", *([routes] if isinstance(routes, str) else routes))
         if unit.is_reached_early:
             text.add("", "X-Argosy.Reachable", "running")  # peers such as MinIO's become healthy only together
 
     def _join(self, unit: Unit) -> None:
-        service, text = unit.service, unit.text
+        service, text = unit.service, unit.network_text
         for key, attachment in (service.networks or {"default": None}).items():
             options = ",".join(f"alias={alias}" for alias in (attachment.aliases if attachment else ()))
             text.add("networks", "Network", f"{self._file(key)}:{options}".removesuffix(":"))
@@ -106,7 +112,9 @@ def _ports(unit: Unit) -> None:
     for port, published, count in runs:
         address = f"[{port.host_ip}]" if ":" in port.host_ip else port.host_ip
         written = f"{address}:{_range(published, count) if published else ''}:{_range(port.target, count)}"
-        text.add("ports", "PublishPort", written.lstrip(":") + f"/{port.protocol}" * (port.protocol != "tcp"))
+        unit.network_text.add(
+            "ports", "PublishPort", written.lstrip(":") + f"/{port.protocol}" * (port.protocol != "tcp")
+        )
         _explain_address(unit, port)
     text.add("expose", "ExposeHostPort", *service.expose)
     if runs:

@@ -72,6 +72,7 @@ def _place(group: list[Unit], needs: Mapping[str, Needs]) -> None:
         _add_rules(unit, rules)
         if (own.volumes or own.paths) and not unit.is_job:  # no other machine could take over
             unit.text.add("volumes", "X-Argosy.OnPartition", "keep")
+            unit.network_text.add("volumes", "X-Argosy.OnPartition", "keep")
         elif own.writes_remotely and (unit.replicas or 1) == 1:  # its replacement would be a second writer
             unit.text.add("volumes", "X-Argosy.OnPartition", "stop")
         if others or paths or unit.replicas is not None:
@@ -91,7 +92,7 @@ def _place(group: list[Unit], needs: Mapping[str, Needs]) -> None:
 
 def _add_rules(unit: Unit, rules: list[tuple[str, str]]) -> None:
     for key, value in rules:
-        unit.text.add(_ORIGIN, f"X-Fleet.{key}", value)
+        unit.network_text.add(_ORIGIN, f"X-Fleet.{key}", value)
 
 
 def _rules(unit: Unit) -> Iterator[tuple[str, str]]:

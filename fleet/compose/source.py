@@ -10,12 +10,13 @@ from typing import NamedTuple, Protocol
 import msgspec
 
 from ..apps.project import ProjectError
+from ..apps.records import PARTS_MAX
 from . import keys
 from .model import EXTENSION, Model, VolumeExtension
 from .report import Place, Report
 
 #: The most services of a project.
-SERVICES_MAX = 500
+SERVICES_MAX = PARTS_MAX
 
 
 class Kind(Enum):
@@ -98,6 +99,10 @@ def read(source: Source, report: Report) -> Model:
             for mount in mounts:
                 extension = source.mount_extensions.get((name, str(mount.get("target"))))
                 _extend(mount, extension, ("services", name, "volumes"), report)
+        own = document.get(EXTENSION, {})
+        if not isinstance(own, dict) or not all(key == "kind" and isinstance(own[key], str) for key in own):
+            why = "at the top it has only 'kind: stack|compose'; otherwise it belongs in a service or a volume"
+            report.refuse((EXTENSION,), why)
         keys.check(document, report)
         for name, service in services.items():
             _check_types(name, service, report)

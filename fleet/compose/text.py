@@ -8,9 +8,9 @@ from collections.abc import Iterable
 
 from .report import Place, Report
 
-_SECTIONS = ("Unit", "Container", "Volume", "Network", "Image", "Build", "Service", "X-Fleet", "X-Argosy")
+_SECTIONS = ("Unit", "Container", "Pod", "Volume", "Network", "Image", "Build", "Service", "X-Fleet", "X-Argosy")
 #: The sections in which ``${NAME}`` is replaced.
-_WITH_VARIABLES = ("Container", "Volume", "Network", "Image")
+_WITH_VARIABLES = ("Container", "Pod", "Volume", "Network", "Image")
 _PLAIN_WORD = re.compile(r"[\w@%$+=:,./{}*-]+", re.ASCII)
 _ESCAPES = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\t": "\\t", "\r": "\\r"}
 
@@ -34,6 +34,8 @@ class UnitText:
 
     def __init__(self, section: str, place: Place, report: Report) -> None:
         self.place = place
+        #: what stands for each of Swarm's templates in variables and host names
+        self.specifiers: dict[str, str] = {}
         self._main = section
         self._report = report
         self._lines: dict[str, dict[str, str]] = {section: {}}
@@ -66,7 +68,10 @@ class UnitText:
 
     def _append(self, origin: str, key: str, value: str) -> None:
         has_variables = (key.rpartition(".")[0] or self._main) in _WITH_VARIABLES
-        self.add_verbatim(origin, key, (value.replace("$", "$$") if has_variables else value).replace("%", "%%"))
+        value = (value.replace("$", "$$") if has_variables else value).replace("%", "%%")
+        for template, specifiers in self.specifiers.items() if key in ("Environment", "HostName") else ():
+            value = value.replace(template, specifiers)
+        self.add_verbatim(origin, key, value)
 
     def note(self, origin: str, text: str) -> None:
         """Explain a choice about a key of the Compose file."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ..apps.project import Project, check_name, name_from
 from ..container import companions
 from ..unitfile import limits, parser, secrets
-from . import confinement, contents, dumps, images, lifecycle, placement, process, source
+from . import confinement, contents, dumps, images, lifecycle, placement, process, source, swarm
 from .context import COMPLETED, HEALTHY, Context, Names, Unit, slug
 from .networking import Networks
 from .passwords import Passwords
@@ -30,6 +30,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
     if given.inactive_profiles:
         report.note(("profiles",), f"left out unless --profile names them: {', '.join(given.inactive_profiles)}")
     _add_units(context)
+    swarm.apply(context)
     granted = contents.load(context)
     texts = (context.secrets.get(secret, b"") for (section, _), secret in granted.items() if section == "secrets")
     passwords = Passwords(context.model, [text.decode(errors="replace") for text in texts])
@@ -44,12 +45,19 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         contents.translate(context, unit, granted)
         lifecycle.translate(context, unit, hider, awaited)
         confinement.translate(context, unit)
+    images.tag_bases(context)
+    swarm.check_secrets(context)
     placement.translate(context, storage.needs)
+    if len(context.units) + sum(file.endswith((".pod", ".timer")) for file in context.companions) > source.SERVICES_MAX:
+        counted = "schedules and shared networks count too"
+        report.refuse(("services",), f"services_max: a project has at most {source.SERVICES_MAX} services; {counted}")
     if len(context.secrets) > secrets.SECRETS_MAX:
         report.refuse(("services",), f"they need {len(context.secrets)} secrets; a cluster has {secrets.SECRETS_MAX}")
     report.check()
     for unit in context.units.values():
-        _verify(context, unit)
+        _verify(context, unit.file, unit.text)
+    for file in (file for file in context.companions if file.endswith(".pod")):
+        _verify(context, file, context.companions[file])
     report.check()
     files = {unit.file: unit.text for unit in context.units.values()} | context.companions
     return Project(
@@ -89,17 +97,17 @@ def _add_units(context: Context) -> None:
         context.units[name] = Unit(name, stem, service, text, is_job, replicas)
 
 
-def _verify(context: Context, unit: Unit) -> None:
+def _verify(context: Context, name: str, own: UnitText) -> None:
     """Refuse what the parser of unit files refuses, by the key of the Compose file that it comes from."""
-    origins = [(unit.text, origin) for _, origin in unit.text.lines()]
-    whole = str(unit.text)
-    named = {line.partition("=")[2].partition(":")[0] for line, _ in unit.text.lines()}
+    origins = [(own, origin) for _, origin in own.lines()]
+    whole = str(own)
+    named = {line.partition("=")[2].partition(":")[0] for line, _ in own.lines()}
     for file in sorted(named & context.companions.keys()):
         text = context.companions[file]
         part = companions.embedded(file, str(text))
         origins += [(text, origin) for _, origin in text.lines()]
         whole += part
         origins += [(text, "")] * (whole.count("\n") - len(origins))
-    for problem in parser.verify(unit.file, whole + companions.directory_part(context.origin))[0]:
-        text, origin = origins[problem.line - 1] if 0 < problem.line <= len(origins) else (unit.text, "")
+    for problem in parser.verify(name, whole + companions.directory_part(context.origin))[0]:
+        text, origin = origins[problem.line - 1] if 0 < problem.line <= len(origins) else (own, "")
         text.refuse(origin, problem.text if origin or not problem.key else f"{problem.key}=: {problem.text}")
