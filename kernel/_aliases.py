@@ -22,8 +22,10 @@ def keep_old_names(namespace: dict[str, object]) -> None:
 
     A ``__getattr__`` written out in the module would make the type checker accept any name from it.
     """
-    namespace["__getattr__"] = _resolver(str(namespace["__name__"]))
+    module = str(namespace["__name__"])
+    namespace["__getattr__"] = _resolver(module)
     add_members(namespace)
+    add_parameters(module, sys.modules.get(module))
 
 
 def _resolver(module: str) -> Callable[[str], object]:

@@ -49,8 +49,9 @@ MEMBERS = {
             was_fenced=fence.was_fenced"""
     },
 }
-#: By the module's old path, then today's function.  Only a program that imports that path pays for the extra call.
+#: By the module's old path, then today's function.  If the module has moved, only importing that path adds the wrapper.
 PARAMETERS = {
+    "brain.auth": {"dump": "book=state"},
     "cli.adding": {"install": "tell=report"},
     "cli.inviting": {"labels_of": "words=pairs"},
     "cli.local": {"detach_watcher": "place=cluster_dir"},
@@ -58,6 +59,8 @@ PARAMETERS = {
         **{f"WatchSubscriptions.{name}": "feed=subscription" for name in ("add", "join", "leave", "remove", "wait")},
         "WatchSubscriptions.receive": "subscription=store_watch",
     },
+    "gateway.relay": {f"Relay.{name}": "far=relayed" for name in ("count", "drop", "forget", "hand")},
+    "gateway.v3.cluster": {"member_list": "_=m"},
     "runners.container_handle": {"ContainerHandle.__init__": "site=context"},
     "runners.container_start": {"ContainerStart.__init__": "site=context"},
     "runners.container_watch": {"ContainerWatch.__init__": "ran=container"},
@@ -68,6 +71,8 @@ PARAMETERS = {
         "SimRunner.__init__": "place=workloads",
         "Workloads.__init__": "books=ledger",
     },
+    "runners.systemd.bus": {"Systemd.start": "anew=restart"},
+    "runners.systemd.unit_file": {"text": "place=context"},
 }
 
 
@@ -97,16 +102,17 @@ def add_members(namespace: dict[str, object]) -> None:
 
 
 def add_parameters(old_path: str, module: object) -> None:
-    """Let the functions of a module that has moved take their old keywords."""
+    """Let the functions of a module take their old keywords."""
     for path, pair in PARAMETERS.get(old_path, {}).items():
         owner, _, name = path.rpartition(".")
-        _add_keyword(getattr(module, owner) if owner else module, name, *pair.split("="))
+        holder = getattr(module, owner) if owner else module
+        setattr(holder, name, _with_keyword(getattr(holder, name), *pair.split("=")))
 
 
-def _add_keyword(owner: object, name: str, old: str, new: str) -> None:
+def _with_keyword(function: object, old: str, new: str) -> object:
     from functools import wraps
 
-    function = getattr(owner, name)
+    assert callable(function)
 
     @wraps(function)
     def call(*arguments: object, **keywords: object) -> object:
@@ -114,4 +120,4 @@ def _add_keyword(owner: object, name: str, old: str, new: str) -> None:
         return function(*arguments, **renamed, **keywords)
 
     vars(call)["renamed"] = old, new
-    setattr(owner, name, call)
+    return call

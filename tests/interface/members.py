@@ -34,7 +34,9 @@ def signature(thing):
     except (TypeError, ValueError):
         return ""
     plain = [p.replace(annotation=p.empty, default=p.empty if p.default is p.empty else ...) for p in parameters]
-    return "async " * inspect.iscoroutinefunction(thing) + str(inspect.Signature(plain)).replace("=Ellipsis", "=...")
+    return "async " * inspect.iscoroutinefunction(
+        thing.__wrapped__ if isinstance(getattr(thing, "renamed", None), tuple) else thing
+    ) + str(inspect.Signature(plain)).replace("=Ellipsis", "=...")
 
 
 def offered(packages):
