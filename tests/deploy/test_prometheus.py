@@ -26,7 +26,7 @@ from .prometheus import Prometheus, QueryError, check_rules, running
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 DASHBOARD = DEPLOY / "grafana" / "argosy.json"
-ROWS = ["Store", "Actors", "Transport", "Fleet", "Locks", "Processes", "Ingress", "Usage"]
+ROWS = ["Store", "Actors", "Transport", "Fleet", "Locks", "Processes", "Ingress", "Usage", "Replicated storage"]
 #: Within this many seconds of the first scrape every query has data.
 DATA_S = 25.0
 #: What Grafana would fill in.

@@ -59,12 +59,17 @@ function resources({ app: name, instances }) {
   ];
 }
 
+function survival({ answer, reasons }) {
+  return `Survives the loss of any one machine: ${answer} (${reasons.join("; ") || "spare capacity is not checked"})`;
+}
+
 function summary(status) {
   return [
     status.release ? `Release ${status.release}` : "No release is live",
     `${count(status.healthy)} of ${plural(status.units, "unit")} healthy`,
     typeof status.memory_bytes === "number" && `${(status.cpu ?? 0).toFixed(3)} cores, ${bytes(status.memory_bytes)}`,
     status.detail && !status.detail.startsWith("release ") && sentence(status.detail),
+    status.release > 0 && status.survival && survival(status.survival),
   ].filter(Boolean).join(" · ");
 }
 

@@ -164,6 +164,7 @@ def test_graphs_and_earlier_trouble_say_that_events_are_missing(browser: Browser
 
 def test_dragging_over_a_graph_puts_the_range_into_the_link(browser: Browser, url: str) -> None:
     with open_tab(browser, f"{url}#/apps/shop?since=15m", height=1200) as tab:
+        tab.page.get_by_text("Survives the loss of any one machine: ").wait_for()
         page, plot = tab.page, tab.page.locator(".plot").first
         expect(plot.locator(".shapelayer path").first).to_be_attached()  # the release
 
