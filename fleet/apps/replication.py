@@ -17,6 +17,7 @@ from ..storage.ledger import Ledger, first_size
 from ..storage.volumes import ReplicatedVolume
 from ..unitfile.spec import UnitSpec
 from ..volumes.usage import Volumes
+from .project import scoped
 
 #: The most replicated volumes that one release creates.
 NEW_MAX = 50
@@ -36,6 +37,20 @@ class Replication:
     notes: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     refusals: list[str] = field(default_factory=list)
+
+
+def share_excess(application: str, replication: Replication, ledger: Ledger) -> str:
+    """Why only an administrator may create these volumes; empty if the application stays within half of the room."""
+    if ledger.cluster is None or replication.refusals or replication.records.keys() <= ledger.volumes.keys():
+        return ""
+    own = {volume: one for volume, one in ledger.volumes.items() if volume.startswith(scoped(application, ""))}
+    size, room = sum(one.size for one in (own | replication.records).values()), ledger.cluster.room
+    if size <= room // 2:
+        return ""
+    return (
+        f"the volumes of {application} would have {format_size(size)} of the storage's {format_size(room)}; "
+        "only administrators give an application more than half, so ask one, or set smaller sizes"
+    )
 
 
 class Replicator:

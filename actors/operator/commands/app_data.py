@@ -11,7 +11,7 @@ from fleet.apps import adoption, storage
 from fleet.apps.adoption import Adopter, Adoption, Survey
 from fleet.apps.data_search import Search
 from fleet.apps.records import Contents
-from fleet.apps.replication import Replicator
+from fleet.apps.replication import Replicator, share_excess
 from fleet.records import VOLUMES, VolumeCopy, key_of
 from fleet.storage.ledger import Ledger
 from fleet.unitfile import limits, parser
@@ -61,6 +61,8 @@ async def plan_data(
     found = {volume for answer in survey.answers.values() for volume, one in answer.found.items() if not one.is_empty}
     unique = call.host.ports.rng.token() if ledger.cluster is not None else ""
     result.replication = replication = Replicator(specs, ledger, state.volumes, found).decide(unique)
+    if call.keeps_rights and (excess := share_excess(name, replication, ledger)):
+        raise Forbidden(excess)
     shared = {volume for volume, one in {**ledger.volumes, **replication.records}.items() if one.kind == "shared"}
     result.homes = {volume: machine for volume, machine in result.homes.items() if volume not in shared}
     result.notes += limits.shortened(replication.notes, MESSAGES_MAX)

@@ -22,8 +22,10 @@ def unit(storage: str = "block", more: str = "", name: str = "data") -> str:
 
 
 class VolumeSite(Stage):
-    def __init__(self, world: World, seed: int = 1, agents: int = 0, is_enabled: bool = True, size: int = 3) -> None:
-        super().__init__(world, seed, size, None, agents)
+    def __init__(
+        self, world: World, seed: int = 1, agents: int = 0, is_enabled: bool = True, size: int = 3, before: Any = None
+    ) -> None:
+        super().__init__(world, seed, size, before, agents)
         self.storage = self.fleet.storage
         self.wait(lambda: [row["state"] for row in self.fleet.do("machine.list")] == ["ready"] * (size + agents))
         if is_enabled:
