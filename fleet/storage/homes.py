@@ -41,7 +41,9 @@ def is_busy(group: Group, state: Placements) -> bool:
     """Whether an operation decides where one of the volumes is."""
     known = state.volumes
     return any(
-        known.copies(volume)[home].target or any(not one.phase.is_over for one in known.operations(volume))
+        known.copies(volume)[home].target
+        or any(not one.phase.is_over for one in known.operations(volume))
+        or (home in state.machines and known.deletes_original(volume, home))
         for volume, home in group.homes.items()
     )
 

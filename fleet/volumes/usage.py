@@ -25,6 +25,8 @@ STATE_ROOT = DIRECTORY_ROOTS["state"]
 BACKUP_PROGRAM = "argosy-backup"
 #: The most volumes of one unit that are certain to fit into the transaction that places it.
 UNIT_VOLUMES_MAX = 120
+#: With more, no version could ever place it.
+_PLACEABLE_MAX = 125
 #: The maximum number of machines that one refusal names.
 _NAMED_MAX = 3
 #: Seconds after an operation for which capacity stays reserved for the units that it has stopped.
@@ -37,6 +39,13 @@ def check_name(volume: str) -> None:
     """Raise ``ValueError`` unless this can be the name of a volume."""
     if not _NAME.fullmatch(volume):
         raise ValueError(f"{volume!r} is no volume: expected a name like pgdata, or a path like {STATE_ROOT}/shop")
+
+
+def excess(spec: UnitSpec) -> str:
+    """Why a unit could never be placed; empty if it has few enough volumes."""
+    if (count := len(spec.volumes)) <= _PLACEABLE_MAX:
+        return ""
+    return f"unit_volumes_max: {spec.name.full} has {count} volumes; reduce them to {UNIT_VOLUMES_MAX}"
 
 
 def used(spec: UnitSpec) -> list[str]:
@@ -233,6 +242,8 @@ class Volumes:
         if why := self._replicated_refusal(spec):
             return why
         for volume in spec.volumes:
+            if self.deletes_original(volume, machine):
+                return f"its volume {volume} is replicated now, and the local one is being deleted"
             if self.kind(volume) == "shared":
                 continue
             copies = self.copies(volume)
@@ -245,6 +256,13 @@ class Volumes:
             if why := self._busy(volume, machine):
                 return f"its volume {volume} {why}"
         return ""
+
+    def deletes_original(self, volume: str, machine: str) -> bool:
+        """Whether a machine still deletes what was replicated.  A unit would lose its mount with that directory."""
+        return any(
+            one.conversion == "replicate" and one.phase is VolumePhase.DONE and machine in one.leftovers
+            for one in self.operations(volume)
+        )
 
     def _replicated_refusal(self, spec: UnitSpec) -> str:
         for volume in self.mounts(spec):

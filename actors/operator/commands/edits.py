@@ -16,6 +16,7 @@ from fleet.unitfile.dialect import Dialect, dialect_of
 from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.timer import TimerSpec
 from fleet.version import KNOWS_DIALECTS, KNOWS_NEW_KEYS
+from fleet.volumes import usage
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...pace import Pace, batches
@@ -171,6 +172,8 @@ async def check_files(call: Call, args: FilesArguments, is_plan: bool = False, i
                 checked.timers[unit] = parser.load_timer(unit, content)
             else:
                 checked.services[unit] = parser.load_shared(unit, content)
+                if excess := usage.excess(checked.services[unit]):
+                    raise BadRequest(excess)
         except syntax.UnitFileError as error:
             problems += error.problems
         await pace.spend(len(content))

@@ -204,3 +204,13 @@ def test_a_shared_volume_is_listed_and_backed_up_where_it_can_be_mounted(site: S
     site.do("unit.load", "backup")
     site.wait(lambda: any(key.startswith(PLACES) and key.endswith(b"/backup.service") for key in site.live))
     assert key_of(PLACES, home, "backup.service") in site.live
+
+
+def test_units_start_only_once_their_local_volume_is_deleted(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Deleting a state directory would take away the mount that a unit has there."""
+    home, real, users = site.start("local"), SimVolumes.delete, []
+    monkeypatch.setattr("runners.sim.volumes.STEP_S", 2.0)
+    monkeypatch.setattr(SimVolumes, "delete", lambda *args: (users.append(site.running()), real(*args)))
+    site.begin("replicate")
+    assert site.outcome() == ("done", "block", ROWS)
+    assert (users, site.where("db")) == ([set()], home)
