@@ -13,13 +13,17 @@ from msgspec.structs import replace
 
 from fleet.records import StateRecord
 from fleet.scheduling.stop_order import stop_order
+from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile import parser
 from kernel.actor import Actor, Ref
 
+from ..storage.messages import MOUNTER, WriteOut
 from ..unit.messages import Halt, Placement
 
 #: Seconds between two questions to the supervisors of stopping units, and for their answers.
 POLL_S, ANSWER_S = 0.1, 2.0
+#: Seconds to write out the replicated volumes.
+WRITE_OUT_S = 30.0
 
 
 class Shutdown:
@@ -39,14 +43,26 @@ class Shutdown:
             with suppress(ValueError):
                 specs[unit] = parser.load_shared(unit, placement.content)
         order, left, stopping = stop_order(specs, self._supervisors), set(self._supervisors), set[str]()
+        is_written_out = False
         while order.is_active() and self._actor.now() < deadline:
+            if not is_written_out and left <= STORAGE_UNITS.keys():  # while this machine's servers still run
+                is_written_out = True
+                await self._write_out(deadline)
             stopping.update(order.get_ready())
             ended = stopping - await self._halt(stopping)
             order.done(*sorted(ended))
             stopping, left = stopping - ended, left - ended
             if not ended:
                 await self._actor.sleep(POLL_S)
+        if not is_written_out and not left:
+            await self._write_out(deadline)
         return sorted(left)
+
+    async def _write_out(self, deadline: float) -> None:
+        seconds = min(WRITE_OUT_S, deadline - self._actor.now())
+        if seconds > 0 and (mounter := self._actor.system.find(MOUNTER)) is not None:
+            with suppress(Exception):  # then the next machine fences this one
+                await self._actor.ask(mounter, WriteOut(), seconds)
 
     async def _halt(self, units: set[str]) -> set[str]:
         """Returns those that still run."""

@@ -39,7 +39,7 @@ def follow_cluster(actor: StoreClient, on_change: Callable[[StorageCluster | Non
 
 
 async def read_key(actor: StoreClient, name: str = CLIENT_KEY) -> str:
-    """A key of the storage.  It needs a quorum, and never changes while the ``fsid`` stays: keep it."""
+    """A key of the storage.  It needs a quorum, and changes only with the storage's record: keep it."""
     _, found = await actor.ask(actor.raft_ref, Range(key_of(SECRETS, name), linearizable=True), READ_S)
     if not found:
         raise Missing("replicated storage is not enabled; see 'argosy storage enable'")

@@ -34,6 +34,11 @@ class Release:
 
 
 @dataclass(frozen=True, slots=True)
+class WriteOut:
+    """Ask: unmount the volumes of units, which have all stopped because the machine shuts down."""
+
+
+@dataclass(frozen=True, slots=True)
 class Connect:
     """Ask: give the port the storage's settings, if it lacks them."""
 

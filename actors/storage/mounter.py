@@ -23,7 +23,7 @@ from ..store_client import Mirror, StoreClient
 from . import chores, takeover
 from .access import follow_cluster, read_key, status_of
 from .link import POLL_S, Link
-from .messages import Connect, Hold, MountAbility, MountBroke, Release, VolumeUsers
+from .messages import Connect, Hold, MountAbility, MountBroke, Release, VolumeUsers, WriteOut
 
 logger = logging.getLogger("argosy.storage")
 
@@ -58,7 +58,7 @@ class Mounter(StoreClient):
         self._problem = ""
         self._silences = 0
         self._began = 0.0
-        self._is_looking = self._is_outdated = self._is_ticking = False
+        self._is_looking = self._is_outdated = self._is_ticking = self._is_cluster_read = False
 
     def on_start(self) -> None:
         """Wait for the storage."""
@@ -69,6 +69,7 @@ class Mounter(StoreClient):
     # -- the connection -------------------------------------------------------------------------
 
     def _on_cluster(self, cluster: StorageCluster | None) -> None:
+        self._is_cluster_read = True
         before, self._cluster = self._cluster, cluster if cluster is not None and cluster.is_ready else None
         if before is not None and (self._cluster is None or self._cluster.fsid != before.fsid):
             self._key, self._problem, self._silences = "", "", 0
@@ -76,6 +77,8 @@ class Mounter(StoreClient):
             self.system.publish(MountAbility(""))
             while self._followed:
                 self.drop_mirror(self._followed.popitem()[1])
+        if cluster is not None and cluster.is_external:
+            self._key = ""  # 'storage connect' may have changed it
         self._configure()
         if self._cluster is not None and not self._is_ticking:
             self._is_ticking = True
@@ -90,6 +93,8 @@ class Mounter(StoreClient):
             )
 
     async def _connect(self) -> None:
+        while not self._is_cluster_read:  # the host has just started
+            await self.sleep(POLL_S)
         while not self._key:
             if (cluster := self._cluster) is None:
                 raise StorageError("replicated storage is not ready; see 'argosy storage status'")
@@ -97,7 +102,7 @@ class Mounter(StoreClient):
             if cluster is self._cluster and not self._key:
                 self._key = key
                 self._configure()
-                for prefix in (REPLICATED, CLIENTS, ALIVE):
+                for prefix in () if self._followed else (REPLICATED, CLIENTS, ALIVE):
                     self._followed[prefix] = self.mirror(prefix, lambda _: self._wake(), lambda *_: self._wake())
 
     async def _probe(self) -> None:
@@ -152,6 +157,22 @@ class Mounter(StoreClient):
         for stored in [stored for stored, holds in self._holds.items() if hold in holds]:
             self._holds[stored].discard(hold)
             await self._settle(message.volume, stored)
+
+    @handles(WriteOut)
+    async def _on_write_out(self, _: WriteOut) -> None:
+        """It needs no quorum: the other machines may be shutting down too."""
+        link = self._link
+        for found in await link.call(self._port.attachments) if self._cluster is not None else ():
+            async with link.lock(stored := found.volume):
+                if not self._holds.get(stored) and await link.attachment(stored) == found:
+                    try:
+                        await link.call(self._port.detach, stored)
+                    except StorageError as error:
+                        logger.warning("%s", error)
+                        continue
+                    self._on_detached(stored)
+                    self._begin("forget", stored, partial(link.forget, stored, [found.client]))
+                    logger.info("%s is written out and unmounted", stored.label)
 
     @handles(VolumeUsers)
     def _on_users(self, message: VolumeUsers) -> None:

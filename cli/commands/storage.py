@@ -75,7 +75,7 @@ def storage_connect(
 ) -> Answer:
     """Keep volumes in a Ceph that you already run.
 
-    Argosy fences only its own clients there. Run it again to change the monitors or the size.
+    Argosy fences only its own clients there. Run it again to change the monitors, the key or the size.
     """
     key = key_file.read(KEY_BYTES_MAX)
     command = storage_verbs.CONNECT(

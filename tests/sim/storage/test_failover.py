@@ -8,13 +8,18 @@ import pytest
 from msgspec.structs import replace
 
 from actors.agent.rights import uses_secret
+from actors.operator.command import Command
+from actors.replica.messages import Propose
 from actors.storage.messages import MOUNTER, Hold, Release
-from fleet.records import key_of
-from fleet.storage.cluster import CLIENT_KEY
+from brain import commands
+from fleet.records import SECRETS, key_of
+from fleet.storage.cluster import CLIENT_KEY, CLUSTER
 from fleet.storage.status import STATUS, Health, StorageStatus
 from fleet.storage.volumes import REPLICATED, USAGE, VolumeState, VolumeUsage
 from kernel.sim import Faults, World
+from runners.sim.replicated import SimReplicated
 
+from ..units.test_shutdown import shut_down
 from .volume_site import DATA, VolumeSite, unit
 
 
@@ -182,7 +187,26 @@ def test_a_unit_with_many_volumes_is_placed_and_fails_over(site: VolumeSite) -> 
     assert [site.await_move("db", source)] == site.writers("/var/lib/d0") == site.writers("/var/lib/d9")
 
 
-def test_a_unit_with_too_many_volumes_says_so(site: VolumeSite) -> None:
-    site.put(db="".join(f"StateDirectory=d{number}\n" for number in range(130)))
-    site.do("unit.start", "db", no_block=True)
-    assert "it has 130 volumes" in site.why("db")
+def test_a_unit_with_too_many_volumes_is_refused(site: VolumeSite) -> None:
+    text = "[Service]\nExecStart=/bin/serve\n" + "".join(f"StateDirectory=d{number}\n" for number in range(126))
+    command = Command("unit.submit", {"files": [{"name": "db.service", "content": text}]})
+    answer = site.fleet.leader().host.control.ask(command, block=False)
+    site.wait(lambda: answer.done)
+    assert "db.service has 126 volumes" in str(answer.error)
+
+
+def test_machines_take_the_new_key_of_the_operators_ceph(site: VolumeSite, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.run(db=unit())
+    keys = {}
+    monkeypatch.setattr(SimReplicated, "configure", lambda port, connection: keys.update({port: connection.key}))
+    steps = [commands.put(key_of(SECRETS, CLIENT_KEY), b"new"), commands.put(CLUSTER, site.live[CLUSTER].value)]
+    site.fleet.leader().host.raft.ask(Propose(commands.txn([], steps)), block=False)
+    site.wait(lambda: list(keys.values()) == ["new"] * 3, 5)
+
+
+@pytest.mark.parametrize("kind", ["block", "shared"])
+def test_a_machine_that_shuts_down_writes_its_volumes_out(site: VolumeSite, kind: str) -> None:
+    site.run(db=unit(f"{kind} sync=no", "LostAfter=1h"))
+    home = site.where("db")
+    shut_down(site, home)
+    assert not site.storage.clients[home] and not site.storage.volumes[site.record().name].writers
