@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import shlex
+from pathlib import Path
 
 from actors.ingress.messages import INGRESS, KeepServing
 from actors.machine import PrepareRestart, ShutDown
@@ -29,6 +30,8 @@ TRANSFER_CHECK_S = 0.01
 SYSTEMCTL_S = 5.0
 #: Seconds that all units together have to stop when the machine shuts down, and that the host needs afterwards.
 STOP_UNITS_S, END_S = 900.0, 15.0
+#: Exists while the removal of the package stops the host.
+REMOVAL_MARK = Path("/run/argosy.removal")
 
 
 async def reboot(command: str) -> None:
@@ -52,7 +55,9 @@ async def reboot(command: str) -> None:
 
 
 async def is_machine_stopping() -> bool:
-    """Whether systemd is stopping the whole machine, and the units with it."""
+    """Whether systemd is stopping the whole machine, or the package is being removed: then the units stop, too."""
+    if REMOVAL_MARK.exists():  # noqa: ASYNC240 - it is in memory
+        return True
     try:
         systemctl = await asyncio.create_subprocess_exec(
             "systemctl", "is-system-running", stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.DEVNULL

@@ -16,12 +16,17 @@ if TYPE_CHECKING:
 MOUNTS = Path("/run/argosy-mounts")
 
 
+def folder_of_mounts(folder: Path) -> Path:
+    """Where the host mounts volumes that has given this folder to :class:`LazyVolumes`."""
+    return MOUNTS / hashlib.sha256(bytes(folder.resolve())).hexdigest()[:12]
+
+
 class LazyVolumes:
     """Stands for :class:`runners.ceph.clients.volumes.CephVolumes`."""
 
     def __init__(self, folder: Path) -> None:
         """``folder``, of the data directory, only tells the hosts of one machine apart."""
-        self._folder = MOUNTS / hashlib.sha256(bytes(folder.resolve())).hexdigest()[:12]
+        self._folder = folder_of_mounts(folder)
         self._lock = threading.Lock()
         self._volumes: CephVolumes | None = None
 
