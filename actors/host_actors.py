@@ -30,8 +30,10 @@ from .images.cleaner import ImageCleaner
 from .images.copier import ImageCopier
 from .images.messages import CLEANER, COPIER
 from .ingress.certificate_manager import CertificateManager
+from .ingress.floating_address import FloatingAddress
+from .ingress.floating_peers import FloatingPeers
 from .ingress.ingress import Ingress
-from .ingress.messages import INGRESS
+from .ingress.messages import FLOATING_ADDRESS, INGRESS
 from .ingress.route_keeper import RouteKeeper
 from .leader.etcd_keys import EtcdKeys
 from .leader.file_collector import FileCollector
@@ -160,6 +162,8 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     system.spawn(VolumeOperations, identity.id, ports, raft, router, name="volume-operations", limit=LIMIT)
     if ports.proxy is not None:
         system.spawn(RouteKeeper, ports, raft, name="routes", limit=LIMIT)
+    if ports.announcer is not None:
+        system.spawn(FloatingPeers, ports, raft, name="floating-peers", limit=LIMIT)
     system.spawn(ServiceRecords, ports, raft, name="service-records", limit=LIMIT)
     if ports.issuer is not None:
         system.spawn(CertificateManager, ports, raft, name="certificates", limit=LIMIT)
@@ -209,6 +213,8 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
     system, raft = actors.system, actors.raft
     if ports.proxy is not None:  # before the machine, whose units look for it
         system.spawn(Ingress, identity, ports.proxy, raft, name=INGRESS, limit=LIMIT)
+    if ports.announcer is not None:  # likewise
+        system.spawn(FloatingAddress, identity, ports.announcer, raft, name=FLOATING_ADDRESS, limit=LIMIT)
     if ports.storage_servers is not None:  # likewise
         system.spawn(StorageServer, identity.id, ports.storage_servers, ports.clock, raft, name=SERVER, limit=LIMIT)
     if ports.replicated is not None:  # likewise

@@ -8,6 +8,7 @@ from fleet.events.port import EventArchive
 from fleet.figures.port import Meter
 from fleet.files.layout import UnitFolders
 from fleet.images.port import Images
+from fleet.ingress.floating import Announcer
 from fleet.ingress.issuer import Issuer
 from fleet.ingress.proxy import Proxy
 from fleet.network.attachments import Bridge
@@ -69,6 +70,8 @@ class Ports:
     storage_servers: StorageServers | None = None
     #: None where the host must not reboot its machine
     distribution: Distribution | None = None
+    #: None on a machine that cannot hold a floating address
+    announcer: Announcer | None = None
 
     def paused_within(self, seconds: float) -> float:
         """For how many of the last seconds a backup has paused units of this machine."""

@@ -334,8 +334,9 @@ class UnitManager(Actor):
         if service is None:
             return
         lingers = self.placement is not None and self.placement.withdraws
+        is_final = self.placement is None or not self.placement.launched
         may_wait = service.is_up and (lingers or not self._status.is_withdrawn)
-        if may_wait and (self._withdrawal.is_active or self._withdrawal.begin(service.spec, lingers)):
+        if may_wait and (self._withdrawal.is_active or self._withdrawal.begin(service.spec, lingers, is_final)):
             service.wanted = False  # Restart= does not apply any more
             self._executor.report()
         else:

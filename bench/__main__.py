@@ -53,15 +53,18 @@ from bench import (
 from .deploy import imports, pushes, releases, single
 from .lab import FULL, QUICK, Lab, MissingError
 from .table import Row
-from .traffic import fleet, names, power, rollouts, speeds
+from .traffic import fleet, names, one_address, power, rollouts, speeds
 
 Work = Callable[[Lab], list[Row]]
 #: In this order: what needs quiet first, what kills last.
 WORKS: dict[str, Work] = {
     "traffic-https": speeds.https,
+    "traffic-distance": speeds.distance,
     "traffic-routes": speeds.routes,
     "traffic-rollout": rollouts.rollouts,
     "traffic-power": power.power_cut,
+    "traffic-floating": one_address.floating,
+    "traffic-reboots": one_address.reboots,
     "traffic-change": names.change,
     "traffic-dns": names.answers,
     "traffic-fleet": fleet.reach,

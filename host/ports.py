@@ -15,6 +15,7 @@ from runners.ceph.lazy import LazyVolumes
 from runners.ceph.servers.port import HostStorageServers
 from runners.containers.port import Containers
 from runners.figures.port import HostMeter
+from runners.ingress.announcer import KeepalivedPort
 from runners.ingress.issuer import HostIssuer
 from runners.ingress.port import HaproxyPort
 from runners.machine.clock import RealClock, RealRng
@@ -71,7 +72,8 @@ class HostPorts:
         self._meter = HostMeter(folder, config.engine)
         self._etcd = _etcd_client(config) if config.store else None
         self._slots = _slots(config, folder, reboot)
-        self._proxy = HaproxyPort(folder, Address.parse(config.ingress_http), Address.parse(config.ingress_https))
+        listeners = Address.parse(config.ingress_http), Address.parse(config.ingress_https)
+        self._proxy, self._announcer = HaproxyPort(folder, *listeners), KeepalivedPort(folder, *listeners)
         address = network_address(config)
         self._network = HostNetwork(folder, machine, address, config.engine) if address else None
         self._names: HostNames | None = None
@@ -102,6 +104,7 @@ class HostPorts:
             issuer=HostIssuer(),
             sender=HostSender(),
             proxy=self._proxy,
+            announcer=self._announcer,
             network=self._network,
             names=self._names,
         )
@@ -120,6 +123,7 @@ class HostPorts:
         self._events.close()
         self._containers.images.close()
         self._proxy.close()
+        self._announcer.close()
         if self._names is not None:
             self._names.close()
         if self._network is not None:

@@ -5,12 +5,13 @@ from __future__ import annotations
 from brain.commands import PutView
 from brain.store import Store
 from fleet.ingress.certificates import ACCOUNT, BUNDLES, CERTIFICATES
+from fleet.ingress.floating import FLOATING
 from fleet.ingress.front import FRONT
-from fleet.ingress.records import CONFIRMATIONS, ROUTES, SERVING, UNIT, Confirmation
+from fleet.ingress.records import CONFIG, CONFIRMATIONS, ROUTES, SERVING, UNIT, Confirmation
 from fleet.records import PLACES, STATES, key_of
 
 #: Ranges that every agent may read; none contains a private key.
-READABLE = (ROUTES, SERVING, CONFIRMATIONS, CERTIFICATES, ACCOUNT, FRONT)
+READABLE = (ROUTES, SERVING, CONFIRMATIONS, CERTIFICATES, ACCOUNT, CONFIG, FRONT, FLOATING)
 #: The largest value of a confirmation.
 _VALUE_BYTES_MAX = 64
 

@@ -11,8 +11,10 @@ import math
 from collections.abc import Iterator, Mapping
 from functools import partial
 
+from fleet.ingress.front import Front
 from fleet.ingress.proxy import Applied, Proxy, ProxyError, Statistics
 from fleet.ingress.records import UNIT, Confirmation, confirmation_key
+from fleet.ingress.request_log import Request
 from fleet.ingress.table import RouteTable, instance_id
 from fleet.records import PLACES, EndpointRecord, key_of
 from kernel.actor import Ref, Timer, handles
@@ -20,7 +22,7 @@ from metrics.sample import Sample
 
 from ..local.identity import Identity
 from ..store_client import StoreClient
-from .messages import OUTDATED, CountInstances, KeepServing, PrepareProxy, ReleaseProxy
+from .messages import OUTDATED, AnnounceStop, CountInstances, FindRequests, KeepServing, PrepareProxy, ReleaseProxy
 from .presence import Presence
 from .sources import Sources
 
@@ -76,6 +78,7 @@ class Ingress(StoreClient):
     async def _on_prepare(self, _: PrepareProxy) -> str:
         sources, deadline = self._activate(), self.now() + READ_S
         self._prepared_at = self.now()
+        sources.notice.withdraw()
         while ((wanted := sources.wanted()) is None or wanted.layout is None) and self.now() < deadline:
             await self.sleep(BUSY_S)
         if sources is not self._sources:
@@ -84,6 +87,16 @@ class Ingress(StoreClient):
         self._expected_until = self.now() + START_S
         self._on_change()
         return self._proxy.directory
+
+    @handles(AnnounceStop)
+    async def _on_announce_stop(self, _: AnnounceStop) -> float:
+        if (sources := self._sources) is None:
+            return 0.0
+        if not sources.notice.has_balancer:
+            await self._read_statistics(sources)
+        seconds = sources.notice.give(sources.front or Front())
+        self._wake()
+        return seconds
 
     @handles(ReleaseProxy)
     def _on_release(self, _: ReleaseProxy) -> None:
@@ -172,12 +185,23 @@ class Ingress(StoreClient):
         statistics: Statistics = await self.outcome(partial(self._proxy.statistics, routes))
         return {route: counts.servers_up for route, counts in statistics.routes.items()}
 
+    @handles(FindRequests)
+    async def _on_find_requests(self, message: FindRequests) -> list[Request]:
+        routes = tuple(self._sources.table.routes) if self._sources is not None else ()
+        found: list[Request] = await self.outcome(partial(self._proxy.requests, message.search, routes))
+        return found
+
+    async def _read_statistics(self, sources: Sources) -> None:
+        try:
+            self._statistics = await self.outcome(partial(self._proxy.statistics, tuple(sources.table.routes)))
+        except ProxyError:
+            self._statistics = None
+        if self._statistics is not None and self._statistics.health_checks:
+            sources.notice.has_balancer = True
+
     async def _count(self, sources: Sources) -> None:
         while sources is self._sources:
-            try:
-                self._statistics = await self.outcome(partial(self._proxy.statistics, tuple(sources.table.routes)))
-            except ProxyError:
-                self._statistics = None
+            await self._read_statistics(sources)
             await self.sleep(STATISTICS_S if self._statistics is not None else STATISTICS_S / 10)
 
     def metrics(self) -> Iterator[Sample]:

@@ -1,28 +1,49 @@
-"""The messages of the ingress actor."""
+"""The messages of the actors that configure HAProxy and keepalived."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-#: The path of the actor on its host.
-INGRESS = "ingress"
+from fleet.ingress.request_log import Search
+
+#: The paths of the actors of HAProxy and keepalived on their host.
+INGRESS, FLOATING_ADDRESS = "ingress", "floating-address"
 #: What the problem of a machine begins with whose HAProxy serves an earlier state.
 OUTDATED = "ingress outdated: "
 
 
 @dataclass(frozen=True, slots=True)
 class PrepareProxy:
-    """HAProxy is about to start: write its files.  Answer: their directory, or the reason why it cannot start yet."""
+    """The program is about to start: write its files.  Answer: their directory, or why it cannot start yet."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReleaseProxy:
-    """HAProxy has stopped, and is not restarted: delete its files, and stop following the store."""
+    """The program has stopped, and is not restarted: delete its files, and stop following the store."""
 
 
 @dataclass(frozen=True, slots=True)
 class CountInstances:
     """Answer: for each route that HAProxy has, the number of instances that it can connect to."""
+
+
+@dataclass(frozen=True, slots=True)
+class FindRequests:
+    """Answer: the matching requests in HAProxy's log."""
+
+    search: Search
+
+
+@dataclass(frozen=True, slots=True)
+class AnnounceStop:
+    """Let the health path fail; repeated until the stop.  Answer: the seconds from the first of these to the stop."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReadHolding:
+    """Answer: :class:`~fleet.ingress.floating.Holding`, with the settings of this revision or later."""
+
+    revision: int
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from fleet.records import ENDPOINTS, EndpointRecord, name_in
 from ..agent.errors import NotAllowed
 from ..store_client import StoreClient
 from .certificate_mirror import CertificateMirror
+from .stop_notice import StopNotice
 
 #: What the stored form of an endpoint with routes contains; the others are not decoded.
 _HAS_ROUTES = b'"routes":{"'
@@ -27,6 +28,7 @@ class Sources:
     def __init__(self, owner: StoreClient, table: RouteTable, place: bytes, on_change: Callable[[], None]) -> None:
         """``place``: the key of the placement of HAProxy's unit on this machine."""
         self.table = table
+        self.notice = StopNotice(owner)
         self._handovers = Handovers(table)
         self._owner = owner
         self._on_change = on_change
@@ -46,6 +48,7 @@ class Sources:
         self._owner.drop_mirror(self._place)
         self._owner.drop_mirror(self._front)
         self._certificates.stop()
+        self.notice.stop()
 
     @property
     def is_unplaced(self) -> bool:
@@ -79,7 +82,8 @@ class Sources:
             self._layout = self._layout if layout == self._layout else layout
             self._is_outdated = False
         now, handovers = self._owner.now(), self._handovers
-        return Wanted(self._layout, self.table.servers(), self._pems, handovers.held(now), handovers.stopping(now))
+        held, stopping = handovers.held(now), handovers.stopping(now)
+        return Wanted(self._layout, self.table.servers(), self._pems, held, stopping, self.notice.is_given)
 
     def _outdate(self) -> None:
         self._is_outdated = True

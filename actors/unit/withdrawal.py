@@ -10,10 +10,13 @@ import logging
 from collections.abc import Callable
 
 from fleet import withdrawal
+from fleet.ingress.front import Front
+from fleet.ingress.records import UNIT as INGRESS_UNIT
 from fleet.records import EndpointRecord
 from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.values import WITHDRAW_DELAY_S_MAX
 
+from ..ingress.messages import INGRESS, AnnounceStop
 from .context import UnitContext
 from .messages import AwaitConfirmed, AwaitPod, AwaitWithdrawn, WithdrawsInPod
 from .status import Status
@@ -22,6 +25,8 @@ logger = logging.getLogger("argosy.machine")
 
 #: Seconds that the machine's answer may take beyond the time that it was given.
 ANSWER_S = 1.0
+#: Seconds between two announcements that the ingress will stop.
+ANNOUNCE_S = 1.0
 #: The longest that a unit waits for the others of its pod: the longest WithdrawDelay=, and their confirmations.
 POD_S_MAX = WITHDRAW_DELAY_S_MAX + withdrawal.CONFIRM_S_MAX
 
@@ -41,30 +46,35 @@ class Withdrawal:
         """Whether the unit is out of the traffic, and waits for its stop."""
         return self._status.withdrawal != 0
 
-    def begin(self, spec: UnitSpec, is_awaited: bool) -> bool:
+    def begin(self, spec: UnitSpec, is_awaited: bool, is_final: bool = False) -> bool:
         """Mark the next reports of a unit that is up; False if it waits for nothing, and may be stopped at once.
 
-        ``is_awaited``: other units wait for the report that the withdrawal is over.
+        ``is_awaited``: other units wait for the report that the withdrawal is over.  ``is_final``: no start follows.
         """
         network = self._context.ports.network
         has_network = network is not None and network.state.config is not None
         has_traffic = withdrawal.is_needed(spec, has_network) and self._status.is_reachable(spec)
         pod = withdrawal.pod_of(spec)
-        if not (has_traffic or pod or is_awaited):
+        gives_notice = is_final and self._context.unit == INGRESS_UNIT  # a restart is shorter than its notice
+        if not (has_traffic or pod or is_awaited or gives_notice):
             return False
         number = self._status.withdrawal = int(self._context.ports.rng.token()[:12], 16) + 1
         endpoint, delay = self._status.endpoint(spec) if has_traffic else None, withdrawal.delay_of(spec, has_network)
         if pod and has_traffic:
             self._context.machine.offer(WithdrawsInPod(pod, self._context.unit, delay + withdrawal.CONFIRM_S_MAX))
-        self._turns.start_task(self._wait(number, endpoint, delay, pod))
+        self._turns.start_task(self._wait(number, endpoint, delay, pod, gives_notice))
         return True
 
     def end(self) -> None:
         """Stop waiting."""
         self._status.withdrawal, self._status.is_withdrawn = 0, False
 
-    async def _wait(self, number: int, endpoint: EndpointRecord | None, delay: float, pod: str) -> None:
+    async def _wait(
+        self, number: int, endpoint: EndpointRecord | None, delay: float, pod: str, gives_notice: bool
+    ) -> None:
         unit = self._context.unit
+        if gives_notice:
+            await self._await_balancers(number)
         missing = await self._await_requests(endpoint, delay) if endpoint is not None else ""
         if pod:
             missing = await self._ask(AwaitPod(pod, unit), POD_S_MAX) or missing
@@ -73,6 +83,18 @@ class Withdrawal:
                 logger.warning("%s is stopped, though it may still have requests: %s", unit, missing)
             self._status.is_withdrawn = True
             self._on_end()
+
+    async def _await_balancers(self, number: int) -> None:
+        turns, ingress = self._turns, self._context.system.find(INGRESS)
+        began, seconds = turns.now(), float(Front().stop_notice_s)
+        while ingress is not None and self._status.withdrawal == number:
+            try:
+                seconds = await turns.ask(ingress, AnnounceStop(), ANSWER_S)
+            except Exception as error:  # it is busy, or restarts
+                logger.debug("the stop of the ingress is not announced yet: %r", error)
+            if turns.now() >= began + seconds:
+                return
+            await turns.sleep(ANNOUNCE_S)
 
     async def _await_requests(self, endpoint: EndpointRecord, delay: float) -> str:
         turns = self._turns

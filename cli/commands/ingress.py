@@ -8,10 +8,12 @@ import click
 
 from actors.operator.verbs import ingress as ingress_verbs
 from fleet.ingress.settings import AUTHORITY_CHARS_MAX
+from fleet.version import FACES_INTERNET, refusal
 from kernel.text_file import read_text
 
-from ..output.show import PROBLEMS_SHOWN, Answer, Table
+from ..output.show import PROBLEMS_SHOWN, Answer, Columns, Table, stamp
 from ..session import FAILED, USAGE, ClientSession, die
+from . import complete
 from .options import answers, lists, pass_session
 
 _ROUTE_COLUMNS = [
@@ -20,6 +22,15 @@ _ROUTE_COLUMNS = [
     ("TLS", "tls"),
     ("INSTANCES", "instances"),
     ("STATE", "state"),
+]
+_REQUEST_COLUMNS: Columns = [
+    ("TIME", lambda row: stamp(row["time"])),
+    ("MACHINE", "machine"),
+    ("CLIENT", "client"),
+    ("STATUS", "status"),
+    ("MS", lambda row: round(row["seconds"] * 1000)),
+    ("REQUEST", lambda row: f"{row['method']} {row['host']}{row['path']}".strip()),
+    ("REASON", "reason"),
 ]
 
 
@@ -50,6 +61,36 @@ def ingress() -> None:
     help="Run HAProxy only on machines with this metadata; repeatable.",
 )
 @click.option("--all-machines", is_flag=True, help="Run it on all machines again.")
+@click.option(
+    "--trusted-proxy",
+    metavar="CIDR",
+    multiple=True,
+    help="Believe X-Forwarded-For and X-Forwarded-Proto from these addresses; repeatable, '' for none.",
+)
+@click.option(
+    "--proxy-protocol",
+    metavar="CIDR",
+    multiple=True,
+    help="Require the PROXY protocol of these addresses, and believe it; repeatable, '' for none.",
+)
+@click.option(
+    "--stop-notice",
+    metavar="SECONDS",
+    type=int,
+    help="How long /.well-known/argosy/ready fails before a planned stop; at first 30.",
+)
+@click.option(
+    "--floating-address",
+    metavar="ADDRESS",
+    multiple=True,
+    help="An unused IP address that one healthy ingress holds; repeatable, '' for none.",
+)
+@click.option(
+    "--floating-command",
+    metavar="COMMAND",
+    help="A shell command that each new holder runs as root, to move an address or a DNS record; '' for none.",
+)
+@click.option("--floating-secret", metavar="NAME", help="A secret that the command reads in $CREDENTIALS_DIRECTORY.")
 @answers
 @pass_session
 def ingress_enable(
@@ -59,6 +100,12 @@ def ingress_enable(
     acme_authority: Path | None,
     machine_metadata: tuple[str, ...],
     all_machines: bool,
+    trusted_proxy: tuple[str, ...] = (),
+    proxy_protocol: tuple[str, ...] = (),
+    stop_notice: int | None = None,
+    floating_address: tuple[str, ...] = (),
+    floating_command: str | None = None,
+    floating_secret: str | None = None,
 ) -> Answer:
     """Run HAProxy on the machines, and wait until it serves.
 
@@ -78,9 +125,19 @@ def ingress_enable(
         acme=acme,
         acme_email=acme_email,
         acme_authority=authority,
+        trusted_proxies=list(trusted_proxy) or None,
+        proxy_protocol=list(proxy_protocol) or None,
+        stop_notice_s=stop_notice,
+        floating_addresses=list(floating_address) or None,
+        floating_command=floating_command,
+        floating_secret=floating_secret,
     )
     rows = session.call(command, session.timeout + 5)
-    table = Table(rows, [("MACHINE", "machine"), ("HAPROXY", "state")])
+    asks_for_more = any((*trusted_proxy, *proxy_protocol, *floating_address, floating_command, stop_notice))
+    if asks_for_more and any("floating" not in row for row in rows):
+        die(refusal(FACES_INTERNET, ["the host that has answered, which ignored these options"]), FAILED)
+    floating = [("FLOATING ADDRESS", "floating")] if any(row.get("floating") for row in rows) else []
+    table = Table(rows, [("MACHINE", "machine"), ("HAPROXY", "state"), *floating])
     if problems := [f"{row['machine']}: {row['problem']}" for row in rows if row["problem"]]:
         lines = [*problems[:PROBLEMS_SHOWN], "the ingress stays enabled, and starts there as soon as it can"]
         return Answer(rows, table, warnings=lines, status=FAILED)
@@ -98,6 +155,23 @@ def ingress_disable(session: ClientSession) -> None:
     click.echo("ingress: disabled" if was_enabled else "ingress: not enabled")
 
 
+@ingress.command("logs")
+@click.option("--route", default="", metavar="HOST[/PATH]", help="Only of this route, or for this host name.")
+@click.option("--status", default="", help="Only with this status, like 404 or 5xx; 0 is no response.")
+@click.option("--machine", default="", help="Only through this machine's ingress.", shell_complete=complete.machines)
+@click.option("--lines", "-n", default=100, show_default=True, help="How many of the last requests.")
+@lists
+@pass_session
+def ingress_logs(session: ClientSession, route: str, status: str, machine: str, lines: int) -> Answer:
+    """Show the latest requests, and the reason for each error of the ingress itself.
+
+    Queries, cookies and passwords are not logged.
+    """
+    answer = session.call(ingress_verbs.LOGS(route=route, status=status, machine=machine, lines=lines))
+    rows = answer["requests"]
+    return Answer(rows, Table(rows, _REQUEST_COLUMNS), warnings=answer["problems"][:PROBLEMS_SHOWN])
+
+
 @ingress.command("list")
 @lists
 @pass_session
@@ -112,4 +186,6 @@ def ingress_list(session: ClientSession) -> Answer:
     hint = (
         f"HAProxy serves on {shown or 'no machine'}" if answer["enabled"] else "'argosy ingress enable' serves routes"
     )
+    if holders := [row["machine"] for row in machines if row.get("floating") == "holding"]:
+        hint += f"; the floating address is on {', '.join(holders)}"
     return Answer(routes, Table(routes, _ROUTE_COLUMNS), warnings=problems[:PROBLEMS_SHOWN], hint=hint)

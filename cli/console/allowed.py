@@ -40,6 +40,7 @@ VIEWS = frozenset(
         deploy.VERSIONS,
         figures.SERIES,
         ingress.LIST,
+        ingress.LOGS,
         kv.BROWSE,
         kv.GET,
         lock.STATUS,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from urllib.parse import urlsplit
 
 from .records import IngressConfig
@@ -32,6 +33,12 @@ def check_settings(config: IngressConfig) -> None:
         )
     if "PRIVATE KEY" in authority:
         raise ValueError("--acme-authority: the file contains a private key; give only the certificates")
+
+
+def is_selected(config: IngressConfig, metadata: Mapping[str, str]) -> bool:
+    """Whether a machine should have an ingress.  As in MachineMetadata=, any of the values of a key is accepted."""
+    keys = (pair.partition("=")[0] for pair in config.machine_metadata)
+    return all(f"{key}={metadata.get(key, '')}" in config.machine_metadata for key in keys)
 
 
 def _is_https_url(text: str) -> bool:

@@ -155,6 +155,7 @@ ingress enable
 unit submit shop.service
 unit start shop
 ingress list
+ingress logs
 certificate authority
 certificate add own.pem
 certificate list

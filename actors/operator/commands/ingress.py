@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from urllib.parse import urlsplit
 
 from msgspec import Struct
@@ -9,10 +10,13 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item, Store, prefix_end
+from fleet.ingress import keepalived
+from fleet.ingress.floating import FLOATING, FLOATING_UNIT, disagreement
+from fleet.ingress.front import FRONT
 from fleet.ingress.records import CONFIG, SERVING, UNIT, IngressConfig
-from fleet.ingress.settings import check_settings
+from fleet.ingress.settings import check_settings, is_selected
 from fleet.ingress.unit import unit_file
-from fleet.records import UNITS, Desired, key_of
+from fleet.records import UNITS, Desired, Record, key_of
 from fleet.unitfile import parser, readings
 from fleet.version import HAS_INGRESS
 from kernel.errors import BadRequest, Failed
@@ -23,9 +27,13 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs.ingress import DisableArguments, EnableArguments
 from .edits import EDIT_TRIES
+from .ingress_front import floating_of, front_of, holdings
 
 #: Seconds between two looks at the machines, and that one must have had a problem before ``enable`` stops waiting.
 POLL_S, PATIENCE_S = 0.1, 3.0
+#: Seconds for which the machines must agree on the holder: longer than one that hears nothing waits to take over.
+AGREED_S = 5.0
+_KEYS = CONFIG, key_of(UNITS, UNIT), FRONT, FLOATING, key_of(UNITS, FLOATING_UNIT)
 
 
 class ProxyRow(Struct):
@@ -34,6 +42,7 @@ class ProxyRow(Struct):
     machine: str
     state: str
     problem: str = ""
+    floating: str = ""  # the state of fleet.ingress.floating.Holding; empty without a floating address
 
 
 def items_below(store: Store, prefix: bytes) -> dict[bytes, Item]:
@@ -57,35 +66,68 @@ async def enable(call: Call, args: EnableArguments) -> list[ProxyRow]:
             proxy_rows(call.fleet, config, await call.read(lambda store: items_below(store, SERVING))),
             call.actor.now(),
         )
+        await note_holdings(call, rows)
         if rows != last:
             last, since = rows, now
-        states = {row.state for row in rows}
-        if states == {"serving"} or ("starting" not in states and now - since >= PATIENCE_S):
+        if now - since >= _settled_after_s(rows):
             return rows
         if now >= deadline:
             waiting = ", ".join(row.machine for row in rows if row.state != "serving")
+            if not waiting:
+                raise ReplicaError(
+                    TIMED_OUT, f"the floating address has not settled; see 'argosy unit logs {FLOATING_UNIT}'"
+                )
             raise ReplicaError(TIMED_OUT, f"HAProxy does not serve on {waiting} yet; see 'argosy unit status {UNIT}'")
         await call.actor.sleep(POLL_S)
 
 
+def _settled_after_s(rows: list[ProxyRow]) -> float:
+    """For how long the rows must stay as they are to be the result."""
+    if any(row.state == "starting" or (row.floating in ("starting", "moving") and not row.problem) for row in rows):
+        return math.inf
+    if any(row.floating for row in rows):
+        return AGREED_S
+    return 0.0 if {row.state for row in rows} == {"serving"} else PATIENCE_S
+
+
+async def note_holdings(call: Call, rows: list[ProxyRow]) -> None:
+    """Add each machine's part in the floating address, if there is one."""
+    found = await holdings(call)
+    concerned = [row for row in rows if row.machine in found]
+    for row in concerned:
+        row.floating, row.problem = found[row.machine].state, row.problem or found[row.machine].problem
+    if first := next((row for row in concerned if not row.problem and row.floating != "starting"), None):
+        first.problem = disagreement({name: holding.state for name, holding in found.items()})
+
+
+def _launched(unit: str, text: str, item: Item | None) -> Record:
+    content, _ = readings.to_store(unit, text)
+    record = new_record(content) if item is None else unit_record(item.value)
+    return replace(record, content=content, hash=parser.content_hash(content), desired=Desired.LAUNCHED)
+
+
 async def _store(call: Call, args: EnableArguments) -> IngressConfig:
-    keys = CONFIG, key_of(UNITS, UNIT)
     for _ in range(EDIT_TRIES):
-        items = await call.read(lambda store: [store.live.get(key) for key in keys])
+        items = await call.read(lambda store: [store.live.get(key) for key in _KEYS])
         config = _settings(config_of(items[0]) or IngressConfig(), args)
         if not _machines(call.fleet, config):
             wanted = f" has the metadata {' and '.join(config.machine_metadata)}" if config.machine_metadata else ""
             raise BadRequest(f"no machine that takes units{wanted}; 'argosy machine list' shows them")
-        content, _ = readings.to_store(UNIT, unit_file(config.machine_metadata))
-        record = new_record(content) if items[1] is None else unit_record(items[1].value)
-        record = replace(record, content=content, hash=parser.content_hash(content), desired=Desired.LAUNCHED)
-        changes = list(zip(keys, items, (config.dump(), record.dump()), strict=True))
-        guards = [commands.modified_at(key, item.mod if item is not None else 0) for key, item, _ in changes]
-        steps = [commands.put(key, value) for key, item, value in changes if item is None or item.value != value]
-        if not steps:
+        _, proxy_item, front_item, floating_item, announcer_item = items
+        front, floating = front_of(call, front_item, args), await floating_of(call, floating_item, config, args)
+        proxy, announcer = _launched(UNIT, unit_file(config.machine_metadata), proxy_item), None
+        if floating is not None:
+            text = keepalived.unit_file(config.machine_metadata, floating.secret)
+            announcer = _launched(FLOATING_UNIT, text, announcer_item)
+        values = [record.dump() if record else None for record in (config, proxy, front, floating, announcer)]
+        rows = list(zip(_KEYS, items, values, strict=True))
+        changes = {key: value for key, item, value in rows if value != (item.value if item is not None else None)}
+        if not changes:
             return config
+        guards = [commands.modified_at(key, item.mod if item is not None else 0) for key, item, _ in rows]
+        steps = [commands.delete(key) if value is None else commands.put(key, value) for key, value in changes.items()]
         if revision := await call.transaction(guards, steps):
-            if items[1] is None or items[1].value != record.dump():
+            if any(key.startswith(UNITS) for key in changes):
                 await call.fleet.catch_up(UNITS, revision)
             return config
     raise Failed("too many concurrent changes to the ingress; nothing was changed")
@@ -110,16 +152,13 @@ def _settings(stored: IngressConfig, args: EnableArguments) -> IngressConfig:
 
 
 def _machines(fleet: FleetMirror, config: IngressConfig) -> list[str]:
-    """The machines that should run HAProxy now.  As in MachineMetadata=, any of the values of a key is accepted."""
-    accepted: dict[str, set[str]] = {}
-    for key, _, value in (pair.partition("=") for pair in config.machine_metadata):
-        accepted.setdefault(key, set()).add(value)
+    """The machines that should run HAProxy now."""
     found = []
     for machine, record in fleet.machines().items():
         orders = fleet.orders(machine)
         metadata = orders.merged(record.metadata)
         takes_units = fleet.is_alive(machine) and orders.drain is None and not record.cannot_write
-        if takes_units and all(metadata.get(key) in values for key, values in accepted.items()):
+        if takes_units and is_selected(config, metadata):
             found.append(machine)
     return found
 
@@ -145,13 +184,15 @@ def proxy_rows(fleet: FleetMirror, config: IngressConfig, serving: dict[bytes, I
 
 async def disable(call: Call, args: DisableArguments) -> bool:
     """Remove the settings and HAProxy's unit, and wait until it has stopped; returns whether it was enabled."""
-    fleet = call.fleet
+    fleet, units = call.fleet, (UNIT, FLOATING_UNIT)
     await fleet.wait_until_ready()
     if not await call.read(lambda store: CONFIG in store.live):
         return False
-    await call.transaction([], [commands.delete(CONFIG), commands.delete(key_of(UNITS, UNIT))])
+    await call.transaction([], [commands.delete(key) for key in _KEYS])
     await fleet.until(
-        lambda: not (fleet.unit(UNIT) or fleet.placements_of(UNIT) or fleet.states_of(UNIT)) or None,
+        lambda: (
+            not any(fleet.unit(unit) or fleet.placements_of(unit) or fleet.states_of(unit) for unit in units) or None
+        ),
         args.within,
         lambda: "HAProxy is still stopping on " + ", ".join(sorted(map(fleet.machine_name, fleet.states_of(UNIT)))),
     )

@@ -23,7 +23,7 @@ from ..arguments import Arguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs import ingress as ingress_verbs
-from .ingress import ProxyRow, config_of, items_below, proxy_rows
+from .ingress import ProxyRow, config_of, items_below, note_holdings, proxy_rows
 
 #: The most machines that are asked what their HAProxy serves, and the seconds that they have to answer.
 ASKED_MAX, ANSWER_S = 32, 3.0
@@ -76,6 +76,7 @@ async def list_routes(call: Call, _: Arguments) -> Listing:
     proxies = proxy_rows(call.fleet, config, serving) if config is not None else []
     reached = await _ask_proxies(call, serving, proxies)
     _note_outdated(call.fleet, proxies)
+    await note_holdings(call, proxies)
     claims, created = await _claims(call)
     covered = await _covered_by_operator(call)
     offered: dict[str, list[EndpointRecord]] = {}

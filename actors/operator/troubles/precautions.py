@@ -11,6 +11,7 @@ from itertools import chain
 from fleet.apps.backups import storage, tasks
 from fleet.apps.records import APPS
 from fleet.ingress.claims import family
+from fleet.ingress.floating import FLOATING_UNIT
 from fleet.ingress.records import UNIT as INGRESS_UNIT
 from fleet.records import UNITS, VOLUMES, Desired, UnitRecord, VolumeCopy, key_of, name_in, names_in
 from fleet.storage.daemons import STORAGE_UNITS
@@ -92,13 +93,17 @@ def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) ->
         spec = parser.load_shared(unit, record.content)
     except ValueError:  # a template of a timer, or a file that only another version can read
         return
-    if spec.type != "oneshot" and unit not in (INGRESS_UNIT, *STORAGE_UNITS) and not _is_limited(spec, record):
+    if (
+        spec.type != "oneshot"
+        and unit not in (INGRESS_UNIT, FLOATING_UNIT, *STORAGE_UNITS)
+        and not _is_limited(spec, record)
+    ):
         found.unlimited.add(family(unit))
     if (
         spec.type == "oneshot"
         or spec.is_checked
         or spec.watchdog_sec
-        or unit in (INGRESS_UNIT, *STORAGE_UNITS)
+        or unit in (INGRESS_UNIT, FLOATING_UNIT, *STORAGE_UNITS)
         or unit in found.timed
     ):
         return
@@ -141,7 +146,7 @@ async def without_backup(call: Call, services: Services) -> tuple[list[Problem],
     apps: dict[str, str] = {}  # by volume
     for key, item in list(fleet.items(VOLUMES).items()):
         volume, copy = names_in(VOLUMES, key)[1], VolumeCopy.load(item.value)
-        is_used = any(unit != INGRESS_UNIT and fleet.unit(unit) is not None for unit in copy.units)
+        is_used = any(unit not in (INGRESS_UNIT, FLOATING_UNIT) and fleet.unit(unit) is not None for unit in copy.units)
         if is_used and covered.isdisjoint(_with_parents(volume)):
             homes.setdefault(volume, []).append(copy.machine)
             apps[volume] = _app_using(fleet, volume, copy)

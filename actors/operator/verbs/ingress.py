@@ -13,15 +13,47 @@ class DisableArguments(Arguments, frozen=True):
 
 
 class EnableArguments(DisableArguments, frozen=True):
-    """The settings of :class:`~fleet.ingress.records.IngressConfig`; None keeps the stored one."""
+    """The settings of the ingress; None keeps the stored one."""
 
     machine_metadata: list[str] | None = None
     acme: str | None = None
     acme_email: str | None = None
     acme_authority: str | None = None
+    trusted_proxies: list[str] | None = None
+    proxy_protocol: list[str] | None = None
+    stop_notice_s: int | None = None
+    floating_addresses: list[str] | None = None
+    floating_command: str | None = None
+    floating_secret: str | None = None
+
+
+class LogsArguments(Arguments, frozen=True):
+    """See :class:`~fleet.ingress.request_log.Search`; without ``machine``, all that serve are asked."""
+
+    lines: int = 100
+    route: str = ""
+    status: str = ""
+    since: float = 0.0
+    machine: str = ""
+
+
+class ShareArguments(Arguments, frozen=True):
+    """``floating``: the stored form of :class:`~fleet.ingress.floating.Floating`."""
+
+    floating: bytes
+
+
+class HoldingArguments(Arguments, frozen=True):
+    """``revision``: of the settings that the answer must be about."""
+
+    revision: int = 0
 
 
 ENABLE = Verb("ingress.enable", EnableArguments)
 DISABLE = Verb("ingress.disable", DisableArguments)
 LIST = Verb("ingress.list", Arguments)
+LOGS = Verb("ingress.logs", LogsArguments)
+LOGS_HERE = Verb("host.requests", LogsArguments)
+CHECK_FLOATING_HERE = Verb("host.check-floating", ShareArguments)
+HOLDING_HERE = Verb("host.floating", HoldingArguments)
 COUNT_HERE = Verb("host.ingress", Arguments)

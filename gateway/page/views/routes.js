@@ -3,6 +3,7 @@
 import { ask } from "../core/queries.js";
 import { searched, searchField } from "../parts/filters.js";
 import { heading, loaded, machineLink, mono, NOTHING, notice, panel, tabs, toolbar } from "../parts/layout.js";
+import { requests } from "../parts/requests.js";
 import { CERTIFICATE_COLUMNS, ROUTE_COLUMNS } from "../parts/resources.js";
 import { badge } from "../parts/states.js";
 import { pagedTable } from "../parts/table.js";
@@ -18,6 +19,7 @@ const SERVICE_COLUMNS = [
 const PROXY_COLUMNS = [
   ["Machine", (row) => machineLink(row.machine), "tight name"],
   ["State", (row) => badge(row.state), "tight"],
+  ["Floating address", (row) => row.floating || NOTHING, "tight"],
   ["Problem", (row) => row.problem, "text"],
 ];
 
@@ -33,6 +35,7 @@ export function routes() {
     troublesOf(({ subject }) => ["route", "certificate"].includes(subject)),
     tabs({
       routes: listing("ingress.list", "route", (answer) => answer.routes, (row) => row.route, ROUTE_COLUMNS),
+      requests,
       certificates: listing("certificate.list", "certificate", (rows) => rows, (row) => `${row.certificate} ${row.name}`, CERTIFICATE_COLUMNS),
       services: listing("service.list", "service", (rows) => rows, (row) => row.service, SERVICE_COLUMNS),
       ingress: listing("ingress.list", "machine", (answer) => answer.machines, (row) => row.machine, PROXY_COLUMNS),

@@ -24,6 +24,8 @@ MORE_ACTORS = (
     "events",
     "figures",
     "files",
+    "floating-address",
+    "floating-peers",
     "image-cleaner",
     "images",
     "ingress",

@@ -10,14 +10,46 @@ import pytest
 from actors.operator.access import FromToken
 from actors.operator.command import Command
 from actors.operator.commands import ingress
+from fleet.ingress.floating import FLOATING_UNIT, Holding, Share
 from fleet.ingress.proxy import Applied, Done, ProxyError, RouteCounts, Statistics, Wanted
 from fleet.ingress.records import ROUTES, RouteRecord
+from fleet.ingress.request_log import Request, Search
 from fleet.ingress.unit import unit_file
 from fleet.records import name_in
 from kernel.sim import World
 
 from ..fleet import Fleet
 from ..stage import Stage
+
+
+class SimAnnouncer:
+    """A keepalived whose state the test sets."""
+
+    directory = "/run/floating-address"
+
+    def __init__(self) -> None:
+        self.share: Share | None = None
+        self.holding = Holding("standby")
+        self.error = ""
+        self.repeats = 0
+
+    def is_set_up(self) -> bool:
+        return self.share is not None
+
+    def check(self, share: Share, done: Done) -> None:
+        done(None, ProxyError(self.error) if self.error else None)
+
+    def apply(self, share: Share | None, done: Done) -> None:
+        self.share = share or self.share
+        done(self.holding, None)
+
+    prepare = apply
+
+    def repeat_command(self) -> None:
+        self.repeats += 1
+
+    def remove(self) -> None:
+        self.share = None
 
 
 class SimProxy:
@@ -31,6 +63,9 @@ class SimProxy:
         self.error = ""
         self.can_connect = True
         self.has_exited = False
+        self.health_checks = 0
+        self.logged = [Request(1.0, "192.0.2.7", "GET", "shop.test", "/", "shop.test", 200, 0.01, 100, "", "")]
+        self.announcer = SimAnnouncer()
         self.history: list[dict[str, int]] = []  # the number of servers by route, at each change
 
     def is_set_up(self) -> bool:
@@ -52,7 +87,10 @@ class SimProxy:
     def statistics(self, routes: tuple[str, ...], done: Done) -> None:
         servers = self.wanted.servers if self.wanted is not None else {}
         counts = {route: RouteCounts((), len(found) * self.can_connect) for route, found in servers.items()}
-        done(Statistics(counts, 0, 0), None)
+        done(Statistics(counts, 0, 0, self.health_checks), None)
+
+    def requests(self, search: Search, routes: tuple[str, ...], done: Done) -> None:
+        done(self.logged, ProxyError(self.error) if self.error else None)
 
     def remove(self) -> None:
         self.wanted = None
@@ -68,12 +106,12 @@ def add_proxies(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> dict[str, SimP
 
     def with_proxy(machine: Any) -> Any:
         ports, *rest = ports_of(machine)
-        return replace(ports, proxy=proxies[machine.name]), *rest
+        return replace(ports, proxy=proxies[machine.name], announcer=proxies[machine.name].announcer), *rest
 
     monkeypatch.setattr(fleet, "_ports", with_proxy)
     # simulated processes do not notify
     monkeypatch.setattr(ingress, "unit_file", lambda pairs: unit_file(pairs).replace("=notify", "=exec"))
-    fleet.books.everywhere.add(ingress.UNIT)
+    fleet.books.everywhere.update((ingress.UNIT, FLOATING_UNIT))
     return proxies
 
 

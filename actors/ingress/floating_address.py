@@ -1,0 +1,96 @@
+"""The actor that configures the keepalived of its machine.  It follows nothing on a machine without that unit."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from brain.store import Item
+from fleet.ingress.floating import FLOATING, Announcer, Floating, Holding, Share
+from fleet.ingress.front import FRONT, Front
+from fleet.ingress.proxy import ProxyError
+from fleet.ingress.records import SERVING
+from kernel.actor import Ref, handles
+
+from ..local.identity import Identity
+from ..store_client import Mirror, StoreClient
+from .messages import PrepareProxy, ReadHolding, ReleaseProxy
+
+#: Seconds between two looks at keepalived.  A new machine must hear from the holder within 3 s.
+LOOK_S = 1.0
+#: Seconds that a start waits for the store, and between two looks at it.
+READ_S, POLL_S = 2.0, 0.02
+#: Seconds after the loss of an ingress at which the holder repeats its command: when that of the lost one has most
+#: likely ended, and when it surely has.
+REPEAT_AFTER_S = (5.0, 40.0)
+
+
+class FloatingAddress(StoreClient):
+    """keepalived decides who holds the address; this actor only tells it of its peers, and reports its problems."""
+
+    def __init__(self, identity: Identity, announcer: Announcer, raft_ref: Ref) -> None:
+        super().__init__(raft_ref)
+        self._identity = identity
+        self._announcer = announcer
+        self._settings: list[Mirror] = []  # empty while this machine has no keepalived
+
+    def on_start(self) -> None:
+        """Take over a keepalived that is already there."""
+        if self._announcer.is_set_up():
+            self._activate()
+
+    def _activate(self) -> None:
+        if not self._settings:
+            self._settings = [self.mirror(key, is_single=True) for key in (FLOATING, FRONT)]
+            self.mirror(SERVING, on_change=self._on_serving)
+            self.start_task(self._watch(self._settings))
+
+    def _share(self) -> Share | None:
+        values = {key: item.value for mirror in self._settings for key, item in mirror.items.items()}
+        if FLOATING not in values or not all(mirror.ready for mirror in self._settings):
+            return None
+        front = Front.load(values[FRONT]) if FRONT in values else Front()
+        return Share(Floating.load(values[FLOATING]), self._identity.id, self._identity.name, front.proxy_protocol)
+
+    def _on_serving(self, key: bytes, item: Item | None, _: Item | None) -> None:
+        """A machine that is cut off takes the address at the provider.  Only the side with the quorum sees its loss."""
+        if item is None:
+            for seconds in REPEAT_AFTER_S:
+                self.after(seconds, self._announcer.repeat_command)
+
+    @handles(PrepareProxy)
+    async def _on_prepare(self, _: PrepareProxy) -> str:
+        self._activate()
+        deadline = self.now() + READ_S
+        while self._share() is None and self.now() < deadline:
+            await self.sleep(POLL_S)
+        await self.outcome(partial(self._announcer.prepare, self._share()))
+        return self._announcer.directory
+
+    @handles(ReleaseProxy)
+    def _on_release(self, _: ReleaseProxy) -> None:
+        self.drop_mirrors()
+        self._settings = []
+        self._announcer.remove()
+        self._report("")
+
+    @handles(ReadHolding)
+    async def _on_read(self, message: ReadHolding) -> Holding:
+        if not self._settings or self._settings[0].revision < message.revision:
+            return Holding("starting")
+        return await self._apply()
+
+    async def _apply(self) -> Holding:
+        try:
+            holding: Holding = await self.outcome(partial(self._announcer.apply, self._share()))
+        except ProxyError as error:
+            return Holding("unknown", str(error))
+        return holding
+
+    async def _watch(self, settings: list[Mirror]) -> None:
+        while settings is self._settings:
+            holding = await self._apply()
+            self._report(holding.problem if self._settings else "")
+            await self.sleep(LOOK_S)
+
+    def _report(self, problem: str) -> None:
+        self.system.problems.report("floating-address", problem and f"floating address: {problem}")

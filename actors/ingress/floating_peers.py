@@ -1,0 +1,39 @@
+"""The leader's actor that lists the machines which may hold the floating address."""
+
+from __future__ import annotations
+
+from brain import commands
+from fleet.ingress.floating import FLOATING, Floating, with_peers
+from fleet.ingress.records import CONFIG, IngressConfig
+from fleet.ingress.settings import is_selected
+from fleet.records import MACHINES, ORDERS, MachineRecord, Orders, key_of, name_in
+
+from ..leader.leader_actor import LeaderActor, Round
+
+
+class FloatingPeers(LeaderActor):
+    """Follows machines that join, are removed, or change their address or metadata."""
+
+    PREFIXES = (FLOATING,)
+    WHILE_BUSY = (CONFIG, MACHINES, ORDERS)
+    gather_s = 0.5
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether there is a floating address."""
+        return FLOATING in self.items(FLOATING)
+
+    async def reconcile(self) -> Round:
+        """Store the list if it has changed."""
+        item, settings = self.items(FLOATING).get(FLOATING), self.items(CONFIG).get(CONFIG)
+        if item is None or settings is None:
+            return Round()
+        config, machines = IngressConfig.load(settings.value), {}
+        for key, stored in self.items(MACHINES).items():
+            machine, record = name_in(MACHINES, key), MachineRecord.load(stored.value)
+            orders = self.items(ORDERS).get(key_of(ORDERS, machine))
+            if is_selected(config, (Orders.load(orders.value) if orders else Orders()).merged(record.metadata)):
+                machines[machine] = record
+        wanted = with_peers(Floating.load(item.value), machines).dump()
+        guards = [commands.modified_at(FLOATING, item.mod), commands.modified_at(CONFIG, settings.mod)]
+        return Round([] if wanted == item.value else [(guards, [commands.put(FLOATING, wanted)])])

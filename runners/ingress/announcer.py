@@ -1,0 +1,130 @@
+"""The real :class:`fleet.ingress.floating.Announcer`: keepalived's files, written and read on a thread."""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from fleet.ingress import keepalived
+from fleet.ingress.address import Address
+from fleet.ingress.floating import Announcer, Holding, Share
+from fleet.ingress.proxy import Done, ProxyError
+from fleet.network.port import NetworkError
+from kernel.atomic_file import write_atomically
+
+from ..units.credentials import Credentials
+from .floating_place import find_place
+
+#: Its name among the directories with the secrets of units, whose names all have a suffix.
+NAME = "floating-address"
+#: The exit status of timeout(1).
+_TIMED_OUT = "124"
+
+
+class KeepalivedPort(Announcer):
+    """``base`` is the machine's directory; HAProxy listens on the two addresses."""
+
+    def __init__(self, base: Path, http: Address, https: Address) -> None:
+        self._credentials = Credentials(base)
+        self._folder = self._credentials.folder(NAME)
+        self._addresses = http, https
+        self._thread = ThreadPoolExecutor(1, "floating-address")
+        self._rendered: tuple[Share, dict[str, str]] | None = None
+        self._loaded: dict[str, str] = {}  # the files that keepalived is known to have read
+
+    @property
+    def directory(self) -> str:
+        return str(self._folder)
+
+    def is_set_up(self) -> bool:
+        return self._credentials.is_trusted() and (self._folder / keepalived.CONFIG).exists()
+
+    def check(self, share: Share, done: Done) -> None:
+        self._thread.submit(_run, lambda: self._place(share), done)
+
+    def prepare(self, share: Share | None, done: Done) -> None:
+        self._thread.submit(_run, lambda: self._prepare(share), done)
+
+    def apply(self, share: Share | None, done: Done) -> None:
+        self._thread.submit(_run, lambda: self._apply(share), done)
+
+    def repeat_command(self) -> None:
+        self._thread.submit((self._folder / keepalived.DUE).touch)
+
+    def remove(self) -> None:
+        self._thread.submit(self._credentials.drop, NAME)
+
+    def close(self) -> None:
+        """End the thread; keepalived keeps running."""
+        self._thread.shutdown(wait=False, cancel_futures=True)
+
+    def _files(self, share: Share) -> dict[str, str]:
+        if self._rendered is not None and self._rendered[0] == share:
+            return self._rendered[1]
+        place = self._place(share)
+        files, has_all_peers = keepalived.files(share, place), place.peers.keys() == share.floating.peers.keys()
+        self._rendered = (share, files) if has_all_peers else None
+        return files
+
+    def _place(self, share: Share) -> keepalived.Place:
+        return find_place(share, self.directory, *self._addresses)
+
+    def _prepare(self, share: Share | None) -> None:
+        if not self.is_set_up():
+            if share is None:
+                raise ProxyError("this machine has not read its settings yet, which takes a quorum")
+            self._credentials.write(NAME, "", "", [])
+            self._folder.chmod(0o700)
+        for stale in self._folder.glob("*.pid"):
+            stale.unlink()
+        self._rendered = None
+        self._loaded = self._files(share) if share is not None else {}
+        self._write({keepalived.STATE: "", **self._loaded})
+
+    def _apply(self, share: Share | None) -> Holding:
+        pid, state = self._pid(), self._read(keepalived.STATE).strip()
+        if not (pid and state):
+            return Holding("starting")
+        if share is not None and (files := self._files(share)) != self._loaded:
+            is_new = files[keepalived.COMMAND] != self._read(keepalived.COMMAND)
+            self._write(files | ({keepalived.RESULT: "", keepalived.DUE: ""} if is_new else {}))
+            os.kill(pid, signal.SIGHUP)
+            self._loaded = files
+        if state != "MASTER":
+            return Holding("standby" if state == "BACKUP" else "unready")
+        if (result := self._read(keepalived.RESULT).strip()) in ("", "0"):
+            return Holding("holding" if result else "moving")
+        cause = f"takes over {keepalived.COMMAND_S_MAX} s" if result == _TIMED_OUT else f"exits with status {result}"
+        return Holding("moving", f"--floating-command {cause}; its output is in {self._folder / keepalived.OUTPUT}")
+
+    def _pid(self) -> int:
+        """Of keepalived; 0 unless it runs."""
+        try:
+            pid = int(self._read(keepalived.PID_FILE))
+            return pid if bytes(self._folder) in Path(f"/proc/{pid}/cmdline").read_bytes() else 0
+        except (OSError, ValueError):
+            return 0
+
+    def _read(self, name: str) -> str:
+        try:
+            return (self._folder / name).read_text()
+        except FileNotFoundError:
+            return ""
+
+    def _write(self, files: dict[str, str]) -> None:
+        for name, text in files.items():
+            write_atomically(self._folder / name, text.encode(), mode=0o600)
+
+
+def _run(work: Callable[[], object], done: Done) -> None:
+    try:
+        result = work()
+    except (OSError, NetworkError) as error:
+        done(None, ProxyError(f"keepalived cannot be configured: {error}"))
+    except Exception as error:
+        done(None, error)
+    else:
+        done(result, None)

@@ -1,0 +1,145 @@
+"""The generated files on real keepalived and HAProxy, in two network namespaces without a cluster."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from cli.demo.lab.network import in_network
+from fleet.ingress import keepalived
+from fleet.ingress.address import Address
+from fleet.ingress.floating import FLOATING_UNIT, Floating, Holding, Share
+from fleet.ingress.front import Front
+from fleet.ingress.proxy import ProxyError
+from fleet.ingress.unit import DIRECTORY_VARIABLE
+from fleet.unitfile import parser
+from fleet.unitfile.execution import SEARCH_PATH
+from runners.ingress.announcer import KeepalivedPort
+from runners.ingress.control import Control
+
+from ...waiting import wait_until
+from ..namespaces import Network, missing
+from .clients import needs_haproxy
+from .driven import Ingress
+
+needs_keepalived = pytest.mark.skipif(
+    not shutil.which("keepalived", path=SEARCH_PATH), reason="apt-get install keepalived"
+)
+pytestmark = [needs_haproxy, needs_keepalived, pytest.mark.thorough]
+
+
+class Member:
+    """Its processes, and the threads of its ports, are in its namespace."""
+
+    def __init__(self, folder: Path, stack: ExitStack, network: Network, share: Share) -> None:
+        self.name, self.share, self.network = share.name, share, network
+        (folder / "ns").mkdir(parents=True)
+        (folder / "ns/net").symlink_to(f"/run/netns/{network.space(self.name)}")
+        self.ip("address", "replace", "127.0.0.1/8", "dev", "lo")
+        with in_network(folder):
+            self.ingress = Ingress(folder, stack)
+            self.ingress.front = Front(proxy_protocol=share.proxy_protocol)
+            self.ingress.apply()
+            self.port = KeepalivedPort(folder, Address("", self.ingress.http), Address("", self.ingress.https))
+            stack.callback(self.port.close)
+            Ingress._call(self.port.prepare, share)
+            environment = {"PATH": SEARCH_PATH, DIRECTORY_VARIABLE: self.port.directory}
+            argv = parser.load(FLOATING_UNIT, keepalived.unit_file((), ""))[0].exec_start[0].expand(environment)
+            self.process = stack.enter_context(subprocess.Popen(argv, env=environment, cwd="/"))
+            stack.callback(self.process.terminate)
+
+    def ip(self, *words: str) -> str:
+        return subprocess.check_output(self.network.command(self.name, "ip", *words), text=True)
+
+    def holding(self, **changes: Any) -> Holding:
+        self.share = replace(self.share, floating=replace(self.share.floating, **changes))
+        holding: Holding = Ingress._call(self.port.apply, self.share)
+        return holding
+
+    def becomes(self, state: str) -> None:
+        wait_until(f"{self.name} to be {state}", lambda: self.holding() == Holding(state), 30)
+
+
+@contextmanager
+def pair(folder: Path, subnet: str, **settings: Any) -> Iterator[tuple[Member, Member]]:
+    """The holder, and a standby that has joined later with a higher priority."""
+    if why := missing():
+        pytest.skip(why)
+    network = Network(["a", "b", "off"], subnet)
+    floating = Floating("password", peers=network.addresses, **settings)
+    with ExitStack() as stack:
+        stack.callback(network.close)
+        network.open()
+        alone = replace(floating, peers={name: network.addresses[name] for name in ("b", "off")})
+        holder = Member(folder / "b", stack, network, Share(alone, "b", "b", ("127.0.0.0/8",)))
+        holder.becomes("holding")
+        holder.holding(peers=floating.peers)
+        standby = Member(folder / "a", stack, network, Share(floating, "a", "a"))
+        standby.becomes("standby")
+        yield holder, standby
+
+
+@pytest.mark.parametrize("subnet", ["10.77.0", "fd77::"])
+def test_the_addresses_leave_a_haproxy_that_hangs(tmp_path: Path, subnet: str) -> None:
+    addresses = ("10.77.0.100", "fd77::100")
+    with pair(tmp_path, subnet, addresses=addresses, command="true") as (holder, standby):
+        assert all(address in holder.ip("address") for address in addresses)
+        worker = Control(Path(holder.ingress.port.directory)).processes().worker
+        os.kill(worker, signal.SIGSTOP)
+        try:
+            holder.becomes("unready")
+            standby.becomes("holding")
+        finally:
+            os.kill(worker, signal.SIGCONT)
+        holder.becomes("standby")
+        assert all(address in standby.ip("address") and address not in holder.ip("address") for address in addresses)
+
+
+@pytest.mark.parametrize("subnet", ["10.77.0", "fd77::"])
+def test_the_last_holder_runs_the_command_last_and_repeats_one_that_fails(tmp_path: Path, subnet: str) -> None:
+    record = tmp_path / "record"
+    with pair(tmp_path, subnet, command=f'echo "$ARGOSY_MACHINE_NAME" > {record}') as (first, second):
+        assert record.read_text() == "b\n"
+        first.network.unplug("a")
+        second.becomes("holding")
+        record.write_text("b\n")
+        subprocess.check_call(
+            first.network.command("hub", "ip", "link", "set", first.network._port("a"), "master", "bridge")
+        )
+        first.becomes("standby")
+        wait_until("the holder that stays to repeat it", lambda: record.read_text() == "a\n", 30)
+        second.holding(command=f"test ! -e {record} || exit 7")
+        wait_until("the failure", lambda: "exits with status 7" in second.holding().problem, 30)
+        record.unlink()
+        second.becomes("holding")
+        second.holding(peers={"a": second.network.addresses["a"]}, command=f"touch {record}")
+        wait_until(
+            "the only machine to hold it", lambda: record.exists() and second.holding() == Holding("holding"), 30
+        )
+
+
+def test_an_address_is_replaced_and_one_that_would_do_harm_is_refused(tmp_path: Path) -> None:
+    with pair(tmp_path, "10.77.0", addresses=("10.77.0.100",)) as (holder, standby):
+        holder.ip("route", "add", "default", "via", "10.77.0.254")
+        for last, reason in {
+            "0.2": "belongs to",
+            "0.254": "belongs to",
+            "0.255": "belongs to",
+            "9.1": "no network",
+        }.items():
+            share = replace(holder.share, floating=replace(holder.share.floating, addresses=(f"10.77.{last}",)))
+            with pytest.raises(ProxyError, match=reason):
+                Ingress._call(holder.port.check, share)
+        for member in holder, standby:
+            member.holding(addresses=("10.77.0.101",))
+        wait_until("the new address", lambda: "10.77.0.101/32" in holder.ip("address"), 30)
+        assert "10.77.0.100" not in holder.ip("address")

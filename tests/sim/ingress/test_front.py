@@ -1,0 +1,118 @@
+"""The notice before a stop, the settings for proxies and the floating address, and the merged log."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from actors.agent import ingress_rights
+from actors.ingress.messages import INGRESS, AnnounceStop
+from fleet.ingress.floating import FLOATING, Holding
+from fleet.ingress.front import FRONT, Front
+from kernel.errors import BadRequest, Failed
+from kernel.sim import Faults, World
+
+from .edge import Edge
+
+
+@pytest.fixture
+def edge(monkeypatch: pytest.MonkeyPatch) -> Iterator[Edge]:
+    with World(1, Faults()) as world:
+        made = Edge(world, monkeypatch, agents=1)
+        made.ask("ingress.enable")
+        yield made
+
+
+def wanted(edge: Edge) -> Any:
+    return edge.proxies["a1"].wanted
+
+
+@pytest.mark.parametrize(("health_checks", "seconds"), [(1, 30), (0, 0)])
+def test_a_drain_waits_only_for_a_balancer(edge: Edge, health_checks: int, seconds: int) -> None:
+    edge.proxies["a1"].health_checks, began = health_checks, edge.world.now
+    drained = edge.send("machine.drain", machine="a1")
+    if seconds:
+        edge.wait(lambda: wanted(edge).is_leaving, 2)
+        edge.ask("actor.kill", path="a1/ingress")
+        edge.world.run(25)
+        assert wanted(edge).is_leaving and "a1" in edge.where("argosy-ingress")
+    edge.wait(lambda: drained.done and edge.where("argosy-ingress") == "m1")
+    assert seconds <= edge.world.now - began < seconds + 4
+
+
+def test_neither_a_restart_nor_disabling_waits_and_a_notice_without_a_stop_ends(edge: Edge) -> None:
+    edge.proxies["a1"].health_checks = 1
+    edge.machine("a1").host.system.find(INGRESS).ask(AnnounceStop(), block=False)
+    edge.wait(lambda: wanted(edge).is_leaving)
+    edge.wait(lambda: not wanted(edge).is_leaving)
+    began = edge.world.now
+    edge.do("unit.restart", "argosy-ingress")
+    edge.ask("ingress.disable")
+    assert edge.world.now - began < 5
+
+
+def test_settings_are_checked_kept_and_cleared(edge: Edge) -> None:
+    wrong: dict[str, Any]
+    for wrong in (
+        *({"trusted_proxies": [text]} for text in ("0.0.0.0/0", "10.0.0.1/8", "fe80::1%a\nb", "proxy")),
+        *({"floating_addresses": [text]} for text in ("127.0.0.1", "10.0.0.1/24", "fd00::1%}")),
+        {"stop_notice_s": 121},
+        {"floating_secret": "cloud"},
+        {"floating_secret": "absent", "floating_command": "true"},
+    ):
+        with pytest.raises(BadRequest, match=r"^--"):
+            edge.ask("ingress.enable", **wrong)
+    edge.ask("ingress.enable", trusted_proxies=["192.0.2.1"])
+    edge.ask("ingress.enable", proxy_protocol=["10.0.0.0/8"])
+    edge.wait(lambda: wanted(edge).layout.front == Front(("192.0.2.1/32",), ("10.0.0.0/8",)))
+    edge.ask("ingress.enable", trusted_proxies=[""], proxy_protocol=[""])
+    edge.wait(lambda: wanted(edge).layout.front == Front())
+
+
+def test_an_agent_serves_if_its_voter_is_too_old_for_the_settings(edge: Edge, monkeypatch: pytest.MonkeyPatch) -> None:
+    edge.ask("ingress.disable")
+    monkeypatch.setattr(ingress_rights, "READABLE", tuple(set(ingress_rights.READABLE) - {FRONT, FLOATING}))
+    edge.ask("ingress.enable")
+    assert wanted(edge).layout.front == Front()
+
+
+def test_a_floating_address_is_checked_first_and_needs_exactly_one_holder(edge: Edge) -> None:
+    voter, agent = (edge.proxies[name].announcer for name in ("m1", "a1"))
+    agent.error = "keepalived is not installed"
+    with pytest.raises(Failed, match="nothing was changed: a1: keepalived is not installed"):
+        edge.ask("ingress.enable", floating_addresses=["192.0.2.1"])
+    assert not edge.stored(FLOATING)
+    agent.error = ""
+    assert "no machine is known to hold" in edge.ask("ingress.enable", floating_addresses=["192.0.2.1"])[0]["problem"]
+    voter.holding = Holding("holding")
+    assert [(row["floating"], row["problem"]) for row in edge.ask("ingress.enable")] == [
+        ("standby", ""),
+        ("holding", ""),
+    ]
+    agent.holding = Holding("holding")
+    assert "IP protocol 112" in edge.ask("ingress.list")["machines"][0]["problem"]
+    edge.ask("ingress.enable", floating_addresses=[""])
+    edge.until("argosy-ingress")
+    edge.wait(lambda: not (voter.share or agent.share))
+
+
+def test_a_lost_machine_stays_a_peer_until_it_is_removed(edge: Edge) -> None:
+    voter: Any = edge.proxies["m1"].announcer
+    edge.ask("ingress.enable", floating_command="true")
+    edge.machine("a1").crash(power=True)
+    edge.wait(lambda: voter.repeats)
+    assert voter.share.floating.peers.keys() == {"m1", "a1"}
+    edge.ask("machine.remove", machine="a1")
+    edge.wait(lambda: voter.share.floating.peers.keys() == {"m1"})
+
+
+def test_logs_are_merged_by_time_and_name_a_machine_that_is_missing(edge: Edge) -> None:
+    edge.proxies["a1"].logged[0].time = 2.0
+    assert [row["machine"] for row in edge.ask("ingress.logs")["requests"]] == ["m1", "a1"]
+    assert [row["machine"] for row in edge.ask("ingress.logs", lines=1)["requests"]] == ["a1"]
+    edge.proxies["a1"].error = "HAProxy does not answer"
+    assert edge.ask("ingress.logs")["problems"] == ["the requests of a1 are missing: HAProxy does not answer"]
+    with pytest.raises(BadRequest, match="--status"):
+        edge.ask("ingress.logs", status="5.*")
