@@ -4,7 +4,7 @@ FROM $BASE
 COPY argosy_*.deb /tmp/
 RUN apt-get update -q \
     && apt-get install -y -q --no-install-recommends /tmp/argosy_*.deb tini \
-        conntrack haproxy iproute2 iptables kmod nftables wireguard-go wireguard-tools \
+        conntrack haproxy iproute2 iptables keepalived kmod nftables wireguard-go wireguard-tools \
     && rm -rf /tmp/argosy_*.deb /var/lib/apt/lists/*
 ENV ARGOSY_DATA_DIR=/var/lib/argosy
 VOLUME /var/lib/argosy

@@ -23,6 +23,7 @@ NETWORK_PACKAGES = (
     "haproxy",
     "iproute2",
     "iptables",
+    "keepalived",
     "kmod",
     "nftables",
     "wireguard-go",

@@ -93,14 +93,12 @@ def _configuration(share: Share, place: Place) -> str:
     # A standby waits 3 s, and 4 ms for each point below 256: the first one takes over before the next does.
     ranks = sorted(share.floating.peers)
     priority = 250 - ranks.index(share.machine) * min(25, 128 // len(ranks))
-    same, other = list[str](), list[str]()  # a packet lists only the addresses of its own family
-    for address, device in place.devices.items():
-        (same if (":" in address) == (":" in own) else other).append(f"{address} dev {device}")
     blocks = {
         "unicast_peer": others,
         "authentication": [] if ":" in own else ["auth_type PASS", f"auth_pass {password}"],  # IPv6 has none
-        "virtual_ipaddress": same,
-        "virtual_ipaddress_excluded": other,
+        # Packets must list an address of their own family, on which all agree: a fixed one that leads nowhere.
+        "virtual_ipaddress": ["fe80::112 dev lo" if ":" in own else "127.0.0.112 dev lo scope host"],
+        "virtual_ipaddress_excluded": [f"{address} dev {device}" for address, device in place.devices.items()],
         "track_script": ["haproxy"],
     }
     return f"""\
