@@ -50,7 +50,7 @@ from bench import (
     watches,
 )
 
-from .deploy import imports, pushes, releases, single
+from .deploy import code, imports, pushes, releases, single
 from .lab import FULL, QUICK, Lab, MissingError
 from .table import Row
 from .traffic import fleet, names, one_address, power, rollouts, speeds
@@ -68,6 +68,7 @@ WORKS: dict[str, Work] = {
     "traffic-change": names.change,
     "traffic-dns": names.answers,
     "traffic-fleet": fleet.reach,
+    "deploy-code": code.one_line,
     "deploy-first": releases.first,
     "deploy-update": releases.update,
     "deploy-unchanged": releases.unchanged,

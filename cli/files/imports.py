@@ -68,11 +68,10 @@ def import_folders(
     known = {row["volume"]: row for row in session.call(volume_verbs.LIST())} if imports else {}
     notes, sizes, synced = [], {}, synced or {}
     for volume, folder in imports.items():
-        if volume in known and volume in synced:
-            continue
         if volume in known:
             place = known[volume]["machine"] or "the replicated storage"
-            notes.append(f"{folder} is not imported: the volume {volume} exists on {place}")
+            edits = ", and gets only your edits" * (volume in synced)
+            notes.append(f"{folder} is not imported: the volume {volume} exists on {place}{edits}")
         elif (size := _measure(folder, volume)) is not None:
             once = ", once" * (volume not in synced)
             notes.append(f"{folder} ({format_size(size)}) is imported into the new volume {volume}{once}")

@@ -100,7 +100,8 @@ def _of_services(table: Table, names: Sequence[str], prefix: re.Match[str] | Non
 
 def _as_in_docker(table: Table, client: Client, name: str) -> Meaning | None:
     networks = {network: table.networks[network] for network in client.networks if network in table.networks}
-    for host in dict.fromkeys((name, name.removeprefix(docker_names.TASKS))):
+    service = name.removeprefix(docker_names.TASKS)
+    for host in (name,) if "." in service else dict.fromkeys((name, service)):  # tasks.example.com is no service's
         services, addresses = docker_names.meant_by(host, networks)
         if services:
             return _of_services(table, services, None if host == name else _PREFIX.match(f"{INSTANCES}."))

@@ -162,3 +162,11 @@ def test_every_key_of_the_specification_is_known(program: Path) -> None:
     found = set(compared(schema, inspect.type_info(model.Model)))
     assert len(found) > 200
     assert {(owner.__name__, key) for owner, key in found if key not in keys.known(owner)} == set()
+
+
+def test_the_kind_of_a_file_and_a_folder_without_edits_are_read(tmp_path: Path) -> None:
+    (tmp_path / "data").mkdir()
+    web = "{image: web, volumes: [{type: bind, source: ./data, target: /data, x-argosy: {edits: false}}]}"
+    (tmp_path / "compose.yaml").write_text(f"x-argosy: {{kind: stack}}\nservices: {{web: {web}}}")
+    text = read_compose(tmp_path, "shop").files["web.container"]
+    assert "Restart=always" in text and "File=" not in text

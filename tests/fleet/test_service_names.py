@@ -95,6 +95,9 @@ SHOP = Client(("shop",))
         (SHOP, "db", ("10.160.0.2",)),
         (SHOP, "db.internal", ("10.160.0.2",)),
         (SHOP, "both", ("10.160.0.2",)),
+        (SHOP, "db.shop", ("10.160.0.2",)),
+        (SHOP, "shop_db", ("10.160.0.2",)),
+        (SHOP, "tasks.db", ("10.128.1.2",)),
         (SHOP, "n.1", ("10.128.1.4",)),
         (SHOP, "instances.db.internal", ("10.128.1.2",)),
         (Client(), "10-128-2-2.shop-db.internal", ("10.128.2.2",)),
@@ -107,6 +110,7 @@ def test_addresses_of_names(client: Client, name: str, addresses: tuple[str, ...
 
 
 def test_names_without_records() -> None:
+    assert look_up(TABLE, SHOP, "tasks.n.1") == look_up(TABLE, Client(), "tasks.db") == Foreign()
     assert look_up(TABLE, Client(), "far") == Unknown("far", may_be_foreign=True)
     assert look_up(TABLE, SHOP, "far") == Unknown("new")
     assert look_up(TABLE, Client(("blog",)), "db") == Unknown(), "not the db of another application"
