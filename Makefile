@@ -33,6 +33,7 @@ OS ?= network fleet
 ENGINE ?=
 STORE ?=
 APP ?=
+ARCH :=
 # The tree again, with its hot path compiled and an environment of its own: benchmarks and long tests run there.
 COMPILED := .cache/compiled
 # It uses the system's Python, as the package and the image do, if that has the same version and the module venv.
@@ -124,9 +125,9 @@ $(WHEEL): pyproject.toml constraints.txt hatch_build.py $(shell find $(PACKAGES)
 	HATCH_BUILD_HOOKS_ENABLE=1 $(OPTIMIZE) $(BIN)/python -m build --no-isolation -o dist . >/dev/null
 	@touch $@
 
-# A package for the release of Debian or Ubuntu on which it is built.
+# One package for all supported releases of Debian and Ubuntu; ARCH=arm64 for another architecture, uncompiled.
 deb: $(WHEEL)
-	deploy/debian/build $(BIN)/python dist/*.whl dist
+	deploy/debian/build $(BIN)/python dist/*.whl dist $(ARCH)
 
 container: deb
 	docker build --tag argosy --file deploy/Dockerfile dist
@@ -201,12 +202,13 @@ bench: compiled debian-test
 bench-fleet: compiled
 	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m bench.fleet --keep
 
-# Write the newest versions that pyproject.toml allows into constraints.txt.
+# Write the newest versions that pyproject.toml allows into constraints.txt and deploy/debian/sources.lock.
 lock:
 	rm -rf .cache/lock
 	$(PYTHON) -m venv .cache/lock
 	.cache/lock/bin/python -m pip install -q '.[test,fuzz]'
 	.cache/lock/bin/python -m pip freeze --all --exclude pip --exclude argosy > constraints.txt
+	.cache/lock/bin/python deploy/debian/pin.py
 	rm -rf .cache/lock
 
 clean:

@@ -1,4 +1,4 @@
-"""A build hook that puts ``examples/`` into the wheel, below the package ``cli``, where ``cli/examples.py`` finds it.
+"""A build hook that puts the examples and the parts of the Debian package into the wheel, below the package ``cli``.
 
 The option ``force-include`` would also copy the files into editable installations, and take those that git ignores.
 """
@@ -10,6 +10,12 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
+PLACES = {
+    "examples": "cli/example_files",
+    "deploy/debian": "cli/deploy_files/debian",
+    "deploy/argosy.service": "cli/deploy_files/argosy.service",
+}
+
 
 class Examples(BuildHookInterface):
     """Hatchling calls it before each build of a wheel."""
@@ -18,7 +24,8 @@ class Examples(BuildHookInterface):
         """Name each file, and its place in the wheel."""
         if version == "editable":
             return
-        folder = Path(self.root, "examples")
-        for path in sorted(folder.rglob("*")):
-            if path.is_file() and not self.build_config.path_is_excluded(str(path.relative_to(self.root))):
-                build_data["force_include"][str(path)] = f"cli/example_files/{path.relative_to(folder)}"
+        for source, target in PLACES.items():
+            top = Path(self.root, source)
+            for path in [top, *sorted(top.rglob("*"))]:
+                if path.is_file() and not self.build_config.path_is_excluded(str(path.relative_to(self.root))):
+                    build_data["force_include"][str(path)] = str(target / path.relative_to(top))

@@ -205,6 +205,7 @@ def test_no_file_is_unused() -> None:
         "cli.etcd",
         "cli.apps.backups.__main__",
         "host.backup",
+        "host.removal",
         "runners.backup.tracer",
         "runners.ceph.bindings.__main__",
         "runners.shim.__main__",

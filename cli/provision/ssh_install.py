@@ -6,6 +6,7 @@ goes through the connection, never into a command line.
 
 from __future__ import annotations
 
+import re
 import shlex
 import socket
 import subprocess
@@ -31,7 +32,7 @@ from transport.context import Context
 from transport.local import MACHINE_SOCKET
 
 #: Where the package is on the machine while it is installed.
-_PACKAGE = "/run/argosy.deb"
+_PACKAGE = "/var/cache/argosy/new.deb"
 #: The context file that the first host writes.
 _CONTEXT = "/var/lib/argosy/context.toml"
 #: Seconds after which an address counts as unreachable.
@@ -40,6 +41,14 @@ _CONNECT_S = 3.0
 _LOG_LINES = 5
 #: Where the kernel has AppArmor, Docker starts no container without its parser, which it only recommends.
 _ENGINE_PACKAGES = ("docker.io", "apparmor", "ca-certificates")
+#: Runs a command without questions and without restarts of other services.  It survives the end of the connection.
+_UNATTENDED = (
+    *("env", "DEBIAN_FRONTEND=noninteractive", "NEEDRESTART_SUSPEND=1", "LC_ALL=C"),
+    *("sh", "-c", 'said=$(setsid --wait "$@" 2>&1 </dev/null); status=$?; printf %s "$said"; exit $status', "sh"),
+)
+_LOCKED = re.compile(r"Could not get lock .*|dpkg .*locked by .*")
+#: Seconds between two attempts to get apt's locks.
+_LOCK_POLL_S = 2.0
 #: Fixed text for the machine's shell, which prints a line for its name, its address, and each thing that it has.
 _FACTS = """
 say() { echo "argosy: $1"; }
@@ -50,7 +59,15 @@ sudo -n true 2>/dev/null && say sudo
 command -v apt-get >/dev/null && say apt
 { command -v dockerd >/dev/null || test -x /usr/sbin/dockerd || test -S /run/docker.sock; } && say docker
 test -d /run/systemd/system && say systemd
-test -x /opt/argosy/bin/argosy && say installed
+case $(dpkg-query -Wf '${db:Status-Status}' argosy 2>/dev/null) in
+half-*|unpacked) ;;
+*) test -x /opt/argosy/bin/argosy && say installed ;;
+esac
+case $(dpkg-query -Wf '${db:Status-Status}' docker.io 2>/dev/null) in half-*|unpacked) say half-docker ;; esac
+say "architecture=$(dpkg --print-architecture 2>/dev/null)"
+say "glibc=$(getconf GNU_LIBC_VERSION 2>/dev/null | cut -d. -f2)"
+say "free=$(df -m --output=avail /opt / 2>/dev/null | sed -n 2p)"
+say "ports=$(ss -Hltn 2>/dev/null | awk '{ sub(/.*:/, "", $4); printf "%s ", $4 }')"
 { test -e /var/lib/argosy/host.json || sudo -n test -e /var/lib/argosy/host.json; } 2>/dev/null && say joined
 exit 0
 """
@@ -67,15 +84,17 @@ class RemoteFacts:
     name: str  # the name that its host will have
     found: frozenset[str]  # the keywords that the script printed
     address: str = ""  # at which ssh has reached it
+    architecture: str = ""  # as Debian names it
+    glibc_minor: int = 0
+    free_mib: int = 0  # in /opt
+    ports: frozenset[int] = frozenset()  # of TCP, on which something listens
 
     def missing(self, package: Path | None) -> list[str]:
-        """What the machine lacks, a phrase for each."""
-        is_installed = "installed" in self.found or package is not None
+        """What the machine lacks, a phrase for each; a package can always be assembled."""
         wanted = {
             "the user must be root, or use sudo without a password": not self.found.isdisjoint({"root", "sudo"}),
             "it is neither Debian nor Ubuntu: it has no apt-get": "apt" in self.found,
             "systemd does not run there": "systemd" in self.found,
-            "Argosy is not installed there: name its Debian package with --package FILE": is_installed,
         }
         return [phrase for phrase, is_there in wanted.items() if not is_there]
 
@@ -85,15 +104,18 @@ class Remote:
 
     def __init__(self, destination: str) -> None:
         self.destination = destination
+        self.is_closed = False
         self._sudo: Command = ()
         self._folder = tempfile.TemporaryDirectory(prefix="argosy-ssh-")
-        control = f"{self._folder.name}/%C"
-        self._ssh = ("ssh", "-o", "ControlMaster=auto", "-o", f"ControlPath={control}", "-o", "ControlPersist=60")
+        control = f"{self._folder.name}/socket"  # short: macOS allows 104 bytes, and has long temporary folders
+        options = ("ControlMaster=auto", f"ControlPath={control}", "ControlPersist=600", "ServerAliveInterval=10")
+        self._ssh = ("ssh", *(word for option in options for word in ("-o", option)))
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.is_closed = True
         subprocess.run([*self._ssh, "-O", "exit", "--", self.destination], capture_output=True, check=False)
         self._folder.cleanup()
 
@@ -104,7 +126,16 @@ class Remote:
         if done.returncode or len(found) < 2:
             raise AddError(f"{self.destination}: ssh ended with status {done.returncode}")
         self._sudo = () if "root" in found[2:] else ("sudo", "-n")
-        return RemoteFacts(found[0].partition(".")[0], frozenset(found[2:]), found[1])
+        values = dict(line.split("=", 1) for line in found[2:] if "=" in line)
+        return RemoteFacts(
+            found[0].partition(".")[0],
+            frozenset(line for line in found[2:] if "=" not in line),
+            found[1],
+            values["architecture"],
+            int(values["glibc"] or 0),
+            int(values["free"] or 0),
+            frozenset(int(port) for port in values["ports"].split() if port.isdigit()),
+        )
 
     def host_name(self) -> str:
         """The name or address to which ssh connects, after its configuration is applied."""
@@ -115,7 +146,8 @@ class Remote:
         """Run a program as root, with its input; its output, or an :class:`AddError` with the end of it."""
         done = self._run(shlex.join((*self._sudo, *command)) + " 2>&1", data)
         if done.returncode:
-            raise AddError(f"{self.destination}: '{shlex.join(command)}' failed: {done.stdout.strip()[-1000:]}")
+            shown = shlex.join(command).removeprefix(f"{shlex.join(_UNATTENDED)} ")
+            raise AddError(f"{self.destination}: '{shown}' failed: {done.stdout.strip()[-1000:]}")
         return done.stdout
 
     def write(self, path: str, data: bytes) -> None:
@@ -124,47 +156,81 @@ class Remote:
 
     def _run(self, text: str, data: bytes = b"") -> subprocess.CompletedProcess[str]:
         """Errors and questions of ssh itself go to the terminal."""
+        if self.is_closed:
+            raise AddError(f"{self.destination}: the command was interrupted")
         argv = [*self._ssh, "--", self.destination, text]
         done = subprocess.run(argv, input=data, stdout=subprocess.PIPE, check=False)
         return subprocess.CompletedProcess(argv, done.returncode, done.stdout.decode(errors="replace"))
 
 
-def install(remote: Remote, package: Path, report: Callable[[str], None]) -> None:
-    """Copy the package to the machine, and install it with the programs for the network, names, ingress and backups."""
-    report(f"copying {package.name}")
-    remote.write(_PACKAGE, package.read_bytes())
-    report("installing it")
+def install_programs(remote: Remote, report: Callable[[str], None]) -> None:
+    """Install what the network, names, the ingress and backups need; a host runs without it."""
+    report("installing the programs for the network, the ingress and backups")
     try:
-        _apt(remote, network_installation())  # first, for the host that an upgrade restarts
+        _apt(remote, network_installation(), report)
     except AddError as error:
+        if remote.is_closed:
+            raise
         report(
             f"warning: {str(error).splitlines()[-1]}; for the private network, the ingress and backups, "
             f"run there: apt-get install {' '.join(RECOMMENDED_PACKAGES)}"
         )
-    _apt(remote, install_command(_PACKAGE))
+
+
+def install(remote: Remote, package: Path, report: Callable[[str], None]) -> None:
+    """Copy the package to the machine, and install it with its programs."""
+    install_programs(remote, report)  # first: it also waits for an interrupted command that still reads its copy
+    report(f"installing {package.name}")
+    remote.write(_PACKAGE, package.read_bytes())
+    _apt(remote, install_command("--reinstall", "--allow-downgrades", _PACKAGE), report)
     remote.call(("rm", _PACKAGE))
 
 
 def install_engine(remote: Remote, facts: RemoteFacts, report: Callable[[str], None]) -> None:
     """Install the distribution's Docker, unless the machine has one: apt would remove that of another source."""
-    if "docker" not in facts.found:
+    if "docker" not in facts.found or "half-docker" in facts.found:
         report("installing Docker")
-        _apt(remote, install_command("--no-upgrade", *_ENGINE_PACKAGES))
+        _apt(remote, install_command("--no-upgrade", *_ENGINE_PACKAGES), report)
+    probe = 'test ! -x /usr/sbin/dockerd || command -v docker || echo "argosy: missing"'
+    if _marked(remote.call(("sh", "-c", probe))):  # since Debian 13, it is a package of its own
+        report("installing the docker command")
+        _apt(remote, install_command("docker-cli"), report)
 
 
 def install_storage(remote: Remote, report: Callable[[str], None]) -> None:
     """Install the distribution's Ceph, with the FUSE clients for a kernel that lacks its own."""
     report("installing Ceph")
-    _apt(remote, install_command("--no-upgrade", *PACKAGES))
+    _apt(remote, install_command("--no-upgrade", *PACKAGES), report)
 
 
-def _apt(remote: Remote, command: Command) -> None:
-    quiet = ("env", "DEBIAN_FRONTEND=noninteractive", *command)
+def _apt(remote: Remote, command: Command, report: Callable[[str], None]) -> None:
     try:
-        remote.call(quiet)
-    except AddError:  # perhaps for a package that the machine's lists do not have yet
-        remote.call(("apt-get", "update", "-q"))
-        remote.call(quiet)
+        _when_unlocked(remote, command, report)
+    except AddError as error:  # perhaps for a package that the machine's lists do not have yet
+        if "dpkg was interrupted" in str(error):
+            _when_unlocked(remote, ("dpkg", "--force-confold", "--configure", "--pending"), report)
+        try:
+            _when_unlocked(remote, ("apt-get", "update", "-q"), report)
+        except AddError as stale:  # one broken source fails it, although the others were read
+            if not remote.is_closed:
+                report(f"warning: apt-get update: {str(stale).splitlines()[-1]}")
+        _when_unlocked(remote, command, report)
+
+
+def _when_unlocked(remote: Remote, command: Command, report: Callable[[str], None]) -> None:
+    """Run apt or dpkg once no other does; apt's own option waits for only one of its three locks."""
+    has_reported = False
+    while True:
+        try:
+            remote.call((*_UNATTENDED, *command))
+            return
+        except AddError as error:
+            if not (held := _LOCKED.search(str(error))):
+                raise
+            if not has_reported:
+                report(f"waiting for another installation to end, or for Ctrl-C: {held[0]}")
+        has_reported = True
+        time.sleep(_LOCK_POLL_S)
 
 
 def start(remote: Remote, invitation: Invitation | None) -> None:
@@ -183,7 +249,7 @@ def start(remote: Remote, invitation: Invitation | None) -> None:
 
 def fetch_context(remote: Remote, path: Path, seconds: float) -> None:
     """Copy the administrator's context file from the machine that creates the cluster, once its host is up."""
-    probe = ("sh", "-c", 'test -S "$1" && echo "argosy: up"; exit 0', "sh", str(MACHINE_SOCKET))
+    probe = ("sh", "-c", 'test -S "$1" -a -e "$2" && echo "argosy: up"; exit 0', "sh", str(MACHINE_SOCKET), _CONTEXT)
     await_ready(remote, lambda: "argosy: up" in remote.call(probe), seconds)
     output = remote.call(("sed", "s/^/argosy: /", _CONTEXT))
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -214,4 +280,4 @@ def await_ready(remote: Remote, is_ready: Callable[[], bool], seconds: float) ->
         if time.monotonic() > until:
             log = remote.call(("journalctl", "--unit=argosy", "--output=cat", "--no-pager", f"--lines={_LOG_LINES}"))
             raise AddError(f"{remote.destination} has not joined within {seconds:.0f} s; its host says:\n{log.strip()}")
-        time.sleep(0.5)
+        time.sleep(0.2)

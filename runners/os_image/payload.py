@@ -55,7 +55,12 @@ def _files_below(folder: Path, prefix: str) -> Iterator[tuple[str, Path]]:
             yield prefix + str(path.relative_to(folder)), path
 
 
-def _installed_files(package: str) -> Iterator[tuple[str, Path]]:
+def own_files() -> Iterator[tuple[str, Path]]:
+    """Argosy's files without its dependencies, with their names in ``site-packages``."""
+    return _installed_files("argosy", is_alone=True)
+
+
+def _installed_files(package: str, is_alone: bool = False) -> Iterator[tuple[str, Path]]:
     """The files of a package and of all that it requires, with their names in ``site-packages``."""
     left, seen = [package], set[str]()
     while left:
@@ -67,13 +72,15 @@ def _installed_files(package: str) -> Iterator[tuple[str, Path]]:
         for file in found.files or []:
             if not _LEFT_OUT & {*file.parts, file.suffix} and (name not in _PARTLY or _PARTLY[name].match(str(file))):
                 yield str(file), Path(str(found.locate_file(file)))
-        left += () if name in _PARTLY else _requirements(found)
-    if '"editable": true' in (metadata.distribution(package).read_text("direct_url.json") or ""):
+        left += () if is_alone or name in _PARTLY else _requirements(found)
+    if re.search(r'"editable": ?true', metadata.distribution(package).read_text("direct_url.json") or ""):
         root = Path(__file__).parents[2]
         for name in PACKAGES:
             yield from _files_below(root / name, f"{name}/")
         examples = _files_below(root / "examples", "cli/example_files/")  # where a wheel has them
         yield from ((name, path) for name, path in examples if not _TERRAFORM_STATE.search(name))
+        yield from _files_below(root / "deploy/debian", "cli/deploy_files/debian/")
+        yield "cli/deploy_files/argosy.service", root / "deploy/argosy.service"
         yield from ((path.name, path) for path in root.glob("argosy__mypyc.*.so"))  # if the tree is compiled
 
 

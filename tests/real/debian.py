@@ -20,7 +20,7 @@ from .namespaces import Network
 def build_package(folder: Path) -> Path:
     """The package that ``make deb`` makes, without compiled modules."""
     build = [str(ROOT / "deploy/debian/build"), sys.executable, str(build_wheel(folder)), str(folder)]
-    subprocess.run(build, check=True, cwd=ROOT, env={**os.environ, "DPKG_DEB_COMPRESSOR_TYPE": "none"})
+    subprocess.run(build, check=True, cwd=ROOT, env={**os.environ, "XDG_CACHE_HOME": str(ROOT / ".cache")})
     (package,) = folder.glob("*.deb")
     return package
 

@@ -1,34 +1,84 @@
-"""What `machine add` reports about a machine on which a host cannot be installed."""
+"""What `machine add` reports about a machine on which a host cannot be installed, and how it uses apt."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from cli.provision.ssh_install import Remote, RemoteFacts, install_engine
+from cli.provision import addition, ssh_install
+from cli.provision.ssh_install import AddError, Remote, RemoteFacts, install_engine
+from fleet.cluster.user_data import Invitation
+from fleet.version import VERSION
 
-ALL = frozenset({"root", "apt", "systemd", "installed"})
+ALL = frozenset({"root", "apt", "systemd"})
+FIT = RemoteFacts("m", ALL, "10.0.0.1", "arm64", 35, 9000, frozenset({22}))
+WANTED = addition.Wanted(Invitation((), "", "voter"), ingress=True)
 
 
-def test_each_thing_that_is_missing_is_named() -> None:
+class Scripted(Remote):
+    """Its first commands fail with these texts."""
+
+    def __init__(self, *failures: str) -> None:
+        self.destination, self.is_closed, self.failures = "m", False, list(failures)
+        self.commands: list[str] = []
+
+    def call(self, command: tuple[str, ...], data: bytes = b"") -> str:
+        self.commands.append(" ".join(command))
+        if self.failures:
+            raise AddError(self.failures.pop(0))
+        return ""
+
+
+def target(**changes: Any) -> addition.Target:
+    return addition.Target(Scripted(), replace(FIT, **changes))
+
+
+@pytest.mark.parametrize(
+    ("changes", "part"),
+    [
+        ({"found": ALL - {"root"}}, "must be root"),
+        ({"found": ALL - {"apt"}}, "apt-get"),
+        ({"found": ALL - {"systemd"}}, "systemd"),
+        ({"architecture": "armhf"}, "not amd64 or arm64"),
+        ({"glibc_minor": 31}, "older than Debian 12"),
+        ({"free_mib": 80}, "80 MiB free"),
+        ({"ports": frozenset({443})}, "port 443"),
+        ({"name": "my_vm"}, "my_vm"),
+    ],
+)
+def test_each_thing_that_is_missing_is_named(changes: dict[str, Any], part: str) -> None:
     """Nothing else is reported."""
-    assert RemoteFacts("m", ALL).missing(None) == []
-    assert RemoteFacts("m", ALL - {"root"} | {"sudo"}).missing(None) == []
-    assert RemoteFacts("m", ALL - {"installed"}).missing(Path("argosy.deb")) == []
-    words = {"root": "must be root", "apt": "apt-get", "systemd": "systemd", "installed": "--package FILE"}
-    for thing, part in words.items():
-        (phrase,) = RemoteFacts("m", ALL - {thing}).missing(None)
-        assert part in phrase
+    (phrase,) = addition.machine_problems(target(**changes), WANTED, "")
+    assert part in phrase
 
 
-def test_docker_is_installed_only_where_there_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_package_must_fit_the_machine() -> None:
+    machine = target(found=ALL - {"root"} | {"sudo"})
+    assert not list(addition.machine_problems(machine, WANTED, "arm64"))
+    assert "is for amd64" in next(addition.machine_problems(machine, WANTED, "amd64"))
+
+
+def test_a_member_is_not_taken_into_a_new_cluster(tmp_path: Path) -> None:
+    (phrase,) = addition.founding_problems([target(), target(found=ALL | {"joined"})], WANTED, tmp_path / "new")
+    assert "belongs to a cluster already" in phrase
+
+
+def test_a_new_machine_gets_a_version_that_its_cluster_runs() -> None:
+    assert not list(addition.joining_problems([target()], WANTED, {"a": "0.3.0", "b": VERSION}))
+    assert not list(addition.joining_problems([target()], replace(WANTED, package=Path("a.deb")), {"a": "0.3.0"}))
+    assert "runs 0.3.0" in next(addition.joining_problems([target()], WANTED, {"a": "0.3.0"}))
+
+
+def test_docker_is_installed_only_where_there_is_none() -> None:
     """Debian's package would replace that of Docker's own repository."""
-    commands: list[tuple[str, ...]] = []
-    monkeypatch.setattr(Remote, "__init__", lambda *_: None)
-    monkeypatch.setattr(Remote, "call", lambda _, command: commands.append(command))
-    install_engine(Remote("m"), RemoteFacts("m", ALL | {"docker"}), print)
-    assert commands == []
-    install_engine(Remote("m"), RemoteFacts("m", ALL), print)
-    (command,) = commands
-    assert {"apt-get", "install", "docker.io", "apparmor"} <= set(command)
+    for found, is_installed in ((ALL, True), (ALL | {"docker"}, False), (ALL | {"docker", "half-docker"}, True)):
+        install_engine(remote := Scripted(), RemoteFacts("m", found), print)
+        assert any("docker.io apparmor" in command for command in remote.commands) == is_installed
+
+
+def test_an_installation_that_a_power_cut_has_interrupted_is_completed() -> None:
+    ssh_install.install_storage(remote := Scripted("E: dpkg was interrupted, you must manually run ..."), print)
+    assert "--configure" in remote.commands[1] and remote.commands[-1] == remote.commands[0]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -118,6 +119,22 @@ def test_the_package_is_installed_used_and_removed(machine: DebianMachine, share
         assert machine.run("test", "-e", path).returncode == 1, path
 
 
+def test_a_purge_keeps_what_replicated_volumes_need(machine: DebianMachine, shared: Path) -> None:
+    """With it, the machine returns to its cluster."""
+    machine.ok("dpkg", "-i", package_in(shared))
+    found_cluster(machine)
+    machine.ok("argosy", "kv", "put", "/kept", "yes")
+    machine.ok("systemctl", "stop", "argosy")
+    keyring, settings = "/var/lib/argosy/storage-servers/any.0/keyring", machine.ok("cat", "/etc/argosy/host.toml")
+    machine.ok("install", "-D", "/dev/null", keyring)
+    assert "/var/lib/argosy is kept" in machine.ok("dpkg", "--purge", "argosy")
+    machine.ok("test", "-e", keyring)
+    machine.ok("dpkg", "-i", package_in(shared))
+    assert machine.ok("cat", "/etc/argosy/host.toml") == settings
+    machine.ok("systemctl", "start", "argosy")
+    wait_until("the key is there", lambda: machine.run("argosy", "kv", "get", "/kept").stdout == "yes\n")
+
+
 def install(machine: DebianMachine, shared: Path, name: str) -> None:
     """Install a Debian package and what it needs, on a machine that cannot reach an archive."""
     folder = shared / name
@@ -226,14 +243,17 @@ def test_a_user_who_is_not_root_runs_the_demo_and_gets_the_examples(machine: Deb
 
 
 def test_a_machine_is_added_over_ssh(founder: DebianMachine, machine: DebianMachine, shared: Path) -> None:
-    """Missing prerequisites are reported, and the command can be repeated."""
+    """From another machine of the cluster, which assembles its own package; the command can be repeated."""
     machine.ok("hostname", "third")
     allow_ssh(founder, machine, shared)
     add = ("argosy", "machine", "add", f"root@{machine.address}")
     refused = founder.run(*add)
-    assert (refused.returncode, "--package FILE" in refused.stderr) == (1, True), refused.stderr
+    assert (refused.returncode, "cannot be downloaded" in refused.stderr) == (1, True), refused.stderr
+    shutil.copytree(booted.ROOT / ".cache/argosy/downloads", shared / "argosy/downloads")
     words = ("--role", "agent", "--metadata", "rack=7")
-    founder.ok(*add, *words, "--package", package_in(shared))
+    done = founder.run("env", f"XDG_CACHE_HOME={shared}", *add, *words, "--storage", timeout=600)
+    assert done.returncode == 0 and "installing Ceph" in done.stderr, done.stderr
+    assert machine.ok("cat", "/opt/argosy/build") == founder.ok("cat", "/opt/argosy/build")
     assert labels(founder, "third") == {"rack": "7"}
     founder.ok("argosy", "unit", "submit", "/usr/share/doc/argosy/examples/hello@.service")
     founder.ok("argosy", "unit", "start", "hello@{1..3}")  # at most two on each machine

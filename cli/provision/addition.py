@@ -1,0 +1,237 @@
+"""The steps of ``argosy machine add``: check all machines, install on all at once, then start their hosts."""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+import click
+
+from actors.operator.verbs import machine as machine_verbs
+from fleet.cluster.user_data import Invitation
+from fleet.version import VERSION
+from host.config import name_problems
+from kernel.host_port import is_loopback
+
+from ..session import ClientSession, default_context
+from . import ssh_install
+from .join_tokens import invite_remote
+from .package import ARCHITECTURES, GLIBC_MINOR, describe, package_for
+from .ssh_install import AddError, Remote, RemoteFacts
+
+#: Seconds during which the token of a machine that is added is valid.
+TOKEN_S = 600
+#: Machines on which commands run at a time.
+_PARALLEL = 16
+#: MiB that Argosy needs in /opt, with room for the previous version during an upgrade.
+_DISK_MIB = 500
+_HOST_PORTS, _INGRESS_PORTS = {4001, 7001}, {80, 443}
+
+
+@dataclass(frozen=True, slots=True)
+class Wanted:
+    """The options of the command."""
+
+    settings: Invitation  # without members and token
+    package: Path | None = None
+    bootstrap: bool = False
+    docker: bool = False
+    ingress: bool = False
+    storage: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """A machine that has been probed."""
+
+    remote: Remote
+    facts: RemoteFacts
+
+    @property
+    def is_member(self) -> bool:
+        """Whether it belonged to a cluster before this command."""
+        return "joined" in self.facts.found
+
+    @property
+    def has_argosy(self) -> bool:
+        """Whether a whole installation was there before this command."""
+        return "installed" in self.facts.found
+
+    def report(self, text: str) -> None:
+        """Show progress."""
+        click.echo(f"{self.remote.destination}: {text}", err=True)
+
+
+def add_machines(session: ClientSession, destinations: Sequence[str], wanted: Wanted) -> list[str]:
+    """Returns their names once all are ready; raises ``AddError`` or ``PackageError``."""
+    context = Path(session.context) if session.context else default_context()
+    with ExitStack() as connections:
+        targets = _probe([connections.enter_context(Remote(one)) for one in dict.fromkeys(destinations)], wanted)
+        founder = targets[0] if wanted.bootstrap else None
+        if founder is not None and not founder.is_member:
+            _refuse([*founding_problems(targets, wanted, context)])
+        elif not all(target.is_member for target in targets):
+            if founder is not None:
+                _start_founder(session, founder, wanted, context)
+            versions = {row["name"]: row["argosy"] for row in session.call(machine_verbs.LIST())}
+            _refuse([*joining_problems(targets, wanted, versions)])
+        upgraded = [target for target in targets if wanted.package and target.is_member and target.has_argosy]
+        packages = {target: _package_of(target, wanted) for target in targets if target not in upgraded}
+        _on_all([partial(_install, target, wanted, packages.get(target)) for target in targets])
+        if wanted.package and upgraded:
+            _upgrade(session, upgraded, wanted.package)
+        _start(session, targets, wanted, context)
+    return [target.facts.name for target in targets]
+
+
+def _probe(remotes: list[Remote], wanted: Wanted) -> list[Target]:
+    """One after the other, since ssh may ask questions."""
+    targets, problems, architecture = [], [], describe(wanted.package).architecture if wanted.package else ""
+    for remote in remotes:
+        try:
+            targets.append(target := Target(remote, remote.facts()))
+        except AddError as error:
+            problems.append(str(error))
+        else:
+            problems += (f"{remote.destination}: {text}" for text in machine_problems(target, wanted, architecture))
+    for name, count in Counter(target.facts.name for target in targets).items():
+        if count > 1:
+            same = ", ".join(target.remote.destination for target in targets if target.facts.name == name)
+            problems.append(f"{same}: each is named {name}; rename them with: hostnamectl set-hostname NAME")
+    _refuse(problems)
+    return targets
+
+
+def machine_problems(target: Target, wanted: Wanted, architecture: str) -> Iterator[str]:
+    """Why a machine cannot get a host; ``architecture`` is that of ``--package``."""
+    facts = target.facts
+    if missing := facts.missing(wanted.package):
+        yield from missing
+        return
+    if architecture and architecture != facts.architecture:
+        yield f"it is an {facts.architecture} machine, and {wanted.package} is for {architecture}"
+    if not target.is_member:
+        yield from (f"its host name does not suit {text}" for text in name_problems(facts.name))
+    if target.has_argosy:
+        return
+    if not architecture and facts.architecture not in ARCHITECTURES:
+        yield f"its architecture is {facts.architecture}, not {' or '.join(ARCHITECTURES)}"
+    if not architecture and facts.glibc_minor < GLIBC_MINOR:
+        yield "its distribution is older than Debian 12 and Ubuntu 22.04"
+    if facts.free_mib < _DISK_MIB:
+        yield f"/opt has {facts.free_mib} MiB free, and needs {_DISK_MIB}"
+    if not target.is_member:
+        for port in sorted(facts.ports & (_HOST_PORTS | _INGRESS_PORTS if wanted.ingress else _HOST_PORTS)):
+            yield f"another program listens on port {port}; 'ss -ltnp' names it"
+
+
+def founding_problems(targets: list[Target], wanted: Wanted, context: Path) -> Iterator[str]:
+    """Why these machines cannot form a new cluster."""
+    founder = targets[0]
+    if os.path.lexists(context):
+        yield f"--bootstrap: {context} belongs to another cluster; name a new file with --context"
+    if not wanted.settings.wireguard and is_loopback(founder.facts.address):
+        yield f"{founder.remote.destination}: other hosts cannot reach {founder.facts.address}; use its network address"
+    for target in targets:
+        if target.is_member:
+            yield f"{target.remote.destination}: it belongs to a cluster already; to extend that one, name it first"
+
+
+def joining_problems(targets: list[Target], wanted: Wanted, versions: dict[str, str]) -> Iterator[str]:
+    """Why they cannot join a cluster, whose machines have these ``versions`` by name."""
+    for target in targets:
+        if not target.is_member and target.facts.name in versions:
+            yield f"{target.remote.destination}: the cluster has another machine named {target.facts.name}"
+    gets_own = not wanted.package and not all(target.has_argosy for target in targets)
+    if gets_own and versions and VERSION not in versions.values():
+        yield (
+            f"the cluster runs {', '.join(sorted(set(versions.values())))}, and this command would install {VERSION}; "
+            "run 'argosy cluster upgrade' first, or name the cluster's package with --package FILE"
+        )
+
+
+def _refuse(problems: list[str]) -> None:
+    if problems:
+        raise AddError("\n".join([*problems, "no machine was changed"]))
+
+
+def _package_of(target: Target, wanted: Wanted) -> Path | None:
+    if wanted.package or target.has_argosy:
+        return wanted.package
+    return package_for(target.facts.architecture, partial(click.echo, err=True))
+
+
+def _install(target: Target, wanted: Wanted, package: Path | None) -> None:
+    if wanted.docker:  # first: a new cluster gets its private network only if the founder has an engine
+        ssh_install.install_engine(target.remote, target.facts, target.report)
+    if wanted.storage:
+        ssh_install.install_storage(target.remote, target.report)
+    if package is not None:
+        ssh_install.install(target.remote, package, target.report)
+
+
+def _upgrade(session: ClientSession, members: list[Target], package: Path) -> None:
+    for member in members:
+        ssh_install.install(member.remote, package, member.report)
+        _await_ready(session, member)
+
+
+def _start(session: ClientSession, targets: list[Target], wanted: Wanted, context: Path) -> None:
+    """Members first: new machines need their quorum."""
+    for target in targets:
+        if target.is_member:
+            target.report("it belongs to a cluster already; its settings are kept")
+            ssh_install.start(target.remote, None)
+    if wanted.bootstrap:
+        _start_founder(session, targets[0], wanted, context)
+        _await_ready(session, targets[0])
+    starts = []
+    for target in targets[1:] if wanted.bootstrap else targets:
+        if not target.is_member:
+            target.report("joining")
+            invitation = invite_remote(session, wanted.settings.role, TOKEN_S, wanted.settings.metadata)
+            invitation = replace(invitation, wireguard=wanted.settings.wireguard)
+            starts.append(partial(ssh_install.start, target.remote, invitation))
+    _on_all(starts)
+    for target in targets:
+        _await_ready(session, target)
+
+
+def _start_founder(session: ClientSession, founder: Target, wanted: Wanted, context: Path) -> None:
+    if not founder.is_member:
+        founder.report("creating the cluster")
+        ssh_install.start(founder.remote, replace(wanted.settings, role="voter", address=founder.facts.address))
+    elif founder.has_argosy:
+        ssh_install.start(founder.remote, None)
+    if not context.exists():
+        ssh_install.fetch_context(founder.remote, context, session.timeout)
+        founder.report(f"saved the administrator's context as {context}")
+
+
+def _await_ready(session: ClientSession, target: Target) -> None:
+    def is_ready() -> bool:
+        states = {row["name"]: row["state"] for row in session.call(machine_verbs.LIST())}
+        return states.get(target.facts.name) in ("ready", "draining", "drained")
+
+    ssh_install.await_ready(target.remote, is_ready, session.timeout)
+
+
+def _on_all(steps: Sequence[Callable[[], None]]) -> None:
+    """Take steps side by side, and report every failure."""
+    threads, problems = ThreadPoolExecutor(_PARALLEL), []
+    try:
+        for future in [threads.submit(step) for step in steps]:
+            try:
+                future.result()
+            except AddError as error:
+                problems.append(str(error))
+    finally:
+        threads.shutdown(wait=False, cancel_futures=True)  # after Ctrl-C, closing the connections ends the steps
+    if problems:
+        raise AddError("\n".join([*problems, "repeat the command to continue"]))

@@ -1,0 +1,88 @@
+"""The parts of the Debian package: its pins, their download, and its format."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import subprocess
+import threading
+import tomllib
+from collections.abc import Iterator
+from functools import partial
+from http.server import HTTPServer, SimpleHTTPRequestHandler
+from pathlib import Path
+
+import pytest
+
+from cli.provision import deb, downloads, package, runtime
+from cli.provision.deb import File, PackageError
+
+from ...test_tidy import ROOT
+
+CONTROL = {"control": File(b"Package: argosy\nVersion: 1.2\nArchitecture: arm64\nMaintainer: m\nDescription: d\n")}
+
+
+@pytest.mark.parametrize("architecture", package.ARCHITECTURES)
+def test_machines_get_the_versions_that_are_tested(architecture: str) -> None:
+    """Otherwise run `make lock`."""
+    sources = downloads.pinned((ROOT / "deploy/debian/sources.lock").read_text(), architecture)
+    assert all(
+        re.match(r"https://(wheels.example|conda.example/conda-forge)/", one.url) for one in sources
+    )
+    wheels = dict(one.path.name.lower().split("-")[:2] for one in sources if one.path.suffix == ".whl")
+    tested = dict(line.split("==") for line in (ROOT / "constraints.txt").read_text().lower().replace("-", "_").split())
+    assert wheels.items() <= tested.items()
+    needed = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
+    assert {re.split("[<>=]", text)[0].lower().replace("-", "_") for text in needed} <= wheels.keys()
+
+
+@pytest.fixture
+def source(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[downloads.Source]:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.setenv("no_proxy", "*")
+    with HTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=tmp_path)) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        yield downloads.Source(hashlib.sha256(b"pinned").hexdigest(), f"http://127.0.0.1:{server.server_port}/a.whl")
+        server.shutdown()
+
+
+def test_only_the_pinned_content_is_used(source: downloads.Source, tmp_path: Path) -> None:
+    with pytest.raises(PackageError, match="404.*put that file into"):
+        downloads.fetch([source], print)
+    (tmp_path / "a.whl").write_bytes(b"other")
+    with pytest.raises(PackageError, match="digest"):
+        downloads.fetch([source], print)
+    assert not source.path.exists()
+    (tmp_path / "a.whl").write_bytes(b"pinned")
+    downloads.keep(source.path, b"damaged")
+    downloads.fetch([source], print)
+    assert source.path.read_bytes() == b"pinned"
+    downloads.fetch([source], pytest.fail)
+
+
+def test_dpkg_reads_our_packages_and_we_read_its(tmp_path: Path) -> None:
+    data = {"opt/run": File(b"odd", 0o755), "opt/link": File(link="run"), "opt/" + "long/" * 40 + "name": File()}
+    (tmp_path / "ours.deb").write_bytes(deb.pack(CONTROL, data))
+    subprocess.run(["dpkg-deb", "--raw-extract", "ours.deb", "root"], cwd=tmp_path, check=True)
+    subprocess.run(["dpkg-deb", "--build", "root", "theirs.deb"], cwd=tmp_path, check=True)
+    assert deb.unpack(tmp_path / "theirs.deb", "data") == data
+    assert package.describe(tmp_path / "theirs.deb") == package.Description("1.2", "arm64", "")
+
+
+def test_other_files_are_refused(tmp_path: Path) -> None:
+    for content in (b"", b"<html>", deb.pack(CONTROL, {})[:-9], deb.pack({"control": File(b"Package: vim\n")}, {})):
+        (tmp_path / "a.deb").write_bytes(content)
+        with pytest.raises(PackageError, match="a.deb is (not a complete|a package of vim)"):
+            package.describe(tmp_path / "a.deb")
+
+
+def test_relocation_keeps_the_offsets_in_a_program() -> None:
+    moved = runtime.relocate(b"-L/a/placeholder/x:/a/placeholder\0next", b"/a/placeholder", is_binary=True)
+    assert moved == b"-L/opt/argosy/x:/opt/argosy" + bytes(7) + b"next"
+
+
+def test_neither_passwords_beside_examples_nor_foreign_modules_reach_a_machine() -> None:
+    own, foreign = "a.cpython-311-x86_64-linux-gnu.so", "a.cpython-313-x86_64-linux-gnu.so"
+    program = dict.fromkeys(("a.py", own, foreign, "cli/example_files/wordpress/.env"), File())
+    assert set(package.runnable(program, "amd64")) == {"a.py", own}
+    assert set(package.runnable(program, "arm64")) == {"a.py"}

@@ -1,0 +1,28 @@
+"""What is left of Argosy on a machine."""
+
+from __future__ import annotations
+
+from .machine import StockMachine
+
+_LISTINGS = (
+    "ps -eo cgroup:200,args",
+    "systemctl list-units --all --plain --full",
+    "docker ps --all",
+    "docker network ls",
+    "ip -brief link",
+    "ip route show table all proto 77 | sed 's/^/argosy: /'",
+    "nft list ruleset",
+    "cat /proc/mounts",
+    "find /run /etc /opt /dev/shm /usr/bin /var/cache -maxdepth 4",
+    "find /var/lib -maxdepth 1",
+)
+
+
+def leftovers(machine: StockMachine) -> list[str]:
+    """Processes, units, containers, interfaces, routes, rules, mounts and files."""
+    lines = (line for listing in _LISTINGS for line in machine.ok("sh", "-c", listing).splitlines())
+    return [
+        " ".join(line.split())
+        for line in lines
+        if "argosy" in line.lower().replace(str(machine.disk).lower(), "") and "lowerdir" not in line
+    ]
