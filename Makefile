@@ -73,7 +73,7 @@ debian-demo:
 	@deploy/debian-packages haproxy $(if $(ENGINE),docker.io busybox-static iptables iproute2) $(if $(STORE),etcd-server) || true
 
 debian-test:
-	@deploy/debian-packages haproxy prometheus etcd-server etcd-client iproute2 docker.io busybox-static iptables \
+	@deploy/debian-packages haproxy keepalived prometheus etcd-server etcd-client iproute2 docker.io busybox-static iptables \
 		systemd dbus curl openssl pebble e2fsprogs mount procps chromium restic wireguard-tools wireguard-go openssh-client \
 		squashfs-tools cryptsetup-bin fdisk dosfstools mtools nftables conntrack kmod gcc libc6-dev musl-tools \
 		ceph-mon ceph-osd ceph-mds ceph-common ceph-fuse qemu-block-extra qemu-system-common qemu-utils rsync $(if $(CI),,|| true)
@@ -89,7 +89,7 @@ app-tools: $(INSTALLED)
 	@test "$$(id -u)" = 0 || { echo "the machines of this demo need root: sudo make demo APP=$(APP)" >&2; exit 1; }
 	@command -v dockerd >/dev/null || deploy/debian-packages docker.io apparmor || true
 	@command -v docker >/dev/null || deploy/debian-packages docker-cli || true
-	@deploy/debian-packages haproxy iproute2 iptables nftables conntrack procps wireguard-tools wireguard-go || true
+	@deploy/debian-packages haproxy keepalived iproute2 iptables nftables conntrack procps wireguard-tools wireguard-go || true
 	@test -x $(CONDA_COMPOSE)/bin/docker-compose || $(HAS_COMPOSE) || \
 		if apt-cache show docker-compose 2>/dev/null | grep -q '^Version: [2-9]'; then deploy/debian-packages docker-compose; \
 		elif command -v micromamba >/dev/null; then micromamba create -qy -p $(CONDA_COMPOSE) -c conda-forge docker-compose=5.5; fi

@@ -12,17 +12,13 @@ _LISTINGS = (
     "ip -brief link",
     "ip route show table all proto 77 | sed 's/^/argosy: /'",
     "nft list ruleset",
-    "cat /proc/mounts",
-    "find /run /etc /opt /dev/shm /usr/bin /var/cache -maxdepth 4",
-    "find /var/lib -maxdepth 1",
+    "findmnt --list --output=TARGET",
+    "find /run/systemd/system /etc",
+    "ls -d /run/* /run/wireguard/* /opt/* /dev/shm/* /usr/bin/* /var/cache/* /var/lib/* || true",
 )
 
 
 def leftovers(machine: StockMachine) -> list[str]:
     """Processes, units, containers, interfaces, routes, rules, mounts and files."""
     lines = (line for listing in _LISTINGS for line in machine.ok("sh", "-c", listing).splitlines())
-    return [
-        " ".join(line.split())
-        for line in lines
-        if "argosy" in line.lower().replace(str(machine.disk).lower(), "") and "lowerdir" not in line
-    ]
+    return [" ".join(line.split()) for line in lines if "argosy" in line.lower()]
