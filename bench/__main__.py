@@ -52,6 +52,7 @@ from bench import (
 
 from .deploy import code, imports, pushes, releases, single
 from .lab import FULL, QUICK, Lab, MissingError
+from .storage import costs, faults, pauses
 from .table import Row
 from .traffic import fleet, names, one_address, power, rollouts, speeds
 
@@ -83,6 +84,12 @@ WORKS: dict[str, Work] = {
     "backup-postgres": backups.postgres,
     "backup-mariadb": backups.mariadb,
     "backup-sqlite": backups.sqlite,
+    "storage-enable": costs.enable,
+    "storage-pgbench": costs.pgbench,
+    "storage-idle": costs.idle,
+    "storage-reboots": pauses.reboots,
+    "storage-power": pauses.power_cuts,
+    "faults": faults.mixed,
     "tell": actors.tell,
     "start": actors.start,
     "shim": shims.shim,
@@ -138,6 +145,7 @@ def _arguments() -> argparse.Namespace:
         metavar="MACHINESxUNITS",
         help="measure a hollow fleet of this size instead of the usual ones; repeatable",
     )
+    parser.add_argument("--seeds", type=faults.seeds, metavar="FIRST:END", help="a part of the row 'faults': 0:100")
     parser.add_argument("--goals", action="store_true", help="the headline figures of docs/internals/performance.md")
     parser.add_argument("--list", action="store_true", help="name the rows and end")
     parser.add_argument("--no-write", action="store_true", help="keep nothing in bench/results")
@@ -187,7 +195,7 @@ def main() -> int:
     signal.signal(signal.SIGALRM, _out_of_time)
     signal.signal(signal.SIGTERM, _ended)
     effort = QUICK if arguments.quick else FULL
-    effort = replace(effort, hollow=tuple(arguments.hollow) or effort.hollow)
+    effort = replace(effort, hollow=tuple(arguments.hollow) or effort.hollow, faults=arguments.seeds or effort.faults)
     signal.alarm(_LIMIT_S[arguments.quick] + _HOLLOW_S * len(arguments.hollow))
     rows: list[Row] = []
     known: dict[str, object] = {}
@@ -195,7 +203,7 @@ def main() -> int:
         with Lab(effort, say) as lab:
             known = facts.gather(lab.folder, arguments.quick)
             for name, work in works.items():
-                if not name.startswith(("traffic", "deploy", "kubernetes")):
+                if not name.startswith(("traffic", "deploy", "kubernetes", "storage")):
                     lab.unshare()
                 fresh = _measure(name, work, lab) + turns.check(name, lab.running)
                 rows += fresh

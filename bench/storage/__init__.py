@@ -1,0 +1,1 @@
+"""The rows on replicated storage."""

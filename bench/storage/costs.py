@@ -1,0 +1,80 @@
+"""What replicated storage costs: the time to enable it, a database's speed, memory and CPU time."""
+
+from __future__ import annotations
+
+import os
+import re
+import time
+from functools import partial
+from pathlib import Path
+
+from ..lab import Lab, in_turns
+from ..table import Row
+from ..traffic.sites import rate_row
+from . import machines
+from .sites import for_timing
+
+ENABLE_S, MEMORY_MIB, IDLE_PERCENT = 30.0, 512, 3.0
+#: pgbench's script, and the goal.
+_LOADS = {"writes": ("tpcb-like", 0.25), "warm reads": ("select-only", 0.9)}
+_SERVICES = {"argosy": "postgres", "local volume": "peer"}
+_MAPPING = re.compile(r"^\w+-\w+ \S+ (\w+ \S+ \d+).*?^Rss: +(\d+).*?^Anonymous: +(\d+)", re.M | re.S)
+
+
+def enable(lab: Lab) -> list[Row]:
+    """The whole command ``storage enable``."""
+    taken = lab.shared(for_timing).enable_s
+    return [Row("storage enable", f"{taken:.1f} s", goal=f"<= {ENABLE_S:g} s", met=taken <= ENABLE_S)]
+
+
+def pgbench(lab: Lab) -> list[Row]:
+    """Eight clients of pgbench, on a replicated volume and on a local one."""
+    ledger, rows = lab.shared(for_timing), []
+
+    def rate(script: str, name: str) -> float:
+        said = ledger.run(_SERVICES[name], "pgbench", "-nc8", f"-b{script}", f"-T{lab.effort.heavy_s:.0f}")
+        return float(re.findall(r"tps = ([\d.]+)", said)[0])
+
+    ledger.site.ok("unit", "start", "ledger-peer")
+    try:
+        for service in _SERVICES.values():
+            warm = "until psql -c 'select sum(abalance) from pgbench_accounts'; do sleep 1; done"
+            ledger.run(service, "sh", "-c", warm)
+        for load, (script, goal) in _LOADS.items():
+            rates = in_turns(lab.effort.starts, _SERVICES, partial(rate, script))
+            rows.append(rate_row(f"pgbench on a replicated volume: {load}", rates, "local volume", goal))
+    finally:
+        ledger.site.ok("unit", "stop", "ledger-peer")
+    return rows
+
+
+def idle(lab: Lab) -> list[Row]:
+    """Memory and CPU time of Ceph's servers and clients, on the machine where they need most."""
+    ledger = lab.shared(for_timing)
+    ledger.run("postgres", "sh", "-c", "psql -c vacuum -c checkpoint && sync -f $PGDATA")
+    groups = [machines.processes(machine, machines.STORAGE) for machine in ledger.site.machines.values()]
+    before = list(map(_cpu_s, groups))
+    time.sleep(lab.effort.idle_s)
+    shares = [100 * (_cpu_s(group) - used) / lab.effort.idle_s for group, used in zip(groups, before, strict=True)]
+    return [
+        Row(work, f"{max(each):.1f} {unit}", goal=f"<= {goal:g} {unit}", met=max(each) <= goal, data={unit: each})
+        for work, each, goal, unit in (
+            ("storage's memory on a machine", list(map(_memory_mib, groups)), MEMORY_MIB, "MiB"),
+            ("storage's idle CPU on a machine", shares, IDLE_PERCENT, "% of a core"),
+        )
+    ]
+
+
+def _cpu_s(processes: list[Path]) -> float:
+    ticks = (field for one in processes for field in (one / "stat").read_text().rpartition(")")[2].split()[11:13])
+    return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
+
+
+def _memory_mib(processes: list[Path]) -> float:
+    """Resident memory, with shared code counted once.  PSS would divide that among all machines."""
+    own, files = 0, dict[str, int]()
+    for process in processes:
+        for place, resident, anonymous in _MAPPING.findall((process / "smaps").read_text()):
+            own += int(anonymous)
+            files[place] = max(files.get(place, 0), int(resident) - int(anonymous))
+    return (own + sum(files.values())) / 1024
