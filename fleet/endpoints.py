@@ -10,6 +10,7 @@ from typing import NamedTuple
 from kernel.host_port import PORT_MAX
 
 from .container.section import ContainerSpec
+from .ingress import offers
 from .ingress.routes import UNIT_ROUTES_MAX
 from .network.records import NetworkConfig
 from .records import EndpointRecord, NamedPort, PortMapping
@@ -49,7 +50,7 @@ def record_of(spec: UnitSpec, place: Place, withdrawal: int = 0) -> EndpointReco
         ports=tuple(NamedPort(name, number) for name, number in place.ports.items()),
         container_address=place.container_address,
         mappings=mappings,
-        routes={route.name: route.port for route in spec.routes},
+        routes=offers.write(spec.routes),
         withdrawal=withdrawal,
     )
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from brain.commands import PutView
-from brain.store import Store
+from brain.store import Store, prefix_end
 from fleet.ingress.certificates import ACCOUNT, BUNDLES, CERTIFICATES
 from fleet.ingress.floating import FLOATING
 from fleet.ingress.front import FRONT
-from fleet.ingress.records import CONFIG, CONFIRMATIONS, ROUTES, SERVING, UNIT, Confirmation
+from fleet.ingress.records import CONFIG, CONFIRMATIONS, ROUTES, SERVING, UNIT, Confirmation, RouteRecord
 from fleet.records import PLACES, STATES, key_of
 
 #: Ranges that every agent may read; none contains a private key.
@@ -48,5 +48,10 @@ def may_put(store: Store, agent: str, key: bytes) -> bool:
 
 
 def uses_secret(store: Store, agent: str, name: str) -> bool:
-    """Whether a secret is the key of a certificate, and the machine must serve it."""
-    return name.startswith(BUNDLES) and key_of(PLACES, agent, UNIT) in store.live
+    """Whether a secret is the key of a certificate or has a route's passwords, and the machine must serve it."""
+    if key_of(PLACES, agent, UNIT) not in store.live:
+        return False
+    return name.startswith(BUNDLES) or any(
+        RouteRecord.load(item.value).options.password_secret == name
+        for _, item in store.live.containing(ROUTES, prefix_end(ROUTES), f'"{name}"'.encode())
+    )

@@ -29,7 +29,9 @@ from fleet.ingress.certificates import (
 )
 from fleet.ingress.issuer import Account, AcmeError, Issued, Window
 from fleet.ingress.records import IngressConfig
+from fleet.ingress.routes import WILDCARD
 from fleet.records import key_of
+from kernel.errors import Missing
 
 from .certificate_job import Job
 from .certificate_writes import delete_order, delete_secret, put_certificate, put_secret
@@ -79,16 +81,37 @@ class OrderStep:
     async def take(self) -> float:
         """Returns the seconds before another step."""
         try:
-            account = Account(self._config, await self._job.secret(ACCOUNT_KEY))
+            key = await self._job.secret(ACCOUNT_KEY)
         except SecretError:
             logger.warning("the key of the ACME account cannot be decrypted; a new account is created")
             await create_account(self._job, commands.compare(ACCOUNT, "value", "=", self._account.dump()))
             return POLL_S
         try:
+            account = Account(self._config, key, await self._setting(self._config.acme_eab_secret))
+            if self._host.startswith(WILDCARD):
+                return await self._order_by_dns(account)
             return await (self._advance(account) if self._order.url else self._begin(account))
         except AcmeError as error:
             await self._fail(error)
             return 0.0
+
+    async def _setting(self, secret: str) -> bytes:
+        """The value of a secret that the settings may name."""
+        try:
+            return await self._job.secret(secret) if secret else b""
+        except (Missing, SecretError) as error:
+            raise AcmeError(f"{error}; run 'argosy secret set {secret}'", is_refusal=False) from None
+
+    async def _order_by_dns(self, account: Account) -> float:
+        """No other leader can continue it, and none begins another while it may still change the DNS."""
+        job, now = self._job, self._job.now()
+        if not self._config.acme_dns:
+            remedy = "argosy ingress enable --acme-dns PROVIDER --acme-dns-secret SECRET"
+            raise AcmeError(f"a wildcard is validated through the DNS: {remedy}", is_refusal=False)
+        settings = await self._setting(self._config.acme_dns_secret)
+        await self._store(replace(self._order, began_at=now, next_at=now + orders.DNS_ORDER_S_MAX, problem=""))
+        await self._keep(await job.run(lambda: job.issuer.order_by_dns(account, self._host, settings)))
+        return 0.0
 
     async def _begin(self, account: Account) -> float:
         job, host = self._job, self._host

@@ -7,8 +7,9 @@ from collections.abc import Callable, Mapping
 from brain.store import Item
 from fleet.ingress.front import FRONT, Front
 from fleet.ingress.handovers import Handovers
-from fleet.ingress.proxy import Layout, Wanted
+from fleet.ingress.proxy import Layout, Server, Wanted
 from fleet.ingress.records import ROUTES, RouteRecord, Tls
+from fleet.ingress.route_options import NO_OPTIONS
 from fleet.ingress.routes import host_of
 from fleet.ingress.table import RouteTable
 from fleet.records import ENDPOINTS, EndpointRecord, name_in
@@ -16,6 +17,7 @@ from fleet.records import ENDPOINTS, EndpointRecord, name_in
 from ..agent.errors import NotAllowed
 from ..store_client import StoreClient
 from .certificate_mirror import CertificateMirror
+from .password_mirror import PasswordMirror
 from .stop_notice import StopNotice
 
 #: What the stored form of an endpoint with routes contains; the others are not decoded.
@@ -40,6 +42,8 @@ class Sources:
         self._place = owner.mirror(place, is_single=True)
         self._front = owner.mirror(FRONT, lambda _: self._outdate(), lambda *_: self._outdate(), is_single=True)
         self._certificates = CertificateMirror(owner, self._outdate)
+        self._passwords = PasswordMirror(owner, self._outdate)
+        self._closed: dict[str, frozenset[Server]] = {}  # routes without their passwords, which have no servers
 
     def stop(self) -> None:
         """Stop following."""
@@ -48,6 +52,7 @@ class Sources:
         self._owner.drop_mirror(self._place)
         self._owner.drop_mirror(self._front)
         self._certificates.stop()
+        self._passwords.follow(set())
         self.notice.stop()
 
     @property
@@ -57,8 +62,8 @@ class Sources:
 
     @property
     def problem(self) -> str:
-        """Why a certificate is missing; empty if none is."""
-        return min(self._certificates.problems.values(), default="")
+        """Why a certificate or a secret is missing; empty if none is."""
+        return min([*self._certificates.problems.values(), *self._passwords.problems], default="")
 
     @property
     def front(self) -> Front | None:
@@ -72,18 +77,27 @@ class Sources:
         if not (self._routes.ready and self._endpoints.ready):
             return None
         if self._is_outdated and self._certificates.ready and (front := self.front) is not None:
-            routes = self.table.routes.items()
-            bundles = self._certificates.by_host((host_of(name), record.tls) for name, record in routes)
-            pems = {host: bundle.pem for host, bundle in bundles.items()}
-            layout = Layout(
-                {name: record.tls is not Tls.NONE for name, record in routes}, self._certificates.thumbprint, front
-            )
-            self._pems = self._pems if pems == self._pems else pems
-            self._layout = self._layout if layout == self._layout else layout
-            self._is_outdated = False
+            self._update(front)
         now, handovers = self._owner.now(), self._handovers
         held, stopping = handovers.held(now), handovers.stopping(now)
-        return Wanted(self._layout, self.table.servers(), self._pems, held, stopping, self.notice.is_given)
+        servers, required = {**self.table.servers(), **self._closed}, dict(self.table.required)
+        return Wanted(self._layout, servers, self._pems, held, stopping, self.notice.is_given, required)
+
+    def _update(self, front: Front) -> None:
+        routes = self.table.routes.items()
+        options = {name: record.options for name, record in routes if record.options != NO_OPTIONS}
+        secrets = {name: one.password_secret for name, one in options.items() if one.password_secret}
+        self._passwords.follow(set(secrets.values()))
+        if not self._passwords.ready:
+            return
+        bundles = self._certificates.by_host((host_of(name), record.tls) for name, record in routes)
+        pems = {host: bundle.pem for host, bundle in bundles.items()}
+        has_tls = {name: record.tls is not Tls.NONE for name, record in routes}
+        layout = Layout(has_tls, self._certificates.thumbprint, front, options, self._passwords.users)
+        self._closed = {name: frozenset() for name, secret in secrets.items() if secret not in layout.users}
+        self._pems = self._pems if pems == self._pems else pems
+        self._layout = self._layout if layout == self._layout else layout
+        self._is_outdated = False
 
     def _outdate(self) -> None:
         self._is_outdated = True

@@ -13,6 +13,7 @@ from fleet.apps.project import scoped
 from fleet.apps.records import APPS, Contents
 from fleet.container.section import named_volumes
 from fleet.images import names as image_names
+from fleet.ingress.claims import MARK, Claim, claims_of, family, unprotected
 from fleet.records import UNITS, key_of, name_in
 from fleet.unitfile import names, parser
 from fleet.unitfile.spec import UnitSpec
@@ -31,6 +32,7 @@ async def check_release(call: Call, application: str, new: Contents, changed: li
     fleet, pace = call.fleet, Pace(call.actor)
     own = {unit for name, part in new.parts.items() for unit in (name, *_units(name, part.replicas))}
     trusted = await _volumes_of_root(call, application)
+    await _check_protections(call, application, new)
     for name in changed:
         part, known = new.parts[name], fleet.stored_units()
         stored = known[name].record.content if name in known else ""
@@ -50,6 +52,19 @@ async def check_release(call: Call, application: str, new: Contents, changed: li
             _check_volumes(name, part.content, stored, trusted)
         rights.check_scale(name, part.replicas or 0, known)
         await pace.spend(8 * len(part.content))
+
+
+async def _check_protections(call: Call, application: str, new: Contents) -> None:
+    """An operator writes no route, but leaving one out would hand its requests to a shorter one."""
+    before, after, pace = list[Claim](), list[Claim](), Pace(call.actor)
+    for unit, spec in await _specs(call, lambda text: MARK in text and application in text):
+        if spec.application == application and (stored := call.fleet.unit(unit)) is not None:
+            part = new.parts.get(unit) or new.parts.get(family(unit))
+            before += claims_of(unit, stored.content)
+            after += claims_of(unit, part.content) if part is not None else []
+            await pace.spend(2 * len(stored.content))
+    if lost := unprotected(before, after):
+        raise Forbidden(f"{lost.unit}: only administrators change or remove the protection of Route={lost.route}")
 
 
 async def _volumes_of_root(call: Call, application: str) -> dict[str, str]:

@@ -8,7 +8,7 @@ import click
 
 from actors.operator.verbs import ingress as ingress_verbs
 from fleet.ingress.settings import AUTHORITY_CHARS_MAX
-from fleet.version import FACES_INTERNET, refusal
+from fleet.version import EXTENDS_ACME, FACES_INTERNET, refusal
 from kernel.text_file import read_text
 
 from ..output.show import PROBLEMS_SHOWN, Answer, Columns, Table, stamp
@@ -23,6 +23,7 @@ _ROUTE_COLUMNS = [
     ("INSTANCES", "instances"),
     ("STATE", "state"),
 ]
+_OPTION_COLUMNS: Columns = [("OPTIONS", lambda row: ",".join(row["options"]))]
 _REQUEST_COLUMNS: Columns = [
     ("TIME", lambda row: stamp(row["time"])),
     ("MACHINE", "machine"),
@@ -53,6 +54,19 @@ def ingress() -> None:
     "--acme-authority",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     help="Check the ACME server's own certificate against this PEM file, instead of the system's authorities.",
+)
+@click.option("--acme-eab-id", metavar="ID", help="The key id of an external account binding; '' for none.")
+@click.option("--acme-eab-secret", metavar="NAME", help="The secret with the HMAC key of that binding.")
+@click.option(
+    "--acme-dns", metavar="PROVIDER", help="Validate wildcards through this DNS provider of lego; '' for none."
+)
+@click.option(
+    "--acme-dns-secret", metavar="NAME", help="The secret with that provider's variables, as NAME=VALUE lines."
+)
+@click.option(
+    "--acme-dns-resolver",
+    metavar="HOST:PORT",
+    help="Let lego ask only this resolver, and not wait for the zone's servers.",
 )
 @click.option(
     "--machine-metadata",
@@ -106,6 +120,11 @@ def ingress_enable(
     floating_address: tuple[str, ...] = (),
     floating_command: str | None = None,
     floating_secret: str | None = None,
+    acme_eab_id: str | None = None,
+    acme_eab_secret: str | None = None,
+    acme_dns: str | None = None,
+    acme_dns_secret: str | None = None,
+    acme_dns_resolver: str | None = None,
 ) -> Answer:
     """Run HAProxy on the machines, and wait until it serves.
 
@@ -131,11 +150,17 @@ def ingress_enable(
         floating_addresses=list(floating_address) or None,
         floating_command=floating_command,
         floating_secret=floating_secret,
+        acme_eab_id=acme_eab_id,
+        acme_eab_secret=acme_eab_secret,
+        acme_dns=acme_dns,
+        acme_dns_secret=acme_dns_secret,
+        acme_dns_resolver=acme_dns_resolver,
     )
     rows = session.call(command, session.timeout + 5)
     asks_for_more = any((*trusted_proxy, *proxy_protocol, *floating_address, floating_command, stop_notice))
-    if asks_for_more and any("floating" not in row for row in rows):
-        die(refusal(FACES_INTERNET, ["the host that has answered, which ignored these options"]), FAILED)
+    if (asks_for_more or acme_eab_id or acme_dns) and any("floating" not in row for row in rows):
+        feature = FACES_INTERNET if asks_for_more else EXTENDS_ACME
+        die(refusal(feature, ["the host that has answered, which ignored these options"]), FAILED)
     floating = [("FLOATING ADDRESS", "floating")] if any(row.get("floating") for row in rows) else []
     table = Table(rows, [("MACHINE", "machine"), ("HAPROXY", "state"), *floating])
     if problems := [f"{row['machine']}: {row['problem']}" for row in rows if row["problem"]]:
@@ -188,4 +213,5 @@ def ingress_list(session: ClientSession) -> Answer:
     )
     if holders := [row["machine"] for row in machines if row.get("floating") == "holding"]:
         hint += f"; the floating address is on {', '.join(holders)}"
-    return Answer(routes, Table(routes, _ROUTE_COLUMNS), warnings=problems[:PROBLEMS_SHOWN], hint=hint)
+    columns = [*_ROUTE_COLUMNS, *(_OPTION_COLUMNS if any(row.get("options") for row in routes) else ())]
+    return Answer(routes, Table(routes, columns), warnings=problems[:PROBLEMS_SHOWN], hint=hint)

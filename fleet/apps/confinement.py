@@ -218,6 +218,8 @@ def _named(spec: UnitSpec, inner: ContainerSpec) -> Iterator[tuple[str, str]]:
     if spec.dump_command and (dumped := dumped_volume(spec)):
         yield "the volume {}, whose backups DumpCommand= would replace,", dumped
     yield from (("the secret {}", secret.name) for secret in inner.secrets)
+    passwords = filter(None, (route.options.password_secret for route in spec.routes))
+    yield from (("the secret {} in Route=", name) for name in passwords)
     for network in inner.private_networks:
         yield "the network {}", network.name
         yield from ((f"the alias {alias} in the network {{}}", network.name) for alias in network.aliases)

@@ -122,6 +122,8 @@ class Namespace:
             return _WORD.sub(lambda word: self.volume(word[0]), value, count=1)
         if section == "X-Argosy" and key == "Secret":
             return self._secret(value)
+        if section == "X-Argosy" and key == "Route":
+            return re.sub(r""",password-secret=["']?""", lambda found: found[0] + self._name(""), value)
         if section not in companions.SECTIONS:
             return value
         if key in ("Secret", "Mount"):

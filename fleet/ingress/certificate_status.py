@@ -125,7 +125,7 @@ def _obstacle(inventory: Inventory, host: str) -> str:
 
 def _progress(inventory: Inventory, host: str) -> str:
     order = inventory.order_of(host)
-    if order.url:
+    if order.url or (order.began_at and not order.doubt):
         return "an ACME order is under way"
     if order.doubt:
         return f"an ACME order follows shortly, although the leader's own check failed: {order.doubt}"

@@ -145,6 +145,7 @@ def choose(hosts: Mapping[str, Tls], records: Iterable[CertificateRecord]) -> di
             ((record.expired, sources.index(record.source), name != host, -record.not_after, record.name), record)
             for name in names_for(host)
             for record in by_host.get(name, ())
+            if name == host or record.source is Source.OPERATOR  # that of a wildcard route goes with that route
             if not (record.source is Source.ACME and tls is Tls.INTERNAL)
         ]
         if ranked:

@@ -9,9 +9,15 @@ from collections.abc import Collection, Iterable, Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from ..unitfile import instances, names, parser
+from ..unitfile.routes import stored_options
+from ..unitfile.secrets import secret_of
+from .certificates import names_for
 from .records import RouteRecord, Tls
-from .routes import ROUTES_MAX
+from .route_options import NO_OPTIONS, RouteOptions
+from .routes import ROUTES_MAX, host_of
 
 #: What the text of every file with a route contains; other files need not be parsed.
 MARK = "Route"
@@ -28,6 +34,7 @@ class Claim(NamedTuple):
     service: str
     tls: Tls
     unit: str
+    options: RouteOptions = NO_OPTIONS
 
 
 class Declared(NamedTuple):
@@ -35,6 +42,7 @@ class Declared(NamedTuple):
 
     service: str
     routes: tuple[tuple[str, Tls], ...]
+    options: tuple[RouteOptions, ...] = ()  # of each route
 
 
 def declared(unit: str, content: str) -> Declared:
@@ -49,7 +57,9 @@ def _declared(unit: str, content: str) -> Declared:
         one, other = (_read(unit.replace("@", f"@{sample}", 1), content) for sample in _SAMPLES)
         if one.service != other.service:
             return Declared("", ())
-        return Declared(one.service, tuple(route for route in one.routes if route in other.routes))
+        others = set(zip(other.routes, other.options, strict=True))
+        common = dict(pair for pair in zip(one.routes, one.options, strict=True) if pair in others)
+        return Declared(one.service, tuple(common), tuple(common.values()))
     return _read(unit, content)
 
 
@@ -58,7 +68,8 @@ def _read(unit: str, content: str) -> Declared:
         spec = parser.load_shared(unit, content)
     except ValueError:
         return Declared("", ())
-    return Declared(spec.service, tuple((route.name, route.tls) for route in spec.routes))
+    options = tuple(stored_options(spec, route) for route in spec.routes)
+    return Declared(spec.service, tuple((route.name, route.tls) for route in spec.routes), options)
 
 
 def family(unit: str) -> str:
@@ -70,8 +81,8 @@ def claims_of(unit: str, content: str) -> list[Claim]:
     """The claims of a unit with this file."""
     if MARK not in content:
         return []
-    service, routes = declared(unit, content)
-    return [Claim(route, service, tls, unit) for route, tls in routes]
+    service, routes, options = declared(unit, content)
+    return [Claim(route, service, tls, unit, own) for (route, tls), own in zip(routes, options, strict=True)]
 
 
 def conflict(held: Iterable[Claim], new: Iterable[Claim], updated: Collection[str] = ()) -> str:
@@ -103,7 +114,7 @@ def record_of(claims: Collection[Claim], current: RouteRecord | None, created: M
     """The record of a route with at least one claim.  ``created``: the revision that created each unit.
 
     Claims differ during a rollout, and if a timer or a dependency has made an instance with a route that is taken.
-    The current record then prevails, and otherwise the oldest unit.
+    The current record then prevails, and otherwise the oldest unit.  A protection holds while any of them has it.
     """
 
     def rank(claim: Claim) -> tuple[bool, bool, int, str]:
@@ -117,4 +128,27 @@ def record_of(claims: Collection[Claim], current: RouteRecord | None, created: M
         for claim in claims
         if family(claim.unit) == family(first.unit) or (application and claim.service.endswith(f".{application}"))
     } - {first.service}
-    return RouteRecord(first.service, first.tls, tuple(sorted(successors)))
+    record = RouteRecord(first.service, first.tls, tuple(sorted(successors)))
+    admitted = sorted((one for one in claims if record.admits(one.service)), key=lambda c: (rank(c), c.options.dump()))
+    return replace(record, options=_merged([one.options for one in admitted], (current or record).options))
+
+
+def _merged(wishes: list[RouteOptions], current: RouteOptions) -> RouteOptions:
+    preferred = current if current in wishes else wishes[0]
+    protections = {kind: value for one in (*reversed(wishes), preferred) for kind, value in one.protections.items()}
+    return replace(preferred, **protections)
+
+
+def unprotected(before: Iterable[Claim], after: Collection[Claim]) -> Claim | None:
+    """A claim that loses a protection, while its unit or its host name stays reachable."""
+    kept = {(claim.unit, claim.route): _protections(claim) for claim in after}
+    units, hosts = {claim.unit for claim in after}, {host_of(claim.route) for claim in after}
+    for claim in before:
+        is_reachable = claim.unit in units or not hosts.isdisjoint(names_for(host_of(claim.route)))
+        if is_reachable and not _protections(claim) <= kept.get((claim.unit, claim.route), set()):
+            return claim
+    return None
+
+
+def _protections(claim: Claim) -> set[tuple[str, object]]:
+    return set(replace(claim.options, password_secret=secret_of(claim.options.password_secret)).protections.items())

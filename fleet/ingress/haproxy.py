@@ -1,7 +1,7 @@
 """The files and the runtime commands of HAProxy 2.6 and later.
 
-Users' host names and paths appear only in map files and in the list of certificates, and only in the alphabet that
-``routes.py`` accepts.  Backends and servers are named by digests.  All paths are relative to the proxy's directory.
+Users' host names and paths have only the alphabet that ``routes.py`` accepts, and ``route_rules.py`` escapes their
+options.  Backends and servers are named by digests.  All paths are relative to the proxy's directory.
 """
 
 from __future__ import annotations
@@ -13,11 +13,12 @@ from functools import lru_cache
 
 from kernel.host_port import join_host_port
 
-from . import listeners, request_log, waiting_room
+from . import enforcement, listeners, request_log, route_rules, waiting_room
 from .address import Address
-from .front import Front
+from .certificates import names_for
 from .proxy import Layout, Server, short_digest
-from .routes import CHALLENGES, ROUTES_MAX, host_of
+from .route_options import H2C, NO_OPTIONS, PROXY
+from .routes import CHALLENGES, ROUTES_MAX, WILDCARD, host_of, tcp_port
 
 CONFIG, HTTP_MAP, HTTPS_MAP, CERTIFICATE_LIST = "haproxy.cfg", "http.map", "https.map", "certificates.list"
 #: The self-signed certificate for host names that have no other.
@@ -27,10 +28,11 @@ MASTER_SOCKET, WORKER_SOCKET = "master.sock", "worker.sock"
 JAIL = "jail"
 #: The backend of requests that match no route, and what the names of the routes' backends begin with.
 UNROUTED, ROUTE_PREFIX = "unrouted", "route:"
+TCP_PREFIX = f"{ROUTE_PREFIX}tcp_"
 #: The frontends that clients connect to.
 FRONTENDS = ("http", "https")
 #: An empty ACL file, and the command that tells a worker through it that its next stop is a reload.
-_FLAGS = "flags.acl"
+_FLAGS = route_rules.FLAGS
 ANNOUNCE_RELOAD = f"add acl {_FLAGS} replaced"
 #: Seconds for which a worker keeps its connections, such as WebSockets, after a reload.
 OLD_WORKER_S_MAX = 3600
@@ -56,6 +58,18 @@ _CHECKS = "check inter 2s fastinter 500ms downinter 500ms rise 1 fall 2 observe 
 _POOL = "pool-max-conn -1 pool-purge-delay 5s"
 #: The host name and path of a request, with a final slash so that only whole segments match.
 _LOCATION = "req.hdr(host),field(1,:/),rtrim(.),lower,concat(,txn.path,/)"
+_PROTOCOLS = {"": "", H2C: " proto h2", PROXY: " send-proxy-v2"}
+_TCP_DEFAULTS = """\
+defaults tcp
+  mode tcp
+  balance leastconn
+  retries 10
+  option redispatch 1
+  timeout connect 1500ms
+  timeout check 1500ms
+  timeout client 5m
+  timeout server 5m
+  timeout client-fin 30s"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +90,7 @@ def backend_name(route: str) -> str:
 
 def server_name(server: Server) -> str:
     """The name changes with the address, so that a server is only ever added or removed."""
-    return f"{server.instance}:{short_digest(join_host_port(server.host, server.port).encode())}"
+    return f"{server.instance}:{short_digest((join_host_port(server.host, server.port) + server.protocol).encode())}"
 
 
 def instance_of(name: str) -> str:
@@ -89,6 +103,11 @@ def stream_key(backend: str, server: str) -> str:
     return f"{server}:{backend.rpartition(':')[2]}"
 
 
+def note_draining(backend: str, server: str, is_draining: bool) -> str:
+    """The command that makes sticky sessions leave a server, or stay again."""
+    return f"{'add' if is_draining else 'del'} acl {_FLAGS} {stream_key(backend, server)}"
+
+
 def _in_jail(machine: Machine, socket: str) -> str:
     return f"unix@{'' if machine.user else JAIL}/{socket}"
 
@@ -99,7 +118,8 @@ def certificate_name(host: str, pem: bytes) -> str:
 
 
 def _definition(server: Server) -> str:
-    return f"{server_name(server)} {join_host_port(server.host, server.port)} {_CHECKS} {_POOL}"
+    address = join_host_port(server.host, server.port)
+    return f"{server_name(server)} {address} {_CHECKS} {_POOL}{_PROTOCOLS[server.protocol]}"
 
 
 def add_server(backend: str, server: Server) -> str:
@@ -131,23 +151,27 @@ def certificate_list(hosts: Mapping[str, str]) -> str:
 
 def maps(layout: Layout) -> dict[str, str]:
     """The map files, which lead from the longest matching location to a backend."""
-    secure = {f"{route}/": backend_name(route) for route in layout.routes}
-    plain = {f"{route}/": "redirect" if has_tls else backend_name(route) for route, has_tls in layout.routes.items()}
+    routes = {route: has_tls for route, has_tls in layout.routes.items() if not tcp_port(route)}
+    named = set(map(host_of, routes))
+    kept = {f"{host}/": UNROUTED for host in named if names_for(host)[1] in named}  # from a wildcard
+    secure = kept | {f"{route}/": backend_name(route) for route in routes}
+    plain = kept | {f"{route}/": "redirect" if has_tls else backend_name(route) for route, has_tls in routes.items()}
     if layout.thumbprint:
         hosts = {host_of(route) for route, has_tls in layout.routes.items() if has_tls}
         challenges = {f"{host}{CHALLENGES}/": "challenges" for host in hosts}
         plain |= challenges
         if listeners.has_proxies(layout.front):  # which may redirect the ACME server to HTTPS
             secure |= challenges
+    files = {HTTP_MAP: plain, HTTPS_MAP: secure, route_rules.PATHS_MAP: route_rules.paths(layout), _FLAGS: {}}
     return {
         name: "".join(f"{location} {backend}\n" for location, backend in sorted(entries.items(), reverse=True))
-        for name, entries in ((HTTP_MAP, plain), (HTTPS_MAP, secure), (_FLAGS, {}))
+        for name, entries in files.items()
     }
 
 
 def identity(machine: Machine, layout: Layout) -> str:
     """A digest of all that only a reload can change; a worker shows it as its description."""
-    fixed = _fixed_part(machine, layout, "") + waiting_room.script()
+    fixed = _fixed_part(machine, layout, "") + waiting_room.script() + _routes_part(machine, layout, {}, ())
     return short_digest(repr((fixed, listeners.files(layout.front, False), sorted(layout.routes.items()))).encode())
 
 
@@ -155,12 +179,31 @@ def configuration(
     machine: Machine, layout: Layout, servers: Mapping[str, Iterable[Server]], held: Collection[str] = ()
 ) -> str:
     """The main file; ``servers``: with IP addresses, by backend.  ``held``: backends whose requests wait."""
-    lines = [_fixed_part(machine, layout, identity(machine, layout))]
-    hold = f"  server {HOLD} {_in_jail(machine, _WAITING_SOCKET)} id {HOLD_ID} pool-max-conn 0 backup"
-    for backend in sorted(map(backend_name, layout.routes)):
-        lines += [f"backend {backend}", hold if backend in held else f"{hold} disabled"]
-        lines += [f"  server {_definition(server)}" for server in sorted(servers.get(backend, ()))]
-    return "\n".join([*lines, ""])
+    return f"{_fixed_part(machine, layout, identity(machine, layout))}\n{_routes_part(machine, layout, servers, held)}"
+
+
+def _routes_part(
+    machine: Machine, layout: Layout, servers: Mapping[str, Iterable[Server]], held: Collection[str]
+) -> str:
+    http = [*route_rules.shared_sections(layout), *(f"backend {name}" for name in sorted(enforcement.markers(layout)))]
+    tcp, divided = [_TCP_DEFAULTS], route_rules.divided_hosts(layout)
+    hold = f"server {HOLD} {_in_jail(machine, _WAITING_SOCKET)} id {HOLD_ID} pool-max-conn 0 backup"
+    for route in sorted(layout.routes):
+        backend, options = backend_name(route), layout.options.get(route, NO_OPTIONS)
+        if port := tcp_port(route):
+            tcp += [
+                f"frontend {route}",
+                _binds(machine, Address(machine.https.host, port)),
+                f"  default_backend {backend}",
+            ]
+            lines = list(route_rules.tcp_rules(options))
+        else:
+            lines = list(route_rules.path_rules(layout, route)) if host_of(route) in divided else []
+            lines += route_rules.http_rules(layout, route)
+            lines.append(hold + _PROTOCOLS[options.protocol] + ("" if backend in held else " disabled"))
+        lines += [f"server {_definition(server)}" for server in sorted(servers.get(backend, ()))]
+        (tcp if port else http).append("\n  ".join([f"backend {backend}", *lines]))
+    return "\n".join([*http, *tcp, ""])
 
 
 def _binds(machine: Machine, address: Address, options: str = "") -> str:
@@ -171,15 +214,26 @@ def _binds(machine: Machine, address: Address, options: str = "") -> str:
     return "\n".join(f"  bind {place} {options}".rstrip() for place in places)
 
 
+def _locate(layout: Layout) -> str:
+    """The rules that set the key for the maps: with the wildcard, if a host name has no route of its own."""
+    rules = f"  http-request set-var(txn.path) path\n  http-request set-var(txn.location) {_LOCATION}"
+    if any(route.startswith(WILDCARD) for route in layout.routes):
+        wildcard = f"""'var(txn.location),regsub("^[a-z0-9_-]+[.]",{WILDCARD})'"""
+        is_named = f"{{ var(txn.location),map_beg({HTTPS_MAP}) -m found }}"
+        rules += f"\n  http-request set-var(txn.location) {wildcard} unless {is_named}"
+    return rules
+
+
 def _to_route(map_file: str, condition: str = "") -> str:
-    return f"  use_backend %[{_LOCATION},map_beg({map_file},{UNROUTED})]{condition and f' if {condition}'}"
+    return f"  use_backend %[var(txn.location),map_beg({map_file},{UNROUTED})]{condition and f' if {condition}'}"
 
 
 def _by_scheme() -> str:
     return f"{_to_route(HTTPS_MAP, listeners.IS_SECURE)}\n{_to_route(HTTP_MAP)}"
 
 
-def _frontend(scheme: str, binds: str, map_file: str, front: Front) -> str:
+def _frontend(scheme: str, binds: str, map_file: str, layout: Layout) -> str:
+    front = layout.front
     return f"""\
 frontend {scheme}
 {binds}
@@ -187,7 +241,7 @@ frontend {scheme}
 {listeners.visitor_rules(front, scheme)}
 {request_log.rules()}
 {_COUNT_STREAMS}
-  http-request set-var(txn.path) path
+{_locate(layout)}
   # req.hdr() would take the last value of a list, and the unit perhaps another.
   use_backend several-hosts if {{ req.fhdr(host) -m sub , }}
 {listeners.TO_ALIVE}
@@ -202,8 +256,6 @@ def _fixed_part(machine: Machine, layout: Layout, description: str) -> str:
     confinement = f"  user {machine.user}\n  group {machine.user}\n  chroot {JAIL}\n" if machine.user else ""
     owner = f" user {machine.user}" if machine.user else ""
     tls = _binds(machine, machine.https, f"ssl crt-list {CERTIFICATE_LIST} alpn h2,http/1.1")
-    redirect_port = "" if machine.https.port == HTTPS_PORT else f":{machine.https.port}"
-    thumbprint = re.sub(r"[^A-Za-z0-9_-]", "", layout.thumbprint)
     return f"""\
 # Written by Argosy; changes are overwritten.
 global
@@ -248,8 +300,8 @@ defaults
   http-error status 503 {_NO_INSTANCE}
   http-error status 504 content-type text/plain string "504 Gateway Timeout: the instance did not respond in time\\n"
 
-{_frontend("http", _binds(machine, machine.http), HTTP_MAP, layout.front)}
-{_frontend("https", tls, HTTPS_MAP, layout.front)}
+{_frontend("http", _binds(machine, machine.http), HTTP_MAP, layout)}
+{_frontend("https", tls, HTTPS_MAP, layout)}
 # The servers of a replaced worker cannot be changed, so it passes its last requests to the current worker.
 backend successor
   server current {_in_jail(machine, _SUCCESSOR_SOCKET)}
@@ -259,7 +311,7 @@ frontend predecessors
 {request_log.rules("%[var(txn.log_client)]")}
   http-request set-var(txn.log_client) req.hdr_ip(x-forwarded-for)
 {_COUNT_STREAMS}
-  http-request set-var(txn.path) path
+{_locate(layout)}
   use_backend successor if {{ stopping }} {{ str(replaced) -m str -f {_FLAGS} }}
 {listeners.TO_READY}
 {_by_scheme()}
@@ -268,8 +320,9 @@ frontend predecessors
 frontend waiting-room
   bind unix@{JAIL}/{_WAITING_SOCKET} mode 600{owner}
 {_COUNT_STREAMS}
-  http-request set-var(txn.path) path
-  http-request set-var(txn.backend) {_LOCATION},map_beg({HTTPS_MAP},{UNROUTED})
+{route_rules.RESTORE_PREFIX}
+{_locate(layout)}
+  http-request set-var(txn.backend) var(txn.location),map_beg({HTTPS_MAP},{UNROUTED})
   http-request set-header {waiting_room.HEADER} %[date] unless {{ req.fhdr({waiting_room.HEADER}) -m found }}
 .if feature(LUA)
   http-request lua.await_server
@@ -281,6 +334,13 @@ frontend waiting-room
 backend {STREAMS}
   stick-table type string len 64 size 1m expire 10s store conn_cur
 
+{_own_answers(machine, layout)}"""
+
+
+def _own_answers(machine: Machine, layout: Layout) -> str:
+    redirect_port = "" if machine.https.port == HTTPS_PORT else f":{machine.https.port}"
+    thumbprint = re.sub(r"[^A-Za-z0-9_-]", "", layout.thumbprint)
+    return f"""\
 backend {UNROUTED}
   http-request return status 404 content-type text/plain string "404 Not Found: no route for this host name and path\\n"
 

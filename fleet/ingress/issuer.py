@@ -41,6 +41,7 @@ class Account:
 
     config: IngressConfig
     key: bytes = field(repr=False)
+    eab_key: bytes = field(default=b"", repr=False)  # of the external account binding, in base64url
 
 
 class Pending(NamedTuple):
@@ -86,6 +87,9 @@ class Issuer(Protocol):
 
     def advance(self, account: Account, url: str, host: str, key: bytes) -> Issued | Pending:
         """Take the next step of an order, whoever took the previous one; raises :class:`AcmeError`."""
+
+    def order_by_dns(self, account: Account, host: str, settings: bytes) -> Issued:
+        """A whole order by DNS-01, with the variables of the provider; raises :class:`AcmeError`."""
 
     def window(self, config: IngressConfig, renewal_id: str) -> Window | None:
         """None if the server does not offer renewal information; raises :class:`AcmeError`."""

@@ -26,6 +26,8 @@ DOUBT_S = 10.0
 INTERRUPTED_S = 20.0
 #: How long an order may stay incomplete.
 ORDER_S_MAX = HOUR_S
+#: How long lego may take for one by DNS-01.
+DNS_ORDER_S_MAX = 20 * MINUTE_S
 #: The longest Retry-After that is honoured for one host name, and for all the others.
 RETRY_AFTER_S_MAX, PAUSE_S_MAX = 7 * DAY_S, 15 * MINUTE_S
 #: The time between two requests for renewal information, unless the server names one.
@@ -35,7 +37,9 @@ PROBLEM_CHARS_MAX = 500
 
 def settings_of(config: IngressConfig) -> str:
     """A digest of the settings on which an order depends."""
-    return hashlib.sha256(f"{config.acme}\n{config.acme_email}\n{config.acme_authority}".encode()).hexdigest()[:16]
+    more = config.acme_eab_id, config.acme_eab_secret, config.acme_dns, config.acme_dns_secret, config.acme_dns_resolver
+    settings = config.acme, config.acme_email, config.acme_authority, *filter(None, more)
+    return hashlib.sha256("\n".join(settings).encode()).hexdigest()[:16]
 
 
 def current(order: OrderRecord | None, config: IngressConfig) -> OrderRecord:

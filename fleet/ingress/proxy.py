@@ -10,7 +10,10 @@ from typing import NamedTuple, Protocol
 from kernel.errors import ArgosyError
 
 from .front import Front
+from .offers import Protection
+from .passwords import Users
 from .request_log import Search
+from .route_options import RouteOptions
 
 #: Gets the result or an error, once, from any thread.  It fits ``Actor.outcome``.
 Done = Callable[[object, BaseException | None], None]
@@ -35,6 +38,7 @@ class Server(NamedTuple):
     port: int
     #: on another machine: an address such as 127.0.0.1, which would lead to this one, is ignored
     is_remote: bool = False
+    protocol: str = ""  # as in the options of a route
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +50,9 @@ class Layout:
     #: of the ACME account; empty without one
     thumbprint: str = ""
     front: Front = field(default_factory=Front)
+    options: Mapping[str, RouteOptions] = field(default_factory=dict)  # of the routes that have some
+    #: by secret; a route whose secret is not among them is closed
+    users: Mapping[str, Users] = field(default_factory=dict, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +69,8 @@ class Wanted:
     stopping: frozenset[str] = frozenset()
     #: the health path fails, because the proxy is about to stop
     is_leaving: bool = False
+    #: by instance, the protections without which it gets no requests
+    required: Mapping[str, frozenset[Protection]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

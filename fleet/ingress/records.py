@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 from ..records import Record, key_of
+from .route_options import NO_OPTIONS, RouteOptions
 
 #: The global unit that runs HAProxy.
 UNIT = "argosy-ingress.service"
@@ -38,6 +39,11 @@ class IngressConfig(Record, frozen=True):
     acme: str = ""  # the URL of the ACME directory
     acme_email: str = ""
     acme_authority: str = ""  # PEM certificates that the ACME server's own is checked against; empty: the system's
+    acme_eab_id: str = ""  # of the external account that the ACME server requires
+    acme_eab_secret: str = ""  # the name of the secret with its key
+    acme_dns: str = ""  # lego's code for the provider of the wildcards' DNS
+    acme_dns_secret: str = ""  # the name of the secret with that provider's variables
+    acme_dns_resolver: str = ""  # which lego asks instead of the zone's servers
 
 
 class RouteRecord(Record, frozen=True):
@@ -50,6 +56,7 @@ class RouteRecord(Record, frozen=True):
     successors: tuple[str, ...] = ()
     #: none of its units is started, and no release is about to start one
     is_stopped: bool = False
+    options: RouteOptions = NO_OPTIONS
 
     def admits(self, service: str) -> bool:
         """Whether the instances of a service may get the requests."""

@@ -41,6 +41,8 @@ _ENDINGS = {
 _REFUSALS = {
     "address": "the route does not allow this address",
     "password": "the password is missing or wrong",
+    "secret": "the secret with the route's passwords is missing or unusable",
+    "guesses": "the client has sent too many wrong passwords",
     "rate": "the client has exceeded the route's rate limit",
     "path": "the path is ambiguous, and could evade a route's protection",
 }

@@ -1,4 +1,4 @@
-"""``Route=HOST[/PATH][,port=NAME][,tls=MODE]``: which requests the ingress sends to a unit.
+"""``Route=HOST[/PATH][,OPTION...]`` or ``Route=tcp:PORT[,OPTION...]``: what the ingress sends to a unit.
 
 Host names and paths are limited to characters that have no meaning in HAProxy's files and commands.
 """
@@ -6,11 +6,14 @@ Host names and paths are limited to characters that have no meaning in HAProxy's
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from kernel.host_port import PORT_MAX
 
+from . import route_options
 from .records import Tls
+from .route_options import NO_OPTIONS, RouteOptions
 
 #: The most routes of one unit, and of a cluster.
 UNIT_ROUTES_MAX, ROUTES_MAX = 100, 10_000
@@ -18,7 +21,11 @@ UNIT_ROUTES_MAX, ROUTES_MAX = 100, 10_000
 HOST_CHARS_MAX, PATH_CHARS_MAX = 253, 200
 #: Where an ACME server asks for the answer to an HTTP-01 challenge (RFC 8555, 8.3).
 CHALLENGES = "/.well-known/acme-challenge"
-_FORM = "HOST[/PATH][,port=NAME][,tls=acme|internal|none]"
+#: What the names of TCP routes begin with, and those that stand for any one label.
+TCP, WILDCARD = "tcp:", "*."
+_FORM = "HOST[/PATH][,OPTION...]"
+#: A comma in the value of an option is doubled.
+_OPTION = re.compile(r",((?:[^,]|,,)*)")
 _LABEL = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 _SEGMENT = re.compile(r"[A-Za-z0-9._~@:+=-]+")
 _PORT_NAME = re.compile(r"[A-Za-z][A-Za-z0-9_]{0,63}")
@@ -29,15 +36,21 @@ _SHOWN_CHARS_MAX = 80
 class Route(NamedTuple):
     """One route of a unit."""
 
-    host: str  # in lower case
+    host: str  # in lower case; also ``*.example.com`` or ``tcp:2222``
     path: str = ""  # begins with a slash and does not end with one; empty for the whole host
     port: str = ""  # a name or a number; empty: the unit's first
     tls: Tls = Tls.DEFAULT
+    options: RouteOptions = NO_OPTIONS
 
     @property
     def name(self) -> str:
         """What identifies the route in the cluster: ``shop.example.com/api``."""
         return self.host + self.path
+
+    @property
+    def is_extended(self) -> bool:
+        """Whether it needs Argosy 0.4.0."""
+        return self.options != NO_OPTIONS or self.host.startswith((TCP, WILDCARD))
 
 
 def host_of(name: str) -> str:
@@ -45,42 +58,73 @@ def host_of(name: str) -> str:
     return name.partition("/")[0]
 
 
+def tcp_port(name: str) -> int:
+    """The port in the name of a TCP route; 0 for any other."""
+    return int(name.removeprefix(TCP)) if name.startswith(TCP) else 0
+
+
+def joined(words: Iterable[str]) -> str:
+    """The text of a route, from its location and its options."""
+    return ",".join(word.replace(",", ",,") for word in words)
+
+
 def parse(text: str) -> Route:
     """Read one route; raises ``ValueError``."""
-    location, *words = text.split(",")
+    location, words = text.partition(",")[0], [word.replace(",,", ",") for word in _OPTION.findall(text)]
     if "://" in location:
         raise ValueError(f"{_shown(location)} is a URL: write {_FORM}, without a scheme")
+    is_tcp = location.startswith(TCP)
+    given = _options(words, ("port", *route_options.TCP_KEYS) if is_tcp else ("port", "tls", *route_options.KEYS))
+    port, options = _port(given["port"][0]) if "port" in given else "", route_options.read(given, is_tcp)
+    if is_tcp:
+        return Route(_tcp(location), "", port, Tls.NONE, options)
     host, slash, path = location.partition("/")
-    options = _options(words)
-    tls = _tls(options["tls"]) if "tls" in options else Tls.DEFAULT
-    return Route(_host(host, tls), _path(slash + path), _port(options["port"]) if "port" in options else "", tls)
+    tls = _tls(given["tls"][0]) if "tls" in given else Tls.DEFAULT
+    route = Route(_host(host, tls), _path(slash + path), port, tls, options)
+    if options.strips_prefix and not route.path:
+        raise ValueError(f"strip-prefix needs a route with a path, like {route.host}/api")
+    if options.redirect.lower().rpartition("://")[2] == route.host and not options.strips_prefix:
+        raise ValueError(f"redirect= leads back to {route.name}; HTTP is redirected to HTTPS without it")
+    return route
 
 
 def _shown(text: str) -> str:
     return repr(text[:_SHOWN_CHARS_MAX])
 
 
-def _options(words: list[str]) -> dict[str, str]:
-    options: dict[str, str] = {}
+def _options(words: list[str], keys: tuple[str, ...]) -> dict[str, list[str]]:
+    options: dict[str, list[str]] = {}
     for word in words:
         key, equals, value = word.partition("=")
-        if key not in ("port", "tls") or not equals:
-            raise ValueError(f"{_shown(word)} is not an option: write {_FORM}, without spaces, one for each host name")
-        if key in options:
+        if key not in keys or bool(equals) == (key in route_options.SWITCHES):
+            known = " ".join(one if one in route_options.SWITCHES else f"{one}=" for one in sorted(keys))
+            raise ValueError(
+                f"{_shown(word)} is not an option of this route ({known}): write {_FORM}, without spaces, one for "
+                "each host name; a comma in a value is doubled"
+            )
+        if key in options and key not in route_options.LISTS:
             raise ValueError(f"{key}= is given twice")
-        options[key] = value
+        options.setdefault(key, []).append(value)
     return options
+
+
+def _tcp(text: str) -> str:
+    if not re.fullmatch(rf"{TCP}[1-9][0-9]{{0,4}}", text) or tcp_port(text) > PORT_MAX:
+        raise ValueError(f"{_shown(text)} is not {TCP}PORT with a number from 1 to {PORT_MAX}")
+    if tcp_port(text) in (80, 443):
+        raise ValueError(f"{text}: the ingress has that port for HTTP; write a route with a host name")
+    return text
 
 
 def _host(text: str, tls: Tls) -> str:
     if not text.isascii():
         raise ValueError(f"{_shown(text)} is not ASCII: write an international name in its form with xn--")
-    if "*" in text:
-        raise ValueError(f"{_shown(text)}: wildcards are not supported; write a Route= for each host name")
+    if "*" in text and not re.fullmatch(r"\*(\.[^*.]+){2,}\.?", text):
+        raise ValueError(f"{_shown(text)}: wildcards stand for the first of three or more labels, as in *.example.com")
     if ":" in text:
         raise ValueError(f"{_shown(text)} is not a host name; ',port=' chooses the port of the unit")
     host = text.lower().removesuffix(".")
-    labels = host.split(".")
+    labels = host.removeprefix(WILDCARD).split(".")
     if len(host) > HOST_CHARS_MAX or not all(map(_LABEL.fullmatch, labels)):
         raise ValueError(
             f"{_shown(text)} is not a host name: labels of 1 to 63 letters, digits and inner hyphens, separated by "

@@ -9,6 +9,7 @@ from ipaddress import IPv6Address, ip_address
 from kernel.host_port import PORT_MAX
 
 from ..records import EndpointRecord
+from . import offers
 
 #: The port of a container that names none.
 HTTP_PORT = 80
@@ -19,7 +20,7 @@ def target(endpoint: EndpointRecord, port: str) -> tuple[str, int] | None:
 
     A container on the private network is reached directly, which bypasses the engine's proxy and its NAT.
     """
-    named = dict(endpoint.ports)
+    port, named = offers.read(port).port, dict(endpoint.ports)
     mappings = [mapping for mapping in endpoint.mappings if mapping.protocol == "tcp" and mapping.inner]
     if re.fullmatch(r"[0-9]{1,5}", port) and 0 < int(port) <= PORT_MAX:
         inner = int(port)

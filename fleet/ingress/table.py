@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from kernel.host_port import is_loopback
 
 from ..records import EndpointRecord
+from . import offers
 from .proxy import Server, short_digest
 from .records import RouteRecord
 from .servers import target
@@ -25,6 +26,8 @@ class RouteTable:
         self.routes: dict[str, RouteRecord] = {}
         #: the instances with routes that wait for their stop, by the keys of their endpoints
         self.withdrawn: dict[bytes, EndpointRecord] = {}
+        #: by instance, the protections without which it gets no requests
+        self.required: dict[str, frozenset[offers.Protection]] = {}
         self._machine = machine
         self._address = address
         self._is_on_loopback = is_loopback(address)
@@ -45,6 +48,8 @@ class RouteTable:
         """Add, change or remove (None) an endpoint; returns whether the ingress is concerned."""
         before = self._endpoints.pop(key, None)
         self.withdrawn.pop(key, None)
+        if before is not None:
+            self.required.pop(instance_id(key), None)
         for route, server in self._servers_of(key, before):
             del self._offered[route][server]
             if not self._offered[route]:
@@ -53,6 +58,8 @@ class RouteTable:
         if record is None or not record.routes:
             return before is not None
         self._endpoints[key] = record
+        if required := offers.required(record.routes):
+            self.required[instance_id(key)] = required
         if record.withdrawal:
             self.withdrawn[key] = record
         for route, server in self._servers_of(key, record):
@@ -72,10 +79,10 @@ class RouteTable:
         if record is None or record.withdrawal:
             return []
         is_remote = record.machine != self._machine and not self._is_on_loopback
-        targets = ((route, target(record, port)) for route, port in record.routes.items())
+        targets = ((route, target(record, port), offers.read(port).protocol) for route, port in record.routes.items())
         return [
-            (route, Server(instance_id(key), *found, is_remote and found[0] != self._address))
-            for route, found in targets
+            (route, Server(instance_id(key), *found, is_remote and found[0] != self._address, protocol))
+            for route, found, protocol in targets
             if found is not None
         ]
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from . import files, ignored, native, syntax, values
+from . import files, ignored, native, quoting, syntax, values
 from .syntax import Setting
 
 #: The keys that 0.3.0 refuses, too.  They count in any section, also in those of companion files and instances.
@@ -19,6 +19,8 @@ SINCE_0_4: frozenset[str] = frozenset(
     MovableVolumes OnVolumeLoss VolumeStorage
     """.split()
 )
+#: What 0.3.0 refuses in ``Route=``: a wildcard, a TCP port, or an option other than its two.
+_NEW_IN_ROUTE = re.compile(r"^(\*|tcp:)|,(?!port=|tls=)")
 #: The sections that it reads.
 _SECTIONS = ("Unit", "Service", "Timer", "Container", "Install", "X-Fleet", "X-Argosy")
 #: Keys whose values no version reads.
@@ -102,11 +104,19 @@ def first(unit: str, settings: Sequence[Setting]) -> Setting | None:
 
 def first_since_0_4(settings: Sequence[Setting]) -> Setting | None:
     """The first assignment of a valid file that 0.3.0 refuses, if there is one."""
-    return next((setting for setting in settings if setting.key in SINCE_0_4 or _has_mount(setting)), None)
+    return next(
+        (setting for setting in settings if setting.key in SINCE_0_4 or _has_new_route(setting) or _has_mount(setting)),
+        None,
+    )
 
 
 def _has_mount(setting: Setting) -> bool:
     return (setting.section, setting.key) == ("X-Argosy", "File") and bool(files.mount_of(setting.value))
+
+
+def _has_new_route(setting: Setting) -> bool:
+    is_route = (setting.section, setting.key) == ("X-Argosy", "Route")
+    return is_route and any(map(_NEW_IN_ROUTE.search, quoting.split(setting.value, quoting.Backslash.ESCAPE)))
 
 
 def _is_new(setting: Setting, is_timer: bool) -> bool:

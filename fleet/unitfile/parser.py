@@ -130,13 +130,14 @@ def verify(
 
 def secret_names(spec: UnitSpec) -> list[str]:
     """The stored names of the secrets, or of their fixed versions, and of the logins that a unit needs to start."""
-    needed = container.secret_names(spec.container) if spec.container is not None else used_secrets(spec)
-    return [spec.secret_versions.get(name, name) for name in needed]
+    needed = container.secret_names(spec.container) if spec.container else [one.name for one in spec.secrets]
+    return [spec.secret_versions.get(name, name) for name in dict.fromkeys(needed)]
 
 
 def used_secrets(spec: UnitSpec) -> list[str]:
-    """The names in a unit's ``Secret=``."""
-    return list(dict.fromkeys(secret.name for secret in (spec.container or spec).secrets))
+    """The names in a unit's ``Secret=``, and those of its routes, which only the ingress reads."""
+    passwords = filter(None, (route.options.password_secret for route in spec.routes))
+    return list(dict.fromkeys([*(secret.name for secret in (spec.container or spec).secrets), *passwords]))
 
 
 def _read_submitted(

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import re
 
+from msgspec.structs import replace
+
 from ..ingress import routes
+from ..ingress.route_options import RouteOptions
 from .draft import Draft
 from .spec import UnitSpec
 
@@ -14,7 +17,7 @@ IMPLIED_PORT = "http"
 
 def take(draft: Draft[UnitSpec], value: str) -> None:
     """Add the routes of one assignment; raises ``ValueError``."""
-    if found := re.search(r"%[^iIjJpP]", value):
+    if found := re.search(r"%[^iIjJpP]", value.replace("%%", "")):
         raise ValueError(f"{found[0]} is not accepted: a route is the same on every machine; use %p, %i or %j")
     spec = draft.spec
     for word in draft.words(value):
@@ -25,6 +28,12 @@ def take(draft: Draft[UnitSpec], value: str) -> None:
             raise ValueError(f"unit_routes_max: a unit has at most {routes.UNIT_ROUTES_MAX} routes")
         spec.routes += (route,)
         draft.route_names.add(route.name)
+
+
+def stored_options(spec: UnitSpec, route: routes.Route) -> RouteOptions:
+    """The options of a unit's route, with the version of the secret that a release has fixed."""
+    version = spec.secret_versions.get(route.options.password_secret)
+    return replace(route.options, password_secret=version) if version else route.options
 
 
 def finish(spec: UnitSpec) -> list[tuple[str, str]]:

@@ -5,6 +5,7 @@ An order is taken one step at a time, from its URL and the server's state alone,
 
 from __future__ import annotations
 
+import re
 import ssl
 import tempfile
 import time
@@ -28,7 +29,7 @@ from fleet.ingress.issuer import Account, AcmeError, Issued, Pending, Window
 from fleet.ingress.records import IngressConfig
 from fleet.version import VERSION
 
-from . import x509
+from . import lego, x509
 
 #: Seconds that the server has for each request.
 REQUEST_S = 20
@@ -116,6 +117,13 @@ class AcmeClient:
             assert isinstance(client.net, _Network)
             return Pending(client.net.retry_after_s)
 
+    def order_by_dns(self, account: Account, host: str, settings: bytes) -> Issued:
+        self._registered = {}  # lego cannot register an account that the server has lost
+        with self._signed_in(account) as client:
+            assert client.net.account is not None
+            url, key = client.net.account.uri, x509.new_key()
+        return _checked(lego.obtain(account, url, host, key, settings), host, key)
+
     def window(self, config: IngressConfig, renewal_id: str) -> Window | None:
         with _connected(config, None) as client:
             if not (url := _renewal_info(client)):
@@ -131,7 +139,7 @@ class AcmeClient:
     def _signed_in(self, account: Account) -> Iterator[ClientV2]:
         try:
             with _connected(account.config, account.key) as client:
-                client.net.account = self._registered.get(account) or _register(client, account.config.acme_email)
+                client.net.account = self._registered.get(account) or _register(client, account)
                 self._registered = {account: client.net.account}
                 yield client
         except AcmeError:
@@ -207,11 +215,26 @@ def _renewal_info(client: ClientV2) -> str:
         return ""
 
 
-def _register(client: ClientV2, email: str) -> messages.RegistrationResource:
+def _binding(client: ClientV2, account: Account) -> dict[str, object] | None:
+    """The external account binding (RFC 8555, 7.3.4), if there is one."""
+    config, key = account.config, account.eab_key.decode(errors="replace").strip()
+    if not config.acme_eab_id:
+        if client.external_account_required():
+            remedy = "argosy ingress enable --acme-eab-id ID --acme-eab-secret SECRET"
+            raise AcmeError(f"the ACME server requires an external account binding: {remedy}", True)
+        return None
+    if not re.fullmatch(r"[A-Za-z0-9_+/-]+=*", key):
+        raise AcmeError(f"the secret {config.acme_eab_secret} is not an HMAC key in base64url", False)
+    public = JWKEC(key=x509.load_key(account.key)).public_key()
+    return messages.ExternalAccountBinding.from_data(public, config.acme_eab_id, key, client.directory)
+
+
+def _register(client: ClientV2, account: Account) -> messages.RegistrationResource:
     """Create the account, or find it and update its address."""
-    if client.external_account_required():
-        raise AcmeError("the ACME server requires an external account binding, which Argosy does not support", True)
-    wanted = messages.NewRegistration.from_data(email=email or None, terms_of_service_agreed=True)
+    email, binding = account.config.acme_email, _binding(client, account)
+    wanted = messages.NewRegistration.from_data(
+        email=email or None, terms_of_service_agreed=True, external_account_binding=binding
+    )
     try:
         return client.new_account(wanted)
     except errors.ConflictError as conflict:
@@ -235,7 +258,7 @@ def _answer_challenges(client: ClientV2, order: messages.Order) -> None:
             continue
         offered = [body for body in authorization.challenges if isinstance(body.chall, challenges.HTTP01)]
         if not offered:
-            raise AcmeError("the ACME server does not offer HTTP-01, the only challenge that Argosy answers", True)
+            raise AcmeError("the ACME server does not offer HTTP-01, and DNS-01 is only for wildcards", True)
         if offered[0].status == messages.STATUS_PENDING:
             client.answer_challenge(offered[0], offered[0].chall.response(client.net.key))
 

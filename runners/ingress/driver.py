@@ -9,17 +9,18 @@ from __future__ import annotations
 import logging
 import math
 import time
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import ExitStack, suppress
 
-from fleet.ingress import haproxy, listeners, waiting_room
+from fleet.ingress import enforcement, haproxy, listeners, waiting_room
 from fleet.ingress.proxy import Applied, Layout, ProxyError, Wanted
 from fleet.ingress.records import UNIT
 
-from . import logged_requests, requirements
+from . import logged_requests, requirements, trial
 from .addresses import Addresses
 from .control import Control, NotRunning, Processes
 from .files import Files
+from .tcp_ports import TcpPorts
 from .workers import CurrentWorker, OldWorkers, Servers
 
 logger = logging.getLogger("argosy.ingress")
@@ -32,7 +33,7 @@ RELOAD_S_MAX, RELOAD_POLL_S = 60.0, 0.01
 SAVE_AFTER_S = 1.0
 #: Seconds after which they are written even though the servers keep changing.
 SAVE_AFTER_S_MAX = 5.0
-_RELOAD_FAILED = f"HAProxy refuses its new configuration and keeps the old routes; see 'argosy unit logs {UNIT}'"
+_REJECTED = "HAProxy refuses its new configuration and keeps the old routes, except those whose protection changes"
 
 
 class Driver:
@@ -45,7 +46,11 @@ class Driver:
         self._addresses = Addresses()
         self._worker: CurrentWorker | None = None
         self._old_workers = OldWorkers(self._control)
-        self._layout: tuple[Layout, str] | None = None  # with its identity
+        self._tcp_ports = TcpPorts(machine)
+        self._layout: Layout | None = None  # the wanted one, as far as this machine can serve it
+        self._identity, self._markers = "", dict[str, str]()  # of that layout
+        self._working: tuple[str, Layout] | None = None  # the last one that a worker had, after its identity
+        self._objection = ""  # of HAProxy to the wanted one
         self._pems: Mapping[str, bytes] | None = None  # those in the files
         self._certificates: dict[str, str] = {}  # the host name of each of those files
         self._refused: list[str] = []
@@ -64,7 +69,9 @@ class Driver:
             self._files.create()
             self._pems = None
             self._save_certificates(wanted.certificates)
-            self._save(wanted.layout, self._addresses.backends(wanted.servers))
+            layout = self._note_layout(wanted.layout, ())
+            if self._save_if_accepted(layout, wanted) is None and not self._files.exist():
+                raise ProxyError(f"HAProxy refuses its configuration: {self._objection}")
         elif not self._files.exist():
             raise ProxyError("this machine has not read the routes and certificates yet, which takes a quorum")
         self._files.write(listeners.NOTICE_FILE, b"")
@@ -84,15 +91,17 @@ class Driver:
             raise
 
     def _apply(self, wanted: Wanted, until_applied: ExitStack) -> Applied:
-        servers = self._addresses.backends(wanted.servers)
         processes = self._control.processes()
         worker = self._current(processes)
         self._is_leaving = wanted.is_leaving
         worker.set_leaving(wanted.is_leaving)
         is_due = time.monotonic() >= self._reload_at
+        layout = self._note_layout(wanted.layout, worker.backends) if wanted.layout is not None else None
+        servers, withheld = self._permitted(wanted, worker.markers)
         self._held = frozenset(map(haproxy.backend_name, wanted.held))
+        expects_reload = worker.identity != self._identity and not (processes.has_failed or self._objection)
         try:
-            worker.set_held(self._held)  # before the last server leaves
+            worker.set_held(self._held | withheld if expects_reload else self._held)  # before the last server leaves
             worker.set_servers(servers)
         except ProxyError as error:
             if wanted.layout is None or not is_due:
@@ -101,17 +110,22 @@ class Driver:
         if wanted.certificates is not None:
             self._set_certificates(worker, wanted.certificates)
         is_stale = False
-        if wanted.layout is not None:
-            is_stale = self._needs_reload or worker.identity != self._identity(wanted.layout)
-            if is_stale and is_due:
-                self._save(wanted.layout, servers)
+        if layout is not None:
+            is_stale = self._needs_reload or worker.identity != self._identity
+            if is_stale and is_due and (previous := self._save_if_accepted(layout, wanted)) is not None:
                 until_applied.enter_context(logged_requests.kept_across_reload(self._control, self._files))
                 processes, is_stale = self._reload(processes), False
+                if processes.has_failed:
+                    self._write(previous, {})
                 worker = self._current(processes)
+                servers, _ = self._permitted(wanted, worker.markers)
                 worker.set_servers(servers)
-            self._save_when_quiet(wanted.layout, servers)
+            if not is_stale and worker.identity == self._identity:
+                self._working, self._objection = (self._identity, layout), ""
+            if self._working is not None and self._working[0] == worker.identity:
+                self._save_when_quiet(self._working[1], servers)
         busy = worker.collect(wanted.stopping) | self._old_workers.busy(processes.old_workers, servers, wanted.stopping)
-        is_pending = is_stale and not processes.has_failed
+        is_pending = is_stale and not (processes.has_failed or self._objection)
         instances = frozenset(map(haproxy.instance_of, busy))
         return Applied(True, instances, is_pending, self._problem(processes), processes.reloads)
 
@@ -120,10 +134,18 @@ class Driver:
             self._worker = CurrentWorker(self._control, processes.worker)
         return self._worker
 
-    def _identity(self, layout: Layout) -> str:
-        if self._layout is None or self._layout[0] is not layout:
-            self._layout = layout, haproxy.identity(self._machine, layout)
-        return self._layout[1]
+    def _note_layout(self, wanted: Layout, backends: Collection[str]) -> Layout:
+        layout = self._tcp_ports.usable(wanted, backends)
+        if layout is not self._layout:
+            self._layout, self._markers = layout, enforcement.markers(layout)
+            self._identity = haproxy.identity(self._machine, layout)
+        return layout
+
+    def _permitted(self, wanted: Wanted, markers: Collection[str]) -> tuple[Servers, set[str]]:
+        """The servers for a configuration with these markers, and the backends from which some are withheld."""
+        withheld = enforcement.withheld(wanted, self._markers, markers)
+        rest = {route: wanted.servers[route] - some for route, some in withheld.items() if some}
+        return self._addresses.backends({**wanted.servers, **rest}), set(map(haproxy.backend_name, rest))
 
     def _fall_back(self, error: ProxyError) -> None:
         if isinstance(error, NotRunning):
@@ -140,16 +162,19 @@ class Driver:
                 self._fall_back(error)
 
     def _problem(self, processes: Processes) -> str:
+        if self._objection:
+            return f"{_REJECTED}: {self._objection}"
         if processes.has_failed:
-            return _RELOAD_FAILED
+            return f"{_REJECTED}; see 'argosy unit logs {UNIT}'"
         if self._refused:
             return f"OpenSSL refuses the certificate of {self._refused[0]}; replace it with 'argosy certificate add'"
-        return ""
+        return self._tcp_ports.problem
 
     def _reload(self, before: Processes) -> Processes:
         self._control.run(haproxy.ANNOUNCE_RELOAD)
         self._control.begin_reload()
-        self._worker, deadline = None, time.monotonic() + RELOAD_S_MAX
+        self._worker = None
+        deadline = time.monotonic() + RELOAD_S_MAX
         while time.monotonic() < deadline and self._files.exist():
             with suppress(ProxyError):
                 now = self._control.processes()
@@ -178,12 +203,27 @@ class Driver:
             self._servers, self._save_at = servers, now + SAVE_AFTER_S
             self._save_by = min(self._save_by, now + SAVE_AFTER_S_MAX)
         if now >= min(self._save_at, self._save_by):
-            self._save(layout, servers)
+            self._write(self._contents(layout, servers), servers)
 
-    def _save(self, layout: Layout, servers: Servers) -> None:
+    def _save_if_accepted(self, layout: Layout, wanted: Wanted) -> dict[str, bytes] | None:
+        """Write the files of a new layout, and return those that they replace; None if HAProxy objects."""
+        servers, _ = self._permitted(wanted, self._markers)
+        contents = self._contents(layout, servers)
+        self._objection = trial.objection(self._files.directory, contents)
+        if self._objection:
+            self._reload_at = time.monotonic() + FAILED_RELOAD_GAP_S
+            return None
+        previous = self._files.read(contents)
+        self._write(contents, servers)
+        return previous
+
+    def _contents(self, layout: Layout, servers: Servers) -> dict[str, bytes]:
         listed = {name: found.values() for name, found in servers.items()}
         text = haproxy.configuration(self._machine, layout, listed, self._held)
         files = {**haproxy.maps(layout), waiting_room.SCRIPT: waiting_room.script(), haproxy.CONFIG: text}
-        for name, content in (listeners.files(layout.front, self._is_leaving) | files).items():
-            self._files.write(name, content.encode())
+        return {name: text.encode() for name, text in (listeners.files(layout.front, self._is_leaving) | files).items()}
+
+    def _write(self, contents: Mapping[str, bytes], servers: Servers) -> None:
+        for name, content in contents.items():
+            self._files.write(name, content)
         self._servers, self._save_at, self._save_by = servers, math.inf, math.inf

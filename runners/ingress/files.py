@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime
 import ssl
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from fleet.ingress import haproxy
@@ -46,6 +46,10 @@ class Files:
     def write(self, name: str, content: bytes) -> None:
         """Replace one file."""
         write_atomically(self.directory / name, content, mode=0o600)
+
+    def read(self, names: Iterable[str]) -> dict[str, bytes]:
+        """Those of these files that exist."""
+        return {name: path.read_bytes() for name in names if (path := self.directory / name).exists()}
 
     def write_certificates(self, pems: Mapping[str, bytes]) -> tuple[dict[str, str], list[str]]:
         """Keep exactly these certificates, by host name.

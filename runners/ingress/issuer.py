@@ -69,6 +69,9 @@ class HostIssuer(Issuer):
     def advance(self, account: Account, url: str, host: str, key: bytes) -> Issued | Pending:
         return self._acme.advance(account, url, host, key)
 
+    def order_by_dns(self, account: Account, host: str, settings: bytes) -> Issued:
+        return self._acme.order_by_dns(account, host, settings)
+
     def window(self, config: IngressConfig, renewal_id: str) -> Window | None:
         return self._acme.window(config, renewal_id)
 

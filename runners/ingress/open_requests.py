@@ -22,7 +22,7 @@ class Open(NamedTuple):
     """The servers that are in use."""
 
     busy: set[ServerId]  # by a request that is no stream
-    streaming: set[ServerId]  # by nothing but WebSockets and event streams
+    streaming: set[ServerId]  # by nothing but WebSockets, event streams and the connections of TCP routes
 
     @property
     def servers(self) -> set[ServerId]:
@@ -40,6 +40,7 @@ def read(control: Control, backends: Iterable[str] = ("-1",), old_worker: int = 
     }
     streams = dict(_STREAM_COUNT.findall(control.ask(f"show table {haproxy.STREAMS}", old_worker))) if counts else {}
     busy = {server for server, count in counts.items() if count > int(streams.get(haproxy.stream_key(*server), 0))}
+    busy = {server for server in busy if not server[0].startswith(haproxy.TCP_PREFIX)}
     return Open(busy, counts.keys() - busy)
 
 

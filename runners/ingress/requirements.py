@@ -40,11 +40,16 @@ def check(machine: Machine, search_path: str = SEARCH_PATH) -> None:
         except KeyError:
             raise ProxyError(f"HAProxy has no user; run 'useradd --system --user-group {machine.user}'") from None
     for setting, address in (("ingress-http", machine.http), ("ingress-https", machine.https)):
-        for host in [address.host] if address.host else ["0.0.0.0", *(["::"] if machine.has_ipv6 else [])]:  # noqa: S104
-            _check_port(setting, host, address.port)
+        check_address(machine, address, f"choose another address with the host's setting {setting}")
 
 
-def _check_port(setting: str, host: str, port: int) -> None:
+def check_address(machine: Machine, address: Address, elsewhere: str) -> None:
+    """Raise :class:`ProxyError` unless HAProxy can listen at an address.  ``elsewhere``: how to choose another."""
+    for host in [address.host] if address.host else ["0.0.0.0", *(["::"] if machine.has_ipv6 else [])]:  # noqa: S104
+        _check_port(elsewhere, host, address.port)
+
+
+def _check_port(elsewhere: str, host: str, port: int) -> None:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     try:
         with socket.socket(family) as probe:
@@ -53,7 +58,6 @@ def _check_port(setting: str, host: str, port: int) -> None:
                 probe.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
             probe.bind((host, port))
     except OSError as error:
-        elsewhere = f"choose another address with the host's setting {setting}"
         if error.errno == errno.EADDRINUSE:
             raise ProxyError(f"port {port} is in use by {_owner(host, port)}, or {elsewhere}") from None
         if error.errno == errno.EACCES:

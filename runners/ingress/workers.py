@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Collection, Mapping
 
-from fleet.ingress import haproxy, listeners
+from fleet.ingress import enforcement, haproxy, listeners
 from fleet.ingress.proxy import ProxyError, Server
 
 from . import open_requests
@@ -38,7 +38,9 @@ class CurrentWorker:
             raise ProxyError("HAProxy does not answer: it is being reloaded or stopped")
         #: see :func:`fleet.ingress.haproxy.identity`
         self.identity = info.get("description", "")
-        backends = (name for (name,) in control.table(BACKENDS, ("pxname",)))
+        self.backends = backends = {name for (name,) in control.table(BACKENDS, ("pxname",))}
+        #: see :func:`fleet.ingress.enforcement.markers`
+        self.markers = {name for name in backends if name.startswith(enforcement.PREFIX)}
         self._used: dict[str, set[str]] = {name: set() for name in backends if name.startswith(haproxy.ROUTE_PREFIX)}
         #: servers that get no new requests, and when to try next to delete each
         self._leaving: dict[tuple[str, str], float] = {}
@@ -89,11 +91,12 @@ class CurrentWorker:
             self._control.run(haproxy.add_server(backend, server), "New server registered")
         else:
             self._control.run(f"enable health {backend}/{name}; set server {backend}/{name} state ready")
+            self._control.ask(haproxy.note_draining(backend, name, False))
         self._used[backend].add(name)
 
     def _drain(self, backend: str, name: str) -> None:
         """Not the state ``maint``, which would end the checks."""
-        self._control.run(f"set server {backend}/{name} state drain")
+        self._control.run(f"{haproxy.note_draining(backend, name, True)}; set server {backend}/{name} state drain")
         self._used[backend].discard(name)
         self._leaving[backend, name] = 0.0
 
@@ -110,6 +113,7 @@ class CurrentWorker:
             answer = self._control.ask(f"set server {backend}/{name} state maint; del server {backend}/{name}")
             if "Server deleted" in answer:
                 del self._leaving[backend, name]
+                self._control.ask(haproxy.note_draining(backend, name, False))
             else:
                 self._leaving[backend, name] = now + DELETE_AGAIN_S
         for backend in {backend for backend, _ in found.servers.intersection(due)}:

@@ -8,7 +8,7 @@ import shutil
 import signal
 import socket
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from ipaddress import ip_address
@@ -48,6 +48,17 @@ class Pebble:
     _enter: Enter
     _management: str
     _resolver: str
+    dns: str  # the address of its resolver
+
+    def dns_hook(self) -> Path:
+        """A program for lego's provider ``exec``, which sets TXT records if ``TOKEN`` is ``right-token``."""
+        hook = self.log.with_name("dns-hook")
+        hook.write_text(
+            '#!/bin/sh\n[ "$TOKEN" = right-token ] || exit 7\n[ "$1" = present ] && verb=set || verb=clear\n'
+            f"""printf '{{"host":"%s","value":"%s"}}' "$2" "$3" | curl -sf --noproxy '*' -d @- {self._resolver}/$verb-txt\n"""
+        )
+        hook.chmod(0o755)
+        return hook
 
     def curl(self, *words: str) -> str:
         """Raises ``OSError`` if the request fails."""
@@ -78,10 +89,12 @@ def pebble(
     target: tuple[str, int],
     address: str = "127.0.0.1",
     enter: Enter = lambda *words: list(words),
+    bindings: Mapping[str, str] | None = None,
 ) -> Iterator[Pebble]:
     """A server at ``address`` that sends its challenges to ``target``.
 
-    On a machine of a site, its resolver also answers the other machines.
+    On a machine of a site, its resolver also answers the other machines.  ``bindings``: the keys of the external
+    accounts, one of which it then requires.
     """
     if not shutil.which("pebble") or not shutil.which("curl"):
         pytest.skip("missing Debian packages; as root: apt-get install pebble curl")
@@ -100,6 +113,8 @@ def pebble(
         "privateKey": str(folder / "own.key"),
         "httpPort": target[1],
         "tlsPort": target[1],
+        "externalAccountBindingRequired": bool(bindings),
+        "externalAccountMACKeys": bindings or {},
         "domainBlocklist": ["blocked.test"],
         "profiles": {"default": {"description": "90 days", "validityPeriod": 90 * 86400}},
     }
@@ -119,6 +134,7 @@ def pebble(
         enter,
         f"https://{management}",
         f"http://{dns_management}",
+        dns,
     )
     with ExitStack() as stack:
         log = stack.enter_context(server.log.open("wb"))

@@ -97,6 +97,13 @@ class SimIssuer(HostIssuer):
             order.status = "invalid" if host in server.unreachable else "ready"
         return Pending(0.0)
 
+    def order_by_dns(self, account: Account, host: str, settings: bytes) -> Issued:
+        self._server.request("order by DNS")
+        if (settings, account.eab_key) != (b"TOKEN=right", b"binding"):
+            raise AcmeError("lego failed: access denied", is_refusal=True)
+        issued = x509.sign(self._server.authority, self._server.key, host, self._machine.wall())
+        return Issued(replace(issued.record, source=Source.ACME), issued.pem)
+
     def window(self, config: IngressConfig, renewal_id: str) -> Window | None:
         self._server.request("window")
         return self._server.window

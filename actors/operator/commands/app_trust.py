@@ -44,6 +44,7 @@ async def foreign_names(call: Call, name: str, saved: Inventory, users: Sequence
     volumes -= {one for spec in users for one in spec.volumes}
     stored = {secrets.secret_of(one) for one in saved.secrets}
     stored -= {secrets.secret_of(one) for spec in users for one in parser.secret_names(spec)}
+    stored -= {one for spec in users for one in parser.used_secrets(spec)}
     tags = {image.tag for image in saved.images if image_names.application_of(image.tag) != name}
     found = await call.read(lambda store: [f"the image {tag}" for tag in tags if find_pushed(store, tag) is None])
     for kind, names in (("volume", volumes), ("secret", stored)):

@@ -27,6 +27,7 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs.ingress import DisableArguments, EnableArguments
 from .edits import EDIT_TRIES
+from .ingress_acme import with_credentials
 from .ingress_front import floating_of, front_of, holdings
 
 #: Seconds between two looks at the machines, and that one must have had a problem before ``enable`` stops waiting.
@@ -109,7 +110,8 @@ def _launched(unit: str, text: str, item: Item | None) -> Record:
 async def _store(call: Call, args: EnableArguments) -> IngressConfig:
     for _ in range(EDIT_TRIES):
         items = await call.read(lambda store: [store.live.get(key) for key in _KEYS])
-        config = _settings(config_of(items[0]) or IngressConfig(), args)
+        stored = config_of(items[0]) or IngressConfig()
+        config = await with_credentials(call, _settings(stored, args), stored, args)
         if not _machines(call.fleet, config):
             wanted = f" has the metadata {' and '.join(config.machine_metadata)}" if config.machine_metadata else ""
             raise BadRequest(f"no machine that takes units{wanted}; 'argosy machine list' shows them")

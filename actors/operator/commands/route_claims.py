@@ -15,8 +15,11 @@ from brain.commands import Compare, Operation
 from brain.store import Item, Store, prefix_end
 from fleet.apps.records import APPS, AppRecord, Contents, release_key
 from fleet.ingress.claims import MARK, Claim, claims_of, conflict
+from fleet.ingress.passwords import users_or_problem
 from fleet.ingress.records import CONFIG, LAST_CLAIM
 from fleet.records import ROLLOUTS, UNITS, VERSIONS, RolloutKind, RolloutRecord, key_of, load_versions, name_in
+from fleet.unitfile.routes import stored_options
+from fleet.unitfile.secrets import is_version
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import BadRequest
 
@@ -24,10 +27,13 @@ from ...ingress.route_keeper import stored_claims
 from ...pace import Pace
 from ...replica.parts import in_parts
 from ...stored_units import StoredUnits, unit_record
+from ...unit.messages import ReadSecrets
 from ..call import Call
 
 #: Attempts of a command whose claims other commands overtake; each failure means that one of those has succeeded.
 CLAIM_TRIES = 200
+#: The secrets with passwords that one command reads to warn about them.
+SECRETS_CHECKED_MAX = 20
 
 
 class Reservation(NamedTuple):
@@ -141,8 +147,24 @@ async def reserve_edits(call: Call, known: StoredUnits, edits: Mapping[str, Oper
 
 
 async def about_ingress(call: Call, specs: Mapping[str, UnitSpec]) -> list[str]:
-    """A warning if units have routes that no ingress serves."""
+    """Warnings if units have routes that no ingress serves."""
     unit = next((unit for unit, spec in specs.items() if spec.routes), None)
     if unit is None or await call.read(lambda store: CONFIG in store.live):
-        return []
+        return await _about_passwords(call, specs)
     return [f"{unit}: Route= has no effect until you run 'argosy ingress enable'"]
+
+
+async def _about_passwords(call: Call, specs: Mapping[str, UnitSpec]) -> list[str]:
+    routes = {
+        stored_options(spec, route).password_secret: route.name for spec in specs.values() for route in spec.routes
+    }
+    names, machine = tuple(filter(None, routes))[:SECRETS_CHECKED_MAX], call.actor.system.find("machine")
+    if not names or machine is None:
+        return []
+    values: dict[str, bytes] = await call.ask(machine, ReadSecrets(names))
+    return [
+        f"Route={routes[name]} will answer 503: {found}"
+        for name in names
+        if name in values or not is_version(name)  # a plan stores no version
+        if isinstance(found := users_or_problem(name, values), str)
+    ]

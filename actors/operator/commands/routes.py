@@ -51,6 +51,7 @@ class RouteRow(Struct):
     endpoints: list[InstanceRow]
     ingresses: list[str]  # of the machines that were asked, those whose HAProxy has it
     problems: list[str]
+    options: list[str] = []
 
 
 class Listing(Struct):
@@ -96,6 +97,9 @@ async def list_routes(call: Call, _: Arguments) -> Listing:
                 row.problems.append(f"HAProxy does not have it yet on {', '.join(lacking)}")
             if row.tls == Tls.ACME and not config.acme:
                 row.problems.append("tls=acme has no effect until you run 'argosy ingress enable --acme URL'")
+        row.options = record.options.summary()
+        if other := [one.unit for one in claims[route] if record.admits(one.service) and one.options != record.options]:
+            row.problems.append(f"{min(other)} gives it other options than those in effect; its units must agree")
         refused = sorted({claim.unit for claim in claims[route] if not record.admits(claim.service)})
         row.problems += [f"{unit} does not get it: it belongs to {record.service}" for unit in refused]
         rows.append(row)

@@ -25,6 +25,11 @@ class EnableArguments(DisableArguments, frozen=True):
     floating_addresses: list[str] | None = None
     floating_command: str | None = None
     floating_secret: str | None = None
+    acme_eab_id: str | None = None
+    acme_eab_secret: str | None = None
+    acme_dns: str | None = None
+    acme_dns_secret: str | None = None
+    acme_dns_resolver: str | None = None
 
 
 class LogsArguments(Arguments, frozen=True):

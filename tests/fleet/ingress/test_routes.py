@@ -41,7 +41,7 @@ def test_routes_are_normalized_and_imply_a_port() -> None:
     ("value", "message"),
     [
         ("https://a.test", "is a URL"),
-        ("*.a.test", "wildcards"),
+        ("a*.a.test", "wildcards"),
         ("a.test:8080", "',port=' chooses"),
         ("bücher.test", "xn--"),
         ("10.0.0.1", "add ',tls=none'"),

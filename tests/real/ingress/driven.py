@@ -12,9 +12,12 @@ from typing import Any
 
 from fleet.ingress.address import Address
 from fleet.ingress.front import Front
+from fleet.ingress.offers import Protection
+from fleet.ingress.passwords import Users
 from fleet.ingress.proxy import Applied, Layout, ProxyError, Server, Statistics, Wanted
 from fleet.ingress.records import UNIT
 from fleet.ingress.request_log import Request, Search
+from fleet.ingress.route_options import RouteOptions
 from fleet.ingress.unit import DIRECTORY_VARIABLE, unit_file
 from fleet.unitfile import parser
 from fleet.unitfile.execution import SEARCH_PATH
@@ -36,6 +39,9 @@ class Ingress:
         self.routes: dict[str, bool] = {}
         self.servers: dict[str, frozenset[Server]] = {}
         self.certificates: dict[str, bytes] = {}
+        self.options: dict[str, RouteOptions] = {}
+        self.users: dict[str, Users] = {}
+        self.required: dict[str, frozenset[Protection]] = {}
         self.thumbprint = ""
         self.front, self.is_leaving = Front(), False
         self.held: set[str] = set()
@@ -92,9 +98,10 @@ class Ingress:
         return found
 
     def _wanted(self) -> Wanted:
-        layout, held = Layout(dict(self.routes), self.thumbprint, self.front), frozenset(self.held)
+        layout = Layout(dict(self.routes), self.thumbprint, self.front, dict(self.options), dict(self.users))
+        held, stopping = frozenset(self.held), frozenset(self.stopping)
         return Wanted(
-            layout, dict(self.servers), dict(self.certificates), held, frozenset(self.stopping), self.is_leaving
+            layout, dict(self.servers), dict(self.certificates), held, stopping, self.is_leaving, dict(self.required)
         )
 
     @staticmethod

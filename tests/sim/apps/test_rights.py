@@ -46,6 +46,22 @@ def deploy(yard: Yard, application: str, files: dict[str, str], *words: str) -> 
     return done.output if done.exit_code else ""
 
 
+def test_an_operator_keeps_the_protection_of_routes_and_adds_no_port_or_wildcard(yard: Yard) -> None:
+    def routed(*routes: str, version: int = 2) -> str:
+        text = CONTAINER.format(f"x:{version}") + "[X-Argosy]\n" + "".join(f"Route={one}\n" for one in routes)
+        return deploy(yard, "shop", {"web.container": text, "secrets/staff": f"user{version}:$2y$05${'a' * 53}"})
+
+    both = "a.test", "a.test/admin,password-secret=staff"
+    assert not routed("a.test", version=0) and not routed(*both, version=1)
+    yard.act_as(role="operator", applications=["shop"])
+    assert "remove the protection of Route=a.test/admin" in yard.run("app", "rollback", "shop").output
+    assert "remove the protection" in routed("a.test")
+    assert "remove the protection" in routed("a.test", "a.test/admin")
+    assert all("only administrators write Route=" in routed(*both, more) for more in ("tcp:2222", "*.a.test"))
+    assert not routed(*both)
+    assert "SecretVersion=shop.staff@" in yard.run("unit", "cat", "shop-web").output
+
+
 def test_an_operator_gets_no_instance_of_a_template_that_is_not_its_own(yard: Yard) -> None:
     """The next rollout of the template would give that instance the template's file, and so its secrets."""
     assert not deploy(yard, "shop", {"admin-web@.service": PROCESS + "Replicas=1\n"})

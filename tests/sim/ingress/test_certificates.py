@@ -121,6 +121,27 @@ def test_without_acme_routes_get_internal_certificates_and_nothing_leaves_the_cl
         assert not s.server.requests and not s.stored(SECRETS + ACCOUNT_KEY.encode())
 
 
+def test_a_wildcard_is_ordered_and_renewed_through_the_dns_and_serves_no_other_route() -> None:
+    with scene() as s:
+        wildcard, own = f"*.{HOST}", {f"internal/own.{HOST}": "valid"}
+        s.route(wildcard, f"own.{HOST},tls=internal", "tcp:2222")
+        s.expect({f"internal/{wildcard}": "provisional"} | own)
+        s.wait(lambda: "--acme-dns PROVIDER" in s.rows()[f"internal/{wildcard}"]["problem"])
+        assert "argosy secret set dns" in s.refused("ingress.enable", acme_dns="exec", acme_dns_secret="dns")
+        assert "without a dot" in s.refused("ingress.enable", acme_dns="exec", acme_dns_secret="shop.dns")
+        assert "--acme-eab-secret" in s.refused("ingress.enable", acme_eab_id="customer")
+        s.fleet.do("secret.set", name="dns", value=b"TOKEN=wrong")
+        s.fleet.do("secret.set", name="eab", value=b"binding")
+        s.fleet.do("ingress.enable", acme_eab_id="customer", acme_eab_secret="eab")
+        s.fleet.do("ingress.enable", acme_dns="exec", acme_dns_secret="dns")
+        s.wait(lambda: "access denied" in s.rows()[f"internal/{wildcard}"]["problem"])
+        s.fleet.do("secret.set", name="dns", value=b"TOKEN=right")
+        s.skip(60)
+        s.expect({f"acme/{wildcard}": "valid"} | own)
+        s.skip(61 * DAY_S)
+        assert (s.server.requests["order by DNS"], s.server.requests["probe"]) == (3, 0)
+
+
 def test_an_acme_certificate_replaces_the_internal_one_renews_itself_and_outlives_its_route_by_a_week() -> None:
     with scene() as s:
         s.route(HOST)

@@ -1,0 +1,131 @@
+"""The options of a route beyond ``port=`` and ``tls=``: how they are written, and their stored form."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from ipaddress import ip_network
+
+from ..records import Record
+from ..unitfile.secrets import check_name
+
+#: Options without a value, those that may be repeated, and all of them.
+SWITCHES = ("hsts", "sticky", "strip-prefix")
+LISTS = ("allow", "header")
+KEYS = (*SWITCHES, *LISTS, "password-secret", "protocol", "rate", "redirect", "timeout")
+#: Those of a TCP route.
+TCP_KEYS = ("allow", "protocol", "rate", "timeout")
+#: The fields of :class:`RouteOptions` that keep visitors out.
+PROTECTIONS = ("allow", "password_secret", "rate")
+#: What a unit may speak: HTTP/2 without TLS, or on a TCP route the PROXY protocol.
+H2C, PROXY = "h2c", "proxy"
+#: The most ranges and headers of a route, and the characters of all its headers.
+RANGES_MAX, HEADERS_MAX, HEADER_CHARS_MAX = 100, 20, 2000
+SECONDS_MAX = 24 * 3600
+_HSTS = "strict-transport-security:max-age=31536000"
+_SECONDS = {"s": 1, "m": 60, "min": 60, "h": 3600}
+#: Headers on which the delivery of a response depends.
+_FRAMING = ("connection", "content-length", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade")
+_HOST = r"[A-Za-z0-9][A-Za-z0-9.-]{0,252}"
+_TARGET = re.compile(rf"{_HOST}|https?://{_HOST}(:[0-9]{{1,5}})?(/[A-Za-z0-9._~@:+=/-]{{0,200}})?")
+
+
+class RouteOptions(Record, frozen=True, omit_defaults=True):
+    """What the ingress does with the requests of a route."""
+
+    allow: tuple[str, ...] = ()  # ranges of addresses; empty: all
+    password_secret: str = ""
+    rate: tuple[int, int] | None = None  # so many requests of one address in so many seconds
+    headers: tuple[tuple[str, str], ...] = ()  # of responses; an empty value removes one
+    redirect: str = ""  # a host name or a URL
+    is_sticky: bool = False
+    strips_prefix: bool = False
+    timeout_s: int = 0
+    protocol: str = ""
+
+    @property
+    def protections(self) -> dict[str, object]:
+        """Those of :data:`PROTECTIONS` that are set, with their values."""
+        return {field: value for field in PROTECTIONS if (value := getattr(self, field))}
+
+    def summary(self) -> list[str]:
+        """The options for a listing, without the values of headers."""
+        values = [
+            *(("allow", one) for one in self.allow),
+            ("password-secret", self.password_secret.partition("@")[0]),
+            ("rate", "{}/{}s".format(*self.rate) if self.rate else ""),
+            *(("header", name) for name, _ in self.headers),
+            ("redirect", self.redirect),
+            ("timeout", f"{self.timeout_s}s" if self.timeout_s else ""),
+            ("protocol", self.protocol),
+        ]
+        switches = ["sticky"] * self.is_sticky + ["strip-prefix"] * self.strips_prefix
+        return [f"{key}={value}" for key, value in values if value] + switches
+
+
+NO_OPTIONS = RouteOptions()
+
+
+def read(given: Mapping[str, Sequence[str]], is_tcp: bool) -> RouteOptions:
+    """The options, from the values of each key; raises ``ValueError``."""
+    one = {key: values[0] for key, values in given.items()}
+    protocol = PROXY if is_tcp else H2C
+    if one.get("protocol", protocol) != protocol:
+        raise ValueError(f"protocol= is {H2C} for a route with a host name, and {PROXY} for a TCP port")
+    if "redirect" in one and not _TARGET.fullmatch(one["redirect"]):
+        raise ValueError(f"redirect={one['redirect'][:80]!r} is neither a host name nor a URL without a query")
+    return RouteOptions(
+        allow=_ranges(given.get("allow", ())),
+        password_secret=check_name(one["password-secret"]) if "password-secret" in one else "",
+        rate=_rate(one["rate"]) if "rate" in one else None,
+        headers=_headers([*given.get("header", ()), *([_HSTS] if "hsts" in one else [])]),
+        redirect=one.get("redirect", "").rstrip("/"),
+        is_sticky="sticky" in one,
+        strips_prefix="strip-prefix" in one,
+        timeout_s=_seconds("timeout", one["timeout"]) if "timeout" in one else 0,
+        protocol=one.get("protocol", ""),
+    )
+
+
+def _ranges(texts: Sequence[str]) -> tuple[str, ...]:
+    if len(texts) > RANGES_MAX:
+        raise ValueError(f"a route has allow= at most {RANGES_MAX} times")
+    return tuple(sorted(set(map(_range, texts))))
+
+
+def _range(text: str) -> str:
+    if not re.fullmatch(r"[0-9A-Fa-f:./]{1,50}", text):  # Python accepts any text as the zone of an IPv6 address
+        raise ValueError(f"allow={text[:80]!r} is not an address, or a range like 192.0.2.0/24")
+    try:
+        return str(ip_network(text))
+    except ValueError as error:
+        raise ValueError(f"allow={error}; write an address, or a range like 192.0.2.0/24") from None
+
+
+def _seconds(key: str, text: str) -> int:
+    found = re.fullmatch(r"([0-9]{1,5})(s|m|min|h)", text)
+    if found is None or not 0 < (seconds := int(found[1]) * _SECONDS[found[2]]) <= SECONDS_MAX:
+        raise ValueError(f"{key}=: {text[:80]!r} is not a time from 1s to 24h, like 90s or 10min")
+    return seconds
+
+
+def _rate(text: str) -> tuple[int, int]:
+    found = re.fullmatch(r"([1-9][0-9]{0,5})/([0-9]*)(.+)", text)
+    if found is None:
+        raise ValueError(f"rate={text[:80]!r} is not COUNT/TIME, like 20/s or 100/5min, with a count below a million")
+    return int(found[1]), _seconds("rate", (found[2] or "1") + found[3])
+
+
+def _headers(texts: Sequence[str]) -> tuple[tuple[str, str], ...]:
+    if len(texts) > HEADERS_MAX or sum(map(len, texts)) > HEADER_CHARS_MAX:
+        raise ValueError(f"a route has at most {HEADERS_MAX} headers, with {HEADER_CHARS_MAX} characters in all")
+    headers: dict[str, str] = {}
+    for text in texts:
+        found = re.fullmatch(r"([A-Za-z][A-Za-z0-9_-]{0,99}):([ -~]*)", text)
+        if found is None:
+            raise ValueError(f"header={text[:80]!r} is not NAME:VALUE in printable ASCII")
+        name = found[1].lower()
+        if name in _FRAMING or name in headers:
+            raise ValueError(f"the header {name} {'is given twice' if name in headers else 'is set by the ingress'}")
+        headers[name] = found[2].strip()
+    return tuple(sorted(headers.items()))

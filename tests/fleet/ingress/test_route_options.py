@@ -1,0 +1,123 @@
+"""How the options of routes are read and combined, and what the previous release makes of them."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from fleet import endpoints
+from fleet.ingress import claims
+from fleet.ingress.passwords import users_in
+from fleet.ingress.route_options import RouteOptions
+from fleet.ingress.table import RouteTable
+from fleet.unitfile import parser, readings
+from fleet.unitfile.dialect import marked
+from fleet.unitfile.syntax import UnitFileError
+
+from ...previous import install_previous
+from .test_routes import HEAD, spec
+
+
+def claimed(routes: str, unit: str = "shop.service") -> list[claims.Claim]:
+    return claims.claims_of(unit, marked(f"{HEAD}Service=shop\nRoute={routes}\n"))
+
+
+def test_options_are_read_and_the_unit_does_not_get_the_passwords() -> None:
+    read = spec('Route=a.test,header="Cache-Control: a,, 5%%",allow=::1,rate=9/5min,password-secret=%i,timeout=2h')
+    headers = (("cache-control", "a, 5%"),)
+    assert read.routes[0].options == RouteOptions(("::1/128",), "eu", (9, 300), headers, timeout_s=7200)
+    assert (parser.used_secrets(read), parser.secret_names(read)) == (["eu"], [])
+
+
+@pytest.mark.parametrize(
+    ("value", "message"),
+    [
+        ("*.test", "three or more labels"),
+        ("a.*.b.test", "wildcards"),
+        ("tcp:443", "for HTTP"),
+        ("tcp:65536", "from 1 to 65535"),
+        ("tcp:22,password-secret=x", "not an option of this route"),
+        ("tcp:22,protocol=h2c", "proxy for a TCP port"),
+        ("a.test,allow=", "not an address"),
+        ("a.test,allow=10.0.0.1/8", "host bits"),
+        ("a.test,allow=fe80::1%%x", "not an address"),
+        ("a.test,password-secret=", "letters, digits"),
+        ("a.test,password-secret=ingress/authority", "letters, digits"),
+        ("a.test,rate=0/s", "COUNT/TIME"),
+        ("a.test,timeout=25h", "1s to 24h"),
+        ("a.test,sticky=no", "not an option"),
+        ("a.test,strip-prefix", "with a path"),
+        ("a.test,redirect=https://A.test/", "leads back"),
+        ("a.test,redirect=b.test?x", "without a query"),
+        (r"a.test,header=A:b\nc", "printable"),
+        ("a.test,header=Content-Length:1", "set by the ingress"),
+        ("a.test,header=A:b,c", "doubled"),
+    ],
+)
+def test_a_bad_option_is_refused_with_its_line(value: str, message: str) -> None:
+    with pytest.raises(UnitFileError, match=rf":4\b.*Route.*{re.escape(message)}"):
+        spec(f"Route={value}")
+
+
+@pytest.mark.parametrize("text", ["", "ann:hunter2", "ann:$apr1$hunter2$x", f"ann:$2y$15${'a' * 53}", "hunter2 x:y"])
+def test_unusable_passwords_are_refused_without_repeating_them(text: str) -> None:
+    with pytest.raises(ValueError, match="htpasswd -nB") as caught:
+        users_in(text.encode())
+    assert "hunter2" not in str(caught.value)
+
+
+@pytest.mark.parametrize("value", ["b.test *.a.test", "tcp:22", "a.test,sticky", r'"a.test\x2callow=::1"'])
+def test_the_new_forms_wait_for_the_upgrade(value: str) -> None:
+    readings.refuse_new_keys("shop.service", f"{HEAD}Route=a.test/tcp:1,port=80,tls=none", ["m2"])
+    with pytest.raises(UnitFileError, match="finish the upgrade first"):
+        readings.refuse_new_keys("shop.service", f"{HEAD}Route={value}", ["m2"])
+
+
+def test_a_protection_holds_from_the_first_unit_that_has_it_until_the_last() -> None:
+    record, found = None, []
+    for one, other in (("", ""), ("", ",allow=::1"), (",rate=1/s", ",allow=::1"), (",rate=1/s", ""), ("", "")):
+        both = claimed(f"a.test{one}", "a.service") + claimed(f"a.test{other}", "b.service")
+        record = claims.record_of(both, record, {"a.service": 1, "b.service": 2})
+        found.append(list(record.options.protections))
+    assert found == [[], ["allow"], ["allow", "rate"], ["rate"], []]
+
+
+def test_a_protection_is_lost_only_while_something_stays_reachable() -> None:
+    before = claimed("a.b.test/admin,allow=::1")
+    for after in (claimed("c.test"), claimed("a.b.test/admin"), claimed("*.b.test", "other.service")):
+        assert claims.unprotected(before, after) == before[0]
+    assert not any(claims.unprotected(before, after) for after in (before, [], claimed("c.test", "other.service")))
+
+
+OLD_INGRESS = """
+import sys
+from fleet import endpoints, records, version
+from fleet.ingress.records import RouteRecord
+from fleet.ingress.table import RouteTable
+endpoint, table = records.EndpointRecord.load(sys.argv[1].encode()), RouteTable("m1", "192.0.2.1")
+table.set_endpoint(endpoint.key, endpoint)
+for name in endpoint.routes:
+    table.set_route(name, RouteRecord.load(sys.argv[2].encode()))
+print(version.VERSION, endpoints.is_valid(endpoint), sum(map(len, table.servers().values())))
+"""
+
+
+@pytest.mark.thorough
+def test_the_previous_release_finds_no_server_in_a_protected_instance(tmp_path: Path) -> None:
+    source = install_previous(tmp_path)
+    for option, servers in (("", 3), (",allow=::1", 0)):
+        routes = f"a.test a.test/b,port=80 a.test/admin,port=http{option}"
+        place = endpoints.Place("m1", "192.0.2.1", 1, {"http": 4000}, "10.128.0.3")
+        endpoint = endpoints.record_of(spec(f"Route={routes}"), place)
+        assert endpoint is not None
+        record, table = claims.record_of(claimed(routes)[-1:], None, {"shop.service": 1}), RouteTable("m1", "192.0.2.1")
+        table.set_endpoint(endpoint.key, endpoint)
+        for name in endpoint.routes:
+            table.set_route(name, record)
+        assert sum(map(len, table.servers().values())) == 3
+        command = [sys.executable, "-c", OLD_INGRESS, endpoint.dump().decode(), record.dump().decode()]
+        assert subprocess.check_output(command, cwd=source, text=True) == f"0.3.0 True {servers}\n"
