@@ -85,6 +85,7 @@ def read_compose(
     env_files: Sequence[Path] = (),
     origin: Path | None = None,
     is_upgraded: bool = True,
+    adopt_routes: bool | None = None,
 ) -> Project:
     """The project of a Compose file, or of a folder with one; raises :class:`ProjectError`.
 
@@ -132,6 +133,7 @@ def read_compose(
         is_upgraded,
         {key: one.extension for key, one in document.volumes.items() if one.extension is not None},
         {(key, one.target): one.extension for key, one in mounts if one.extension is not None},
+        adopts_routes=bool(adopt_routes),
     )
     project = translate(source, name, _text(origin.resolve()) if origin else "")
     return replace(

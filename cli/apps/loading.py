@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 import msgspec
 
 from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs import ingress as ingress_verbs
 from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs.app import DeployArguments
 from fleet.apps.project import Note, Project, ProjectError, check_name, scoped
@@ -35,13 +37,16 @@ def load(
     files: Sequence[Path] = (),
     env_files: Sequence[Path] = (),
     session: ClientSession | None = None,
+    adopt_routes: bool | None = None,
 ) -> tuple[Project, Units]:
     """The project at a path, and its units; exits if it cannot be deployed.
 
     With a session, a Compose file becomes units that all machines of that cluster can read.
     """
     try:
-        project = _project(path, check_name(name) if name else "", profiles, files, env_files, session)
+        project = _project(path, check_name(name) if name else "", profiles, files, env_files, session, adopt_routes)
+        if session is not None and adopt_routes is None and project.offered_routes:
+            _keep_adopted_routes(session, project)
         return project, units_of(project)
     except (ProjectError, UnitFileError) as error:
         die(str(error), USAGE)
@@ -54,22 +59,35 @@ def _project(
     files: Sequence[Path],
     env_files: Sequence[Path],
     session: ClientSession | None,
+    adopt_routes: bool | None,
 ) -> Project:
     if files or compose_file(path) is not None:
-        project = read_compose(path, name, profiles, files, env_files)  # its errors need no cluster
+        read = partial(read_compose, path, name, profiles, files, env_files, adopt_routes=adopt_routes)
+        project = read()  # its errors need no cluster
         if session is not None and (older := older_machines(session)):
             warn(
                 f"not all machines have Argosy {GUARDS_DATA} ({', '.join(older[:5])}), so a restart loses the "
                 "volumes that only an image declares, and restarts the services that wait for its health; "
                 "deploy again after the upgrade. Those machines are not searched for existing data"
             )
-            project = read_compose(path, name, profiles, files, env_files, is_upgraded=False)
+            project = read(is_upgraded=False)
         return msgspec.structs.replace(project, notes=[*project.notes, _NEW_CONTAINERS])
     if profiles or env_files:
         raise ProjectError(
             f"{path}: {'--profile' if profiles else '--env-file'} is for Compose files, and this folder has none"
         )
     return read_folder(path, name)
+
+
+def _keep_adopted_routes(session: ClientSession, project: Project) -> None:
+    """A forgotten option must not take a site down."""
+    offered = set(project.offered_routes)
+    for row in session.call(ingress_verbs.LIST())["routes"]:
+        if row["route"] in offered and row["service"].partition(".")[2] == project.name:
+            raise ProjectError(
+                f"{project.name} has the route {row['route']}, which only Traefik's labels name: "
+                "--adopt-routes keeps it, and --no-adopt-routes removes it"
+            )
 
 
 def older_machines(session: ClientSession) -> list[str]:

@@ -69,6 +69,8 @@ def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
     text = "The application's name; default: that of the project."
     command = click.option("--name", default="", help=text, shell_complete=complete.applications)(command)
     command = click.option("--profile", "profiles", multiple=True, help="A profile of the Compose file.")(command)
+    text = "Publish the routes that Traefik's labels describe, or remove those that were adopted."
+    command = click.option("--adopt-routes/--no-adopt-routes", default=None, help=text)(command)
     for names, text in (
         (("--env-file", "env_files"), "Variables for the Compose file, instead of its .env."),
         (("--file", "-f", "files"), "A Compose file to merge into PATH, or to read instead of those in that folder."),

@@ -52,6 +52,8 @@ class Project(Struct, frozen=True):
     #: of its Compose file: a digest, and whether that gives it another name than its folder's
     digest: str = ""
     has_own_name: bool = False
+    #: the routes that Traefik's labels would give, if they were not adopted
+    offered_routes: list[str] = []
 
 
 def check_name(name: str) -> str:

@@ -58,6 +58,7 @@ class Unit:
     is_job: bool
     replicas: int | None  # None: it is no template
     pod: UnitText | None = None  # if it shares its network with other services
+    has_adopted_routes: bool = False  # from Traefik's labels
 
     @property
     def network_text(self) -> UnitText:
@@ -72,7 +73,8 @@ class Unit:
     @property
     def is_reached_early(self) -> bool:
         """Whether its name leads to it before it is healthy: it has no other instance to stand in, and no route."""
-        return not self.service.extension.route and self.replicas is None and not self.is_global and not self.is_job
+        has_routes = self.service.extension.route or self.has_adopted_routes
+        return not has_routes and self.replicas is None and not self.is_global and not self.is_job
 
     @property
     def file(self) -> str:

@@ -53,7 +53,6 @@ IGNORED: _Table = {
     model.Health: {"start_interval": "the engine's default applies during start_period"},
     model.Deploy: {
         "endpoint_mode": "a service's name leads to its virtual address",
-        "labels": "they are for Swarm's services; x-argosy adds a route",
         "rollback_config": "a rollback follows update_config",
     },
     model.UpdateConfig: {

@@ -124,6 +124,7 @@ class Deploy(Struct):
     restart_policy: RestartPolicy | None = None
     update_config: UpdateConfig = field(default_factory=UpdateConfig)
     placement: Placement = field(default_factory=Placement)
+    labels: dict[str, str] = {}
 
 
 class Device(Struct):

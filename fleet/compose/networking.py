@@ -59,7 +59,13 @@ class Networks:
         _ports(unit)
         text = unit.text
         routes = service.extension.route
-        text.add(f"{EXTENSION}.route", "X-Argosy.Route", *([routes] if isinstance(routes, str) else routes))
+        for route in [routes] if isinstance(routes, str) else routes:
+            if ",header=" in route:  # its spaces and quotes are a part of the value
+                text.add_words(f"{EXTENSION}.route", "X-Argosy.Route", [route])
+            else:
+                text.add(f"{EXTENSION}.route", "X-Argosy.Route", route)
+        if not all(key.lower().startswith("traefik.") for key in service.deploy.labels):
+            text.note("deploy.labels", "are for Swarm's services, and have no effect")
         if unit.is_reached_early:
             text.add("", "X-Argosy.Reachable", "running")  # peers such as MinIO's become healthy only together
 

@@ -76,6 +76,8 @@ class Source:
     #: ``x-argosy`` by volume, and by service and target of a mount
     volume_extensions: Mapping[str, object] = field(default_factory=dict)
     mount_extensions: Mapping[tuple[str, str], object] = field(default_factory=dict)
+    #: whether Traefik's labels become routes
+    adopts_routes: bool = False
 
 
 def unescaped(output: bytes) -> bytes:
@@ -131,7 +133,7 @@ def _check_types(name: str, service: dict[str, object], report: Report) -> None:
     extension = service.get(EXTENSION, {})
     route = extension.get("route", []) if isinstance(extension, dict) else None
     if not all(isinstance(one, str) and one for one in (route if isinstance(route, list) else [route])):
-        form = "route: HOST[/PATH][,port=NUMBER][,tls=acme|internal|none]"
+        form = "route: HOST[/PATH][,port=NUMBER][,OPTION...]"
         report.refuse(("services", name, EXTENSION), f"expected the key '{form}', with one route or a list")
     if isinstance(extension, dict):
         dump = extension.get("dump", [])

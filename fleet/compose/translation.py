@@ -13,6 +13,7 @@ from .report import Report
 from .source import Source
 from .storage import Storage
 from .text import UnitText
+from .traefik import adoption
 
 _MODES = ("", "replicated", "global", "replicated-job", "global-job")
 
@@ -34,6 +35,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
     granted = contents.load(context)
     texts = (context.secrets.get(secret, b"") for (section, _), secret in granted.items() if section == "secrets")
     passwords = Passwords(context.model, [text.decode(errors="replace") for text in texts])
+    offered = adoption.translate(context)
     networks, storage, awaited = Networks(context), Storage(context, passwords), _depended_on(context, HEALTHY)
     for unit in context.units.values():
         hider = process.Hider(context, unit, passwords)
@@ -68,6 +70,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         context.imports,
         report.notes(),
         storage.search(),
+        offered_routes=offered,
     )
 
 

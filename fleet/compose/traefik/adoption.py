@@ -1,0 +1,78 @@
+"""Shows the routes that a project's labels give, and adds them to its units if the author asks for that."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+from ..context import Context, Unit
+from ..model import EXTENSION, Service
+from .entry_points import EntryPoints, is_traefik
+from .labels import Labels, below, is_true, named
+from .routers import Candidate, Routers
+
+
+def translate(context: Context) -> list[str]:
+    """Returns the names of the routes that were not adopted."""
+    found, left = _candidates(context), list[str]()
+    counts = Counter(one.route.name for candidates in found.values() for one in candidates)
+    for name, candidates in found.items():
+        unit = context.units[name]
+        if shared := [one.route.name for one in candidates if counts[one.route.name] > 1]:
+            _decline(unit, f"another service has a router for {shared[0]}, too")
+        elif context.source.adopts_routes:
+            for one in candidates:
+                _adopt(context, unit, one)
+        else:
+            left += [one.route.name for one in candidates]
+            for one in candidates:
+                unit.text.warn("labels", f"Traefik's have no effect; --adopt-routes publishes the route {one.text}")
+    return left
+
+
+def _candidates(context: Context) -> dict[str, list[Candidate]]:
+    entry_points = EntryPoints(context.model.services.values())
+    labelled = {name: labels for name, unit in context.units.items() if (labels := _labels(unit.service))}
+    default = str(entry_points.exposes_by_default)
+    enabled = {name: labels for name, labels in labelled.items() if is_true(labels.get("enable", default))}
+    routers = Routers(entry_points, {one: _middlewares(enabled.values(), one) for one in ("http", "tcp")})
+    found = {}
+    for name, labels in enabled.items():
+        unit = context.units[name]
+        if is_traefik(unit.service):
+            unit.text.note("labels", "Traefik itself gets no route; where the ingress replaces it, give it 'scale: 0'")
+        elif unit.service.extension.route:
+            unit.text.note("labels", f"Traefik's have no effect beside {EXTENSION}.route")
+        else:
+            try:
+                found[name] = routers.of_service(labels)
+            except ValueError as error:
+                _decline(unit, str(error))
+    return found
+
+
+def _labels(service: Service) -> Labels:
+    return below({key.lower(): value for key, value in (service.labels | service.deploy.labels).items()}, "traefik")
+
+
+def _middlewares(services: Iterable[Labels], protocol: str) -> dict[str, Labels]:
+    """Any service may define one for the others; one with two meanings has no labels."""
+    found: dict[str, Labels] = {}
+    for labels in services:
+        for name, keys in named(labels, f"{protocol}.middlewares").items():
+            found[name] = keys if found.get(name, keys) == keys else {}
+    return found
+
+
+def _decline(unit: Unit, reason: str) -> None:
+    remedy = f"write its routes, with their protection, in {EXTENSION}.route"
+    unit.text.warn("labels", f"Traefik's give this service no route: {reason}; {remedy}")
+
+
+def _adopt(context: Context, unit: Unit, candidate: Candidate) -> None:
+    secret, users = candidate.route.options.password_secret, candidate.passwords.encode()
+    if secret and context.secrets.setdefault(secret, users) != users:
+        unit.text.refuse("labels", f"two middlewares would share the secret {secret}; rename one")
+    unit.has_adopted_routes = True
+    unit.text.add_words("labels", "X-Argosy.Route", [candidate.text])
+    unit.text.note("labels", f"Traefik's become the route {candidate.text}")

@@ -1,0 +1,101 @@
+"""The options of a route that stand for a router's middlewares."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from ipaddress import ip_network
+
+from ...ingress.passwords import users_in
+from .labels import Labels, Untranslatable, below, expect_only, is_true, items, local
+
+#: The most middlewares of a router, with those of its chains.
+MIDDLEWARES_MAX = 50
+_SWITCHED_HEADERS = {
+    "framedeny": ("x-frame-options", "DENY"),
+    "contenttypenosniff": ("x-content-type-options", "nosniff"),
+    "browserxssfilter": ("x-xss-protection", "1; mode=block"),
+}
+_HEADERS = {
+    "customframeoptionsvalue": "x-frame-options",
+    "contentsecuritypolicy": "content-security-policy",
+    "referrerpolicy": "referrer-policy",
+    "permissionspolicy": "permissions-policy",
+}
+_HSTS = {"stsincludesubdomains": "; includeSubDomains", "stspreload": "; preload"}
+#: The keys that are understood, by the kind of a middleware.
+_KEYS = {
+    "basicauth": "users realm",
+    "chain": "middlewares",
+    "compress": "*",  # it protects nothing, and is left out
+    "headers": " ".join([*_SWITCHED_HEADERS, *_HEADERS, *_HSTS, "stsseconds forcestsheader customresponseheaders.*"]),
+    "ipallowlist": "sourcerange",
+    "ratelimit": "average burst period",
+    "redirectscheme": "scheme permanent port",
+    "stripprefix": "prefixes forceslash",
+}
+_REPEATABLE = ("chain", "compress", "headers", "redirectscheme")
+
+
+@dataclass(slots=True)
+class Effects:
+    """What the middlewares of a router do together."""
+
+    options: list[str] = field(default_factory=list)
+    headers: dict[str, str] = field(default_factory=dict)
+    passwords: tuple[str, str] | None = None  # the name of the middleware, and its lines of htpasswd
+    stripped: list[str] = field(default_factory=list)
+    needs_https: bool = False
+
+
+def effects(names: Iterable[str], defined: Mapping[str, Labels]) -> Effects:
+    """Translate a router's middlewares; raises :class:`Untranslatable`."""
+    found, pending, seen = Effects(), list(names), list[str]()
+    while pending:
+        name = local(pending.pop(0))
+        if not defined.get(name):
+            raise Untranslatable(f"the middleware {name[:80]} has no single definition in this project's labels")
+        written = " and ".join(sorted({key.partition(".")[0] for key in defined[name]}))
+        kind, keys = written.replace("ipwhitelist", "ipallowlist"), below(defined[name], written)
+        if kind not in _KEYS:
+            raise Untranslatable(f"the middleware {name} is {written[:80]}, which has no equivalent")
+        if (kind in seen and kind not in _REPEATABLE) or len(seen) == MIDDLEWARES_MAX:
+            raise Untranslatable(f"the middleware {name} is one {kind} too many for a route")
+        seen.append(kind)
+        expect_only(keys, _KEYS[kind], f"the middleware {name}")
+        pending[:0] = items(keys.get("middlewares", ""))
+        try:
+            _apply(found, name, kind, keys)
+        except ValueError as error:
+            raise Untranslatable(f"the middleware {name}: {error}") from None
+    return found
+
+
+def _apply(found: Effects, name: str, kind: str, keys: Labels) -> None:
+    if kind == "basicauth":
+        lines = "".join(f"{user}\n" for user in items(keys.get("users", "")))
+        users_in(lines.encode())
+        found.passwords = name, lines
+    elif kind == "headers":
+        found.headers = _headers(keys) | found.headers  # a response passes the first middleware last
+    elif kind == "ipallowlist":
+        ranges = items(keys.get("sourcerange", "")) or [""]  # an empty list must not admit everybody
+        found.options += [f"allow={ip_network(one, strict=False)}" for one in ranges]
+    elif kind == "ratelimit" and keys.get("average", "0") != "0":
+        period = keys.get("period", "1")
+        found.options.append(f"rate={keys['average']}/{period}{'s' * period.isdigit()}")
+    elif kind == "redirectscheme":
+        if (keys.get("scheme"), keys.get("port", "443")) != ("https", "443"):
+            raise ValueError("only a redirect to HTTPS on port 443 is translated")
+        found.needs_https = True
+    elif kind == "stripprefix":
+        found.stripped = [prefix.rstrip("/") for prefix in items(keys.get("prefixes", ""))]
+
+
+def _headers(keys: Labels) -> dict[str, str]:
+    headers = dict(header for key, header in _SWITCHED_HEADERS.items() if is_true(keys.get(key, "")))
+    headers |= {header: keys[key] for key, header in _HEADERS.items() if keys.get(key)}
+    if keys.get("stsseconds", "0") != "0":
+        more = "".join(text for key, text in _HSTS.items() if is_true(keys.get(key, "")))
+        headers["strict-transport-security"] = f"max-age={keys['stsseconds']}{more}"
+    return headers | below(keys, "customresponseheaders")

@@ -1,0 +1,128 @@
+"""The routes of one service: all of them or none, since an open router may cover the paths of a protected one."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from ...ingress import routes
+from ...ingress.records import Tls
+from ..context import slug
+from . import middlewares, rules
+from .entry_points import HTTP, HTTPS, EntryPoints
+from .labels import Labels, Untranslatable, expect_only, is_true, items, local, named
+
+_OF_CONTAINER = "enable docker.* swarm.* http.routers.* http.services.* http.middlewares.* tcp.*"
+_OF_ROUTER = {
+    "http": "rule entrypoints service middlewares priority tls tls.certresolver tls.domains* observability.*",
+    "tcp": "rule entrypoints service middlewares",
+}
+_OF_SERVICE = "server.port server.scheme passhostheader sticky sticky.cookie sticky.cookie.* healthcheck.*"
+
+
+class Candidate(NamedTuple):
+    """A route that a router gives."""
+
+    text: str  # for ``Route=``
+    route: routes.Route
+    prefix: str  # as in the rule
+    priority: int
+    passwords: str  # the value of its secret
+    only_redirects: bool  # to HTTPS, as any route with TLS does
+
+
+class Routers:
+    """Translates the routers of a project's services.  ``defined``: the middlewares by protocol and name."""
+
+    def __init__(self, entry_points: EntryPoints, defined: Mapping[str, Mapping[str, Labels]]) -> None:
+        self._entry_points = entry_points
+        self._defined = defined
+
+    def of_service(self, labels: Labels) -> list[Candidate]:
+        """The routes of a service with these labels; raises ``ValueError``."""
+        expect_only(labels, _OF_CONTAINER, "it")
+        found: list[Candidate] = []
+        for protocol, understood in _OF_ROUTER.items():
+            services = named(labels, f"{protocol}.services")
+            for name, keys in named(labels, f"{protocol}.routers").items():
+                expect_only(keys, understood, f"the router {name}")
+                found += self._of_router(protocol, keys, services)
+        chosen = _distinct([one for one in found if not one.only_redirects])
+        if not 0 < len(chosen) <= routes.UNIT_ROUTES_MAX:
+            raise Untranslatable(f"its routers need rules for 1 to {routes.UNIT_ROUTES_MAX} host names and paths")
+        for one in chosen:
+            for other in chosen:
+                _check_overlap(one, other)
+        return chosen
+
+    def _of_router(self, protocol: str, keys: Labels, services: Mapping[str, Labels]) -> Iterator[Candidate]:
+        for entry in self._entry_points.of_router(keys.get("entrypoints", "")):
+            names = (*entry.middlewares, *items(keys.get("middlewares", "")))
+            effects = middlewares.effects(names, self._defined[protocol])
+            only_redirects = entry.port == HTTP and effects.needs_https
+            options = [] if only_redirects else _of_service(keys.get("service", ""), services)
+            has_tls = is_true(keys.get("tls", "")) or any(key.startswith("tls.") for key in keys)
+            options += ["tls=none"] if entry.port == HTTP and not has_tls else []
+            options += [*effects.options, *(f"header={name}:{value}" for name, value in effects.headers.items())]
+            secret, passwords = effects.passwords or ("", "")
+            options += [f"password-secret=traefik.{slug(secret)}"] if secret else []
+            for host, prefix in _matches(protocol, keys.get("rule", ""), entry.port):
+                words = [host + prefix.rstrip("/"), *options, *_stripping(prefix.rstrip("/"), effects.stripped)]
+                text, priority = routes.joined(words), int(keys.get("priority", "0")) or len(keys["rule"])
+                yield Candidate(text, routes.parse(text), prefix, priority, passwords, only_redirects)
+
+
+def _matches(protocol: str, rule: str, port: int) -> list[rules.Match]:
+    if protocol == "tcp":
+        if not re.fullmatch(r"""HostSNI\([`"]\*[`"]\)""", rule.strip()):
+            raise Untranslatable(f"the TCP rule {rule[:120]!r} is not HostSNI(`*`)")
+        return [rules.Match(f"{routes.TCP}{port}", "")]
+    if port not in (HTTP, HTTPS):
+        raise Untranslatable(f"a router uses the entry point on port {port}, which may be private")
+    return rules.matches(rule)
+
+
+def _of_service(reference: str, services: Mapping[str, Labels]) -> list[str]:
+    if local(reference) not in services if reference else len(services) > 1:
+        raise Untranslatable(f"a router's service ({reference[:80] or 'unnamed'}) is not one of this container's")
+    labels = services[local(reference)] if reference else next(iter(services.values()), {})
+    keys = {key.removeprefix("loadbalancer."): value for key, value in labels.items()}
+    expect_only(keys, _OF_SERVICE, "its load balancer")
+    scheme, port = keys.get("server.scheme", "http"), keys.get("server.port", "")
+    if scheme not in ("http", "h2c") or not is_true(keys.get("passhostheader", "true")):
+        raise Untranslatable("units get requests without TLS, and with the visitor's Host header")
+    is_sticky = any(key.startswith("sticky") and value != "false" for key, value in keys.items())
+    return [f"port={port}"] * bool(port) + ["protocol=h2c"] * (scheme == "h2c") + ["sticky"] * is_sticky
+
+
+def _stripping(path: str, stripped: list[str]) -> list[str]:
+    first = next((one for one in stripped if path.startswith(one) or one.startswith(path)), "")
+    if first and first != path:
+        raise Untranslatable(f"stripprefix removes {first[:80]}, and a route can strip only its own path")
+    return ["strip-prefix"] if first else []
+
+
+def _distinct(candidates: list[Candidate]) -> list[Candidate]:
+    """One for each route.  HTTPS prevails over HTTP, which is then redirected."""
+    chosen: dict[str, Candidate] = {}
+    for one in sorted(candidates, key=lambda one: one.route.tls is Tls.NONE):
+        first = chosen.setdefault(one.route.name, one).route
+        is_covered = one.route.options.protections.items() <= first.options.protections.items()
+        if first != one.route and (first.tls is one.route.tls or not is_covered):
+            raise Untranslatable(f"two routers for {first.name} differ")
+    return list(chosen.values())
+
+
+def _check_overlap(outer: Candidate, inner: Candidate) -> None:
+    """Routes match whole segments and the longest wins, whereas Traefik matches characters and has priorities."""
+    if outer is inner or outer.route.host != inner.route.host or not inner.route.path.startswith(outer.route.path):
+        return
+    ours, theirs = inner.route.options.protections.items(), outer.route.options.protections.items()
+    if outer.priority >= inner.priority and not theirs <= ours:
+        raise Untranslatable(f"the router for {outer.route.name} has priority over that for {inner.route.name}")
+    if not ours <= theirs and not inner.prefix.endswith("/"):
+        raise Untranslatable(
+            f"PathPrefix(`{inner.prefix}`) also protects paths like {inner.prefix}.php, and a route would not "
+            f"(if there are none, write `{inner.prefix}/`)"
+        )
