@@ -15,7 +15,7 @@ from ...update.releases import GROUP, GROUP_KEY
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs.lock import AcquireArguments, GroupArguments, HolderArguments, MaxArguments, ReleaseArguments
-from .storage_guards import await_copies
+from .storage_guards import POLL_S, await_copies, own_storage
 
 #: FleetLock's clients can create a lock group only while there are fewer than this.
 CLIENT_GROUPS_MAX = 1000
@@ -43,10 +43,27 @@ async def acquire(call: Call, args: AcquireArguments) -> Any:
         raise Reserved(f"{args.machine} must not reboot: {blocker}")
     wait = max(0.0, deadline - call.actor.now())
     answer = await call.ask(_manager(call), Acquire(group, args.machine, args.reason, wait, by), wait + 6.0)
-    if wait and (blocker := await await_copies(call, args.machine, deadline)):  # the last holder has just rebooted
+    blocker = await _await_members(call, args.machine, deadline)
+    if wait and not blocker:  # the last holder has just rebooted
+        blocker = await await_copies(call, args.machine, deadline)
+    if blocker:
         await call.ask(_manager(call), Release(group, args.machine, answer["token"], False, by))
         raise Reserved(f"{args.machine} must not reboot: {blocker}")
     return answer
+
+
+async def _await_members(call: Call, machine: str, deadline: float) -> str:
+    """Wait until no other member of the storage has held a slot for longer; returns which one still has."""
+    while (cluster := await own_storage(call)) is not None:
+        members = {name for one in cluster.members for name in (one.machine, one.name)}
+        groups: list[GroupStatus] = await call.ask(_manager(call), LockStatus("")) if machine in members else []
+        holders = [(one.token, one.machine) for group in groups for one in group.holders if one.machine in members]
+        if not holders or (first := min(holders)[1]) == machine:
+            break
+        if call.actor.now() >= deadline:
+            return f"{first}, which also keeps copies of the storage, holds a reboot lock"
+        await call.actor.sleep(POLL_S)
+    return ""
 
 
 async def release(call: Call, args: ReleaseArguments) -> Any:

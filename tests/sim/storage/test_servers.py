@@ -284,3 +284,14 @@ def test_the_operators_ceph_is_only_watched(world: World) -> None:
     assert site.reach("degraded")["reason"] == "OSD_DOWN"
     site.ask("storage.disable")
     assert not site.ceph.reports + site.leftovers()
+
+
+def test_two_members_never_hold_reboot_locks_at_once(world: World) -> None:
+    site = Site(world, 5)
+    site.ask("storage.enable", machines=THREE)
+    site.ask("lock.set-max", max=2)
+    assert site.ask("lock.acquire", machine="m1")["granted"]
+    with pytest.raises(ArgosyError, match="m2 must not reboot: m1, which also keeps copies"):
+        site.ask("lock.acquire", machine="m2")
+    assert site.ask("lock.acquire", machine="m4")["granted"]
+    assert site.ask("lock.acquire", machine="m1")["granted"]
