@@ -44,6 +44,7 @@ ELSEWHERE = {
     "argosy cluster user-data --bootstrap": "needs a machine that boots: tests/os/fleet.py",
     "ssh debian@": "needs a machine that boots: tests/os/fleet.py",
     "argosy machine add": "needs machines with sshd: tests/real/install/test_debian_package.py",
+    "pipx install": "tests/real/stock/test_readme.py runs it",
     ". .venv/bin/activate": "the commands here have it on their path",
     "apt install": "needs the package: tests/real/install/test_debian_package.py",
     "etcdctl role add argosy": "needs an etcd with users: tests/real/external_store/test_etcd_client.py",
