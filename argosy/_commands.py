@@ -1,14 +1,34 @@
 """The entry points of the installed commands."""
 
+import atexit
+import os
+import sys
+import threading
+
 from ._packages import prefer_own
 
 
 def argosy() -> None:
     """Run ``argosy``."""
     prefer_own()
+    status = 1
+    atexit.register(lambda: _leave_threads(status))  # the first handler runs last
     from cli.main import main
 
-    main()
+    try:
+        main()
+        status = 0
+    except SystemExit as end:
+        status = end.code if isinstance(end.code, int) else int(end.code is not None)
+        raise
+
+
+def _leave_threads(status: int) -> None:
+    """Skip the exit handlers of C libraries if daemon threads remain: OpenSSL's frees what they may be using."""
+    if threading.active_count() > 1:
+        for stream in filter(None, (sys.stdout, sys.stderr)):
+            stream.flush()
+        os._exit(status)
 
 
 def boot() -> None:

@@ -9,6 +9,7 @@ import socket
 import ssl
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -76,6 +77,7 @@ class Client:
         self._hello = Hello("", "", "", role, 0) if machine is None else Hello(*machine, "", MACHINE, 0)
         self._guest = guest
         self._sent_on = False
+        self._is_abandoned = False
         self._socket: socket.socket | None = None
         self._reader = FrameReader()
         self._frames: list[bytes] = []
@@ -132,18 +134,29 @@ class Client:
 
     def _choose(self, deadline: float) -> None:
         """Take over the link to the best endpoint."""
-        attempts = [partial(self._reach, endpoint, deadline) for endpoint in self._endpoints]
+        rivals = [Client([endpoint], self._credentials, self._guest) for endpoint in self._endpoints]
+        attempts = [partial(self._reach, rival, deadline) for rival in rivals]
         try:
             chosen = race(attempts, Client.close, deadline - time.monotonic())
         except ExceptionGroup as failures:
             raise UnreachableError("; ".join(map(str, failures.exceptions))) from None
+        for rival in rivals:
+            if rival is not chosen:
+                rival._abandon(deadline)
         assert chosen._socket is not None
         self._socket, self._reader, self.server = chosen._socket, chosen._reader, chosen.server
         probe_when_idle(self._socket, 1, 1, SILENT_S - 1)
 
-    def _reach(self, endpoint: str, deadline: float) -> Reached[Client]:
-        """Connect a client of its own to one endpoint; this runs on another thread."""
-        client = Client([endpoint], self._credentials, self._guest)
+    def _abandon(self, deadline: float) -> None:
+        """Make the thread that connects this client give up: it would crash if it used OpenSSL as the program exits."""
+        self._is_abandoned = True
+        while (link := self._socket) is not None and time.monotonic() < deadline:
+            with suppress(OSError):
+                socket.socket.shutdown(link, socket.SHUT_RDWR)  # that of SSLSocket would switch TLS off first
+            time.sleep(0.001)
+
+    def _reach(self, client: Client, deadline: float) -> Reached[Client]:
+        """Connect the client of one endpoint; this runs on another thread."""
         client._hello, client._sent_on = self._hello, True
         client._connect(deadline)
         try:
@@ -152,7 +165,10 @@ class Client:
             client._connect(deadline)
             return Reached(client, False)
         except UnreachableError as error:
-            raise UnreachableError(f"{endpoint}: {error}") from None
+            raise UnreachableError(f"{client._endpoints[0]}: {error}") from None
+        except Exception:
+            client.close()
+            raise
 
     def _open(self, endpoint: str, wait: float) -> None:
         deadline = time.monotonic() + wait
@@ -160,12 +176,15 @@ class Client:
         raw = socket.create_connection((host, port), wait)
         raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._socket = raw
+        if self._is_abandoned:
+            raise ConnectionAbortedError("another endpoint was chosen")
         context = self._context()
         identity = None
         if context is not None:
             raw.getpeername()  # raises for a link that is reset already, which the next line would leave open
-            wrapped = context.wrap_socket(raw)
+            wrapped = context.wrap_socket(raw, do_handshake_on_connect=False)
             self._socket = wrapped
+            wrapped.do_handshake()
             subject = subject_of(wrapped.getpeercert())
             if subject is None or subject.is_of_cluster:
                 identity = identity_of(wrapped.getpeercert())

@@ -83,14 +83,13 @@ def test_a_healthy_first_endpoint_is_the_only_one_that_is_asked(session: ClientS
 
 def test_a_silent_endpoint_is_not_waited_for(session: ClientSession, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(race, "HEAD_START_S", 0.01)
-    monkeypatch.setattr(client, "CONNECT_S_MAX", PATIENCE_S)
+    monkeypatch.setattr(client, "CONNECT_S_MAX", float("inf"))  # waiting for it would use up the command's timeout
     with socket.create_server(("127.0.0.1", 0)) as silent:
         session.endpoint = f"127.0.0.1:{silent.getsockname()[1]},{session.endpoint}"
         assert session.ask("unit.list") in ("m1", "m2")
         with silent.accept()[0] as attempt:
-            assert attempt.recv(4096)
-            with pytest.raises(BlockingIOError):  # the attempt still waits for a hello
-                attempt.recv(1, socket.MSG_DONTWAIT)
+            attempt.recv(4096)
+            assert attempt.recv(1) == b""
 
 
 @pytest.mark.parametrize("lack", [{"leader": ""}, {"is_current": False}, {"is_indexed": False}, {"quarantine": "x"}])

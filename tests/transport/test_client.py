@@ -221,3 +221,14 @@ def test_a_cluster_without_tls_works_without_files() -> None:
         client.close()
     finally:
         listener.close()
+
+
+def test_no_handshake_outlives_the_choice_of_an_endpoint(listener: Listener, cluster: Cluster) -> None:
+    """OpenSSL frees its locks when a program exits, and a thread that is still in a handshake then crashes it."""
+    with socket.create_server((LOOPBACK, 0)) as silent:
+        client = Client([f"{LOOPBACK}:{silent.getsockname()[1]}", listener.endpoint], credentials(cluster))
+        assert client.ask("hello", PATIENCE_S) == ["client", "hello"]
+        client.close()
+        with silent.accept()[0] as loser:
+            loser.recv(65536)  # the client's first message, if it got so far
+            assert loser.recv(1, socket.MSG_DONTWAIT) == b""
