@@ -96,6 +96,8 @@ class ProcessSession(UnitSession):
         for path in self._paths:
             Path(path).unlink(missing_ok=True)
         self._command_ends, self._paths = [], []
+        if not self._closed and self._input >= 0:
+            self._flush_input()
 
     def ended(self, code: int, error: str = "") -> None:
         """The command ended: read the rest of its output, then report the status."""
@@ -123,7 +125,8 @@ class ProcessSession(UnitSession):
         except OSError:
             self._backlog = b""
         self._loop.remove_writer(self._input)
-        if self._is_input_closed and self._input not in self._readers and self._input >= 0:
+        # Not before the command has the pipe: opening one without a writer blocks for ever.
+        if self._is_input_closed and not self._command_ends and self._input not in self._readers and self._input >= 0:
             os.close(self._input)
             self._input = -1
 
