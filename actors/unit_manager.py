@@ -270,6 +270,8 @@ class UnitManager(Actor):
     @handles(Enter)
     def _on_enter(self, message: Enter) -> str:
         service = self.service
+        if service is not None and service.spec.one_off and service.active == "failed":
+            raise SessionError(f"{self.unit} has failed: {self._status.problem or service.last_exit}")
         if service is None or service.active in ("inactive", "failed") or self.workload.link is not Link.UP:
             raise SessionError(f"{self.unit} does not run")
         return self._executor.sessions.enter(message, self._executor.commands, service.spec)

@@ -50,7 +50,7 @@ from bench import (
     watches,
 )
 
-from .deploy import code, imports, pushes, releases, single
+from .deploy import code, everyday, imports, pushes, releases, single
 from .lab import FULL, QUICK, Lab, MissingError
 from .storage import costs, faults, pauses
 from .table import Row
@@ -75,6 +75,7 @@ WORKS: dict[str, Work] = {
     "deploy-unchanged": releases.unchanged,
     "deploy-single": single.single,
     "deploy-push": pushes.push,
+    "deploy-everyday": everyday.everyday,
     "deploy-import-large": imports.large_files,
     "deploy-import-many": imports.many_files,
     "kubernetes-create": kubernetes.creating,

@@ -83,6 +83,11 @@ class ClientSession:
         """A session with the same settings and a connection of its own."""
         return ClientSession(self.context, self.endpoint, self.timeout)
 
+    def close(self) -> None:
+        """Drop the connection; the next command opens another."""
+        if self._client is not None:
+            self._client.close()
+
     def _where(self) -> tuple[list[str], Context | None]:
         """The endpoints, and the context file if there is one."""
         path, context = Path(self.context) if self.context else default_context(), None

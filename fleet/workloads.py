@@ -15,6 +15,7 @@ import msgspec
 
 from .container.arguments import ContainerRun, ImageSource
 from .service import Exit
+from .sessions import Channel, Execute
 from .unitfile.execution import Setup
 from .unitfile.native import Native
 from .unitfile.secrets import Secret
@@ -190,6 +191,7 @@ class Inside:
 
     argv: Sequence[str]
     environment: dict[str, str]
+    options: Execute = field(default_factory=Execute)  # of a session
 
 
 class Session(Protocol):
@@ -247,6 +249,10 @@ class Handle(Protocol):
         ``size``: rows and columns of its terminal, None for pipes.  ``on_news`` is called when there is
         something to fetch.  Events whose step is ``name`` are for the session.
         """
+
+    def open_channel(self, request: Channel, size: tuple[int, int] | None, on_news: Callable[[], None]) -> Session:
+        """As :meth:`enter`, for the sessions that run no command."""
+        raise OSError("it is not a container")
 
     def end_session(self, name: str) -> None:
         """Kill what an operator's session runs."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Container, Iterator
 from typing import NamedTuple
 
+from fleet.apps.one_off import held_databases
 from fleet.records import PLACES, STATES, UNITS, Desired, PlaceRecord, StateRecord, key_of, name_in, names_in
 from fleet.scheduling.members import Members, keep
 from fleet.volumes import writes
@@ -93,6 +94,10 @@ class Handovers:
                 yield from record.writes
             elif record.hash != wanted.hash:
                 yield from writes.beyond(record.writes, writes.written_by(unit, wanted.content))
+            elif held := held_databases(unit, wanted.content):
+                state = self._items(STATES).get(key_of(STATES, machine, unit))
+                if state is None or not StateRecord.load(state.value).is_over:
+                    yield from set(held).intersection(record.writes)
 
 
 def _index_keys(one: Predecessor) -> list[tuple[str, str]]:

@@ -14,7 +14,7 @@ from typing import Any, ClassVar
 
 from brain import commands
 from brain.store import Item
-from fleet.apps import release
+from fleet.apps import one_off, release, replicas
 from fleet.apps.parts import Seen
 from fleet.apps.records import APPS, RELEASES, AppRecord, Change, Contents, Phase, release_key
 from fleet.deploy.health import Run
@@ -141,7 +141,11 @@ class Releases(IndexedActor):
             return None  # that mirror is behind
         new, old = (_contents(item.value) if item is not None else Contents() for item in stored)
         is_stopping = self._is_stopping(name)
-        seen = units.seen(name, sorted({*new.parts, *old.parts, *newest.changes}))
+        parts = {*new.parts, *old.parts, *newest.changes}
+        if record.deployment.phase is Phase.REMOVING:  # also what ``app scale`` and ``app run`` have added
+            added = [*replicas.extra_templates(parts), *(unit for part in parts for unit in one_off.unit_names(part))]
+            parts.update(unit for unit in added if unit in units.stored)
+        seen = units.seen(name, sorted(parts))
         seen = self._timed(name, seen, is_stopping)
         images = self._images(name, record, new, seen) if record.deployment.phase is Phase.FETCHING else {}
         step = release.step(record, release.Facts(new, old, seen, now, images, is_stopping))

@@ -5,6 +5,7 @@ It also sets the application's secrets and pushes its images, except for those t
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from fnmatch import fnmatchcase
 
@@ -16,6 +17,7 @@ from fleet.images import names as image_names
 from fleet.ingress.claims import MARK, Claim, claims_of, family, unprotected
 from fleet.records import UNITS, key_of, name_in
 from fleet.unitfile import names, parser
+from fleet.unitfile.dialect import marked
 from fleet.unitfile.spec import UnitSpec
 
 from ..pace import Pace
@@ -65,6 +67,37 @@ async def _check_protections(call: Call, application: str, new: Contents) -> Non
             await pace.spend(2 * len(stored.content))
     if lost := unprotected(before, after):
         raise Forbidden(f"{lost.unit}: only administrators change or remove the protection of Route={lost.route}")
+
+
+def check_confined(call: Call, unit: str, action: str) -> None:
+    """Raise :class:`Forbidden` unless the caller could write the unit's whole file, and so run it as any user."""
+    if not call.keeps_rights:
+        return
+    known = call.fleet.stored_units()
+    application = next((one for one in call.applications if rights.belongs_to(one, unit, known)), "")
+    if not application or unit not in known:
+        raise Forbidden(f"only administrators and the operators of its application {action} {unit}")
+    text = _without_own_keys(known[unit].record.content)
+    if problem := confinement.problem(application, unit, text, text, ()):
+        raise Forbidden(f"only administrators {action} {unit}, which is not confined: {problem}")
+
+
+async def check_one_off(call: Call, application: str, unit: str, text: str, basic: str) -> None:
+    """Raise :class:`Forbidden` unless an operator could deploy the keys that the options of ``app run`` stand for.
+
+    ``basic``: the file with only the command and the variables.
+    """
+    if problem := rights.root_problem(parser.load_shared(unit, text)):
+        raise Forbidden(f"{unit} {problem}")
+    if text != basic:
+        if problem := confinement.problem(application, unit, _without_own_keys(text), basic, ()):
+            raise Forbidden(f"{unit}: {problem}")
+        _check_volumes(unit, text, basic, await _volumes_of_root(call, application))
+
+
+def _without_own_keys(text: str) -> str:
+    """Without the keys of a one-off container that no operator writes."""
+    return marked(re.sub(r"(?m)^OneOff=\w+\n(RemoveAfter=\w+\n)?", "", text)) if "\nOneOff=" in text else text
 
 
 async def _volumes_of_root(call: Call, application: str) -> dict[str, str]:

@@ -46,8 +46,11 @@ _ABOUT = (
     "max",
     "name",
     "path",
+    "port",
     "registry",
     "role",
+    "service",
+    "services",
     "set",
     "snapshot",
     "to",
@@ -153,5 +156,9 @@ def about(command: Command) -> str:
             value = ", ".join(str(one.get("name", "")) if isinstance(one, dict) else str(one) for one in value)
         if isinstance(value, str | int) and value not in ("", False):
             words.append(f"{key} {value}")
+    if command.verb == "app.scale":
+        words += [f"{service}={count}" for service, count in (command.args.get("replicas") or {}).items()]
+    if isinstance(options := command.args.get("options"), dict) and options.get("is_privileged"):
+        words.insert(0, "privileged")
     text = "; ".join(words)
     return text if len(text) <= ABOUT_CHARS_MAX else text[: ABOUT_CHARS_MAX - 1] + "…"

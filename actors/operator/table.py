@@ -14,6 +14,10 @@ from .commands import (
     app_exports,
     app_releases,
     app_restores,
+    app_runs,
+    app_scaling,
+    app_services,
+    app_sessions,
     app_tasks,
     apps,
     blobs,
@@ -78,7 +82,21 @@ from .commands import (
 )
 from .verb import A, Verb
 from .verbs import access as access_verbs
-from .verbs import actor, blob, certificate, deploy, kv, lock, machine, release, secret, service, unit, volume
+from .verbs import (
+    actor,
+    app_service,
+    blob,
+    certificate,
+    deploy,
+    kv,
+    lock,
+    machine,
+    release,
+    secret,
+    service,
+    unit,
+    volume,
+)
 from .verbs import app as app_verbs
 from .verbs import app_backup as app_backup_verbs
 from .verbs import backup as backup_verbs
@@ -164,6 +182,18 @@ _ROWS = (
     _define(app_verbs.STATUS, READ, apps.show_status),
     _define(app_verbs.RELEASES, READ, apps.list_releases),
     _define(app_verbs.FAILURE_LOG, READ, apps.show_failure_log),
+    _define(app_service.REPLICAS, READ, app_services.list_replicas),
+    _define(app_service.STOP, OPERATE, app_services.stop),
+    _define(app_service.START, OPERATE, app_services.start),
+    _define(app_service.SCALE, OPERATE, app_scaling.scale),
+    _define(app_service.RUN, OPERATE, app_runs.run),
+    _define(app_service.AWAIT_RUN, OPERATE, app_runs.await_run, is_logged=False),
+    _define(app_service.END_RUN, OPERATE, app_runs.end_run),
+    _define(app_service.ATTACH, ENTER, app_sessions.attach),
+    _define(app_service.EXEC, ENTER, app_sessions.execute),
+    _define(app_service.COPY, ENTER, app_sessions.copy),
+    _define(app_service.FORWARD, ENTER, app_sessions.forward),
+    _define(app_service.OPEN_HERE, ADMINISTER, app_sessions.open_here),
     # backups of applications
     _define(app_backup_verbs.BACKUP, ADMINISTER, app_backups.back_up),
     _define(app_backup_verbs.BACKUPS, ADMINISTER, app_backups.list_backups, is_logged=False),

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 
 from fleet.container.arguments import ContainerRun
 from fleet.service import Service
 from fleet.service_types import Run
+from fleet.sessions import Attach, Channel, Execute
 from fleet.unitfile import execution
 from fleet.unitfile.environment import WARNINGS_MAX, Reader, read, read_legacy
 from fleet.unitfile.spec import UnitSpec
@@ -63,13 +65,25 @@ class Commands:
         argv: tuple[str, ...],
         size: tuple[int, int] | None,
         on_news: Callable[[], None],
+        request: Execute | Channel | None = None,
     ) -> Session:
         """Run an operator's command with the unit's user, directory, limits and environment."""
+        options = request or Execute()
+        if not isinstance(options, Execute):
+            if isinstance(options, Attach) and not spec.one_off:
+                raise ValueError(f"{self._unit} is not a one-off container")
+            return self._workload.handle.open_channel(options, size, on_news)
         environment = self.environment(spec)
         if size is not None:
             environment.setdefault("TERM", "xterm-256color")
         command = driver_of(spec).session_command(name, argv, self._context(environment, []))
-        command = self._complete(command) if isinstance(command, Process) else command
+        added = dict(variable.partition("=")[::2] for variable in options.environment)
+        if not isinstance(command, Process):
+            command = replace(command, environment=command.environment | added, options=options)
+        elif options == Execute(options.environment):
+            command = self._complete(replace(command, environment=command.environment | added))
+        else:
+            raise ValueError(f"--user, --workdir, --privileged and --detach are for containers; {self._unit} is none")
         return self._workload.handle.enter(name, command, size, on_news)
 
     def _complete(self, process: Process) -> Process:

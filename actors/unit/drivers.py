@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from fleet.container import arguments, assembly, variables
 from fleet.container.arguments import ContainerRun
-from fleet.container.section import IMAGES_OWN, ContainerSpec
+from fleet.container.section import ContainerSpec
 from fleet.recovery import Notes
 from fleet.scheduling.host_ports import tcp_targets
 from fleet.service import Service
@@ -159,7 +159,7 @@ class ContainerDriver(Driver):
         run = arguments.run_arguments(
             container, context.unit, environment, labels, ports, context.container_secrets, of_service
         )
-        return dataclasses.replace(run, movable_volumes=tuple(self.spec.movable_volumes))
+        return dataclasses.replace(run, movable_volumes=tuple(self.spec.movable_volumes), one_off=self.spec.one_off)
 
     def _on_machine(self, service: Service, action: Run, context: CommandContext) -> Process:
         """A command of [Service]; the control group's limits are the container's."""
@@ -168,10 +168,9 @@ class ContainerDriver(Driver):
         return Process(action.command.expand(environment), environment, False, setup)
 
     def session_command(self, name: str, argv: tuple[str, ...], context: CommandContext) -> Inside:
-        if not self._container.has_own_environment:
-            return Inside(argv, {name: value for name, value in context.environment.items() if name not in IMAGES_OWN})
-        terminal = {name: value for name, value in context.environment.items() if name == "TERM"}
-        return Inside(argv, variables.of_argosy(context.environment, context.notes.ports) | terminal)
+        """The engine gives it the container's environment, which nothing must override."""
+        added = {"TERM"}.intersection(context.environment).difference(self._container.environment)
+        return Inside(argv, {name: context.environment[name] for name in added})
 
     def instance(self, unit: str, workload: Workload) -> Instance:
         targets = tcp_targets(self._container, workload.notes.ports)

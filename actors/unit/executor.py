@@ -270,6 +270,8 @@ class Executor:
             self.report()
 
     def _on_refused(self, action: Run) -> None:
+        if self.service is not None and self.service.spec.one_off:
+            self.sessions.fail(workloads.NOT_CREATED, self.status.problem)
         self._on_exit(action.main, lambda service: driver_of(service.spec).refuse(service, action))
 
     def _on_already_empty(self) -> None:

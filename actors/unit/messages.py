@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from fleet.records import EndpointRecord, StateRecord
+from fleet.sessions import Channel, Execute
 from fleet.unitfile.draft import MachineSpecifiers
 
 
@@ -147,6 +148,7 @@ class Enter:
 
     argv: tuple[str, ...]
     size: tuple[int, int] | None  # rows and columns of a terminal; None: pipes
+    request: Execute | Channel | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +164,7 @@ class Exchange:
     is_over: bool  # no more input comes
     size: tuple[int, int] | None  # of the terminal, if it changed
     wait: float | None
+    closes: bool = False  # the client leaves
 
 
 @dataclass(frozen=True, slots=True)

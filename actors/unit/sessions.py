@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+from fleet.sessions import Connect
 from fleet.unitfile.spec import UnitSpec
 from fleet.workloads import Ended, Event, Failed, Hello, Session, Started
 from kernel._aliases import keep_old_names
@@ -20,6 +21,8 @@ from .messages import Enter, Exchange
 
 #: Sessions of one unit at a time.
 SESSIONS_MAX = 16
+#: Forwarded connections to one unit at a time.
+CONNECTIONS_MAX = 100
 #: Seconds without a request after which a session is ended.
 ABANDONED_S = 30.0
 #: Longest wait of one exchange, in seconds.
@@ -44,6 +47,7 @@ class _Open:
     used: float
     request: Promise | None = None
     timeout: Timer | None = None
+    is_connection: bool = False
 
 
 class Sessions:
@@ -59,7 +63,11 @@ class Sessions:
 
     def enter(self, message: Enter, commands: Commands, spec: UnitSpec) -> str:
         """Open a session, and return its name."""
-        if len(self._open) >= SESSIONS_MAX:
+        is_connection = isinstance(message.request, Connect)
+        alike = sum(opened.is_connection == is_connection for opened in self._open.values())
+        if is_connection and alike >= CONNECTIONS_MAX:
+            raise SessionError(f"connections_max: {CONNECTIONS_MAX} forwarded connections to one unit")
+        if not is_connection and alike >= SESSIONS_MAX:
             raise SessionError(f"sessions_max: {SESSIONS_MAX} sessions in one unit")
         if not self._number:
             self._turns.every(ABANDONED_S / 4, self._end_abandoned)
@@ -67,10 +75,10 @@ class Sessions:
         name = f"{PREFIX}{self._rng.token()[:8]}{self._number}"
         try:
             on_news = self._turns.in_turn(lambda: self._on_output(name))
-            session = commands.enter(spec, name, message.argv, message.size, on_news)
+            session = commands.enter(spec, name, message.argv, message.size, on_news, message.request)
         except (OSError, ValueError) as error:
             raise SessionError(str(error)) from None
-        self._open[name] = _Open(session, self._turns.now())
+        self._open[name] = _Open(session, self._turns.now(), is_connection=is_connection)
         return name
 
     def on_event(self, event: Event) -> bool:
@@ -106,12 +114,22 @@ class Sessions:
             if opened.session.needs_shim:
                 opened.session.ended(LOST, "its shim ended")
 
+    def fail(self, code: int, error: str) -> None:
+        """End the sessions that wait for a container which cannot be created."""
+        for opened in list(self._open.values()):
+            opened.session.ended(code, error)
+
     def exchange(self, message: Exchange) -> Any:
         """Send input and fetch output: at once, or as soon as there is some."""
         opened = self._open.get(message.session)
         if opened is None:
             raise SessionError("this session has ended")
         opened.used = self._turns.now()
+        if message.closes:
+            opened.session.close()
+            self._answer(opened)
+            del self._open[message.session]
+            return True
         if message.size is not None:
             opened.session.resize(*message.size)
         if message.data:

@@ -26,7 +26,7 @@ SIZE_MIB, FEW, MANY = 2048, 16, 200_000
 QUICK_DIVISOR = 8
 GOAL_RATIO, GOAL_MB = 2.0, 200
 #: The machine that the project names.  It is a voter, so the client reaches it directly, as ssh does.
-_TARGET = 2
+TARGET = 2
 
 
 def large_files(lab: Lab) -> list[Row]:
@@ -40,7 +40,8 @@ def many_files(lab: Lab) -> list[Row]:
 
 
 @contextmanager
-def _site(lab: Lab) -> Iterator[tuple[Site, str]]:
+def site_with_ssh(lab: Lab) -> Iterator[tuple[Site, str]]:
+    """Three voters, and the command with which the client logs in to the target."""
     if problem := missing():
         raise MissingError(problem)
     (folder := lab.folder / "imports").mkdir()
@@ -49,7 +50,7 @@ def _site(lab: Lab) -> Iterator[tuple[Site, str]]:
 
 
 def _compare(lab: Lab, files: int) -> Row:
-    site, ssh = lab.shared(_site)
+    site, ssh = lab.shared(site_with_ssh)
     divisor = QUICK_DIVISOR if lab.effort.deployments == QUICK.deployments else 1
     mib, files = SIZE_MIB // divisor, files // divisor
     lab.say(f"writing {files:,} files")
@@ -66,7 +67,7 @@ def _compare(lab: Lab, files: int) -> Row:
     lab.say(f"tar through ssh took {theirs:.1f} s")
     ours, mb = _deploy(site, project)
     lab.say(f"the import took {ours:.1f} s; comparing the files")
-    volume = site[_TARGET].disk / f"docker/volumes/{project.name}.data-dir/_data"
+    volume = site[TARGET].disk / f"docker/volumes/{project.name}.data-dir/_data"
     site.client.ok("diff", "--recursive", "--brief", str(data), str(volume), seconds=900)
     for folder in (data, copy):
         shutil.rmtree(folder)
@@ -87,21 +88,22 @@ def _deploy(site: Site, project: Project) -> tuple[float, dict[str, float]]:
     hosts = {site[number].name: site.pid(number) for number in site.machines}
     for pid in hosts.values():
         Path(f"/proc/{pid}/clear_refs").write_text("5")  # resets the peak
-    before, client_mb = {name: _peak_mb(pid) for name, pid in hosts.items()}, 0.0
+    before, client_mb = {name: peak_mb(pid) for name, pid in hosts.items()}, 0.0
     begun = time.monotonic()
     process = project.start("deploy", "--no-block")
     client = child_of(process)
     while process.poll() is None:
         with suppress(OSError):
-            client_mb = max(client_mb, _peak_mb(client))
+            client_mb = max(client_mb, peak_mb(client))
         time.sleep(0.05)
     seconds, (output, _) = time.monotonic() - begun, process.communicate()
     if process.returncode:
         raise RuntimeError(output)
-    return seconds, {"client": client_mb} | {name: _peak_mb(pid) - before[name] for name, pid in hosts.items()}
+    return seconds, {"client": client_mb} | {name: peak_mb(pid) - before[name] for name, pid in hosts.items()}
 
 
-def _peak_mb(pid: int) -> float:
+def peak_mb(pid: int) -> float:
+    """The most memory that a process has had."""
     found = re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())
     return int(found[1]) * 1024 / 1e6 if found else 0.0
 
@@ -110,7 +112,7 @@ def _start_sshd(site: Site) -> str:
     """Start a server on the target; returns the client's command.  It is unpacked: an installed one would stay up."""
     root = unpacked("openssh-server", "openssh-server", "libwrap0", suite="bookworm")
     sshd = ("env", f"LD_LIBRARY_PATH={next(root.rglob('libwrap.so.0')).parent}", str(root / "usr/sbin/sshd"))
-    machine, key = site[_TARGET], site.folder / "ssh-key"
+    machine, key = site[TARGET], site.folder / "ssh-key"
     site.client.ok("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(key))
     (known := site.folder / "known-hosts").write_text(f"{machine.address} {key.with_suffix('.pub').read_text()}")
     machine.ok("sh", "-c", "id sshd || echo sshd:x:990:65534::/run:/bin/false >> /etc/passwd")  # its own /etc

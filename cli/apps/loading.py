@@ -13,6 +13,7 @@ from actors.operator.verbs import ingress as ingress_verbs
 from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs.app import DeployArguments
 from fleet.apps.project import Note, Project, ProjectError, check_name, scoped
+from fleet.unitfile.names import FILE_SUFFIXES
 from fleet.unitfile.syntax import UnitFileError
 from fleet.version import GUARDS_DATA, UNNAMED, is_older
 
@@ -71,7 +72,9 @@ def _project(
                 "deploy again after the upgrade. Those machines are not searched for existing data"
             )
             project = read(is_upgraded=False)
-        return msgspec.structs.replace(project, notes=[*project.notes, _NEW_CONTAINERS])
+        return msgspec.structs.replace(
+            project, notes=[*project.notes, *_about_unit_files(Path(project.directory)), _NEW_CONTAINERS]
+        )
     if profiles or env_files:
         raise ProjectError(
             f"{path}: {'--profile' if profiles else '--env-file'} is for Compose files, and this folder has none"
@@ -88,6 +91,15 @@ def _keep_adopted_routes(session: ClientSession, project: Project) -> None:
                 f"{project.name} has the route {row['route']}, which only Traefik's labels name: "
                 "--adopt-routes keeps it, and --no-adopt-routes removes it"
             )
+
+
+def _about_unit_files(folder: Path) -> list[Note]:
+    found = sorted(one.name for suffix in FILE_SUFFIXES for one in folder.glob(f"*{suffix}") if one.is_file())
+    text = (
+        f"unit files beside a Compose file are not deployed ({', '.join(found[:5])}); give a service a schedule in "
+        "x-argosy, or add them to the folder that 'argosy app convert' writes"
+    )
+    return [Note("", text, is_warning=True)] if found else []
 
 
 def older_machines(session: ClientSession) -> list[str]:

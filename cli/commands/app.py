@@ -32,6 +32,13 @@ _APP_COLUMNS: show.Columns = [
     ("DETAIL", "detail"),
 ]
 _PLAN_COLUMNS: show.Columns = [("UNIT", "unit"), ("CHANGE", "change"), ("MACHINE", "machine"), ("DETAIL", "reason")]
+_SCHEDULE_COLUMNS: show.Columns = [
+    ("JOB", "unit"),
+    ("SCHEDULE", "schedule"),
+    ("LAST RUN", lambda row: row["last"] and show.stamp(row["last"])),
+    ("RESULT", "result"),
+    ("NEXT RUN", lambda row: row["next"] and show.stamp(row["next"])),
+]
 _RELEASE_COLUMNS: show.Columns = [
     ("RELEASE", "release"),
     ("TIME", lambda row: show.stamp(row["began"])),
@@ -50,6 +57,9 @@ def _origin(release: dict[str, Any]) -> str:
 
 def _more() -> Iterator[click.Command]:
     """The commands whose modules take long to import."""
+    from .app_services import COMMANDS
+
+    yield from COMMANDS
     from .app_backups import app_backup, app_backups, app_restore
     from .logs import app_logs
 
@@ -270,7 +280,10 @@ def app_status(session: ClientSession, name: str) -> Answer:
     if survival := status.get("survival"):
         reasons = "; ".join(survival["reasons"]) or "spare capacity is not checked"
         verdict = ["", f"Survives the loss of any one machine: {survival['answer']} ({reasons})"]
-    return Answer(status, tables[0], "", tables[1], "", instances, *verdict)
+    schedules: list[Table | str] = (
+        [Table(status["schedules"], _SCHEDULE_COLUMNS), ""] if status.get("schedules") else []
+    )
+    return Answer(status, tables[0], "", tables[1], "", *schedules, instances, *verdict)
 
 
 @app.command("releases")

@@ -23,9 +23,11 @@ class LazyGroup(click.Group):
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """The command of a name; None if there is none."""
         if cmd_name not in self.commands:
-            self._add_the_rest()
+            self._add_the_rest(until=cmd_name)
         return super().get_command(ctx, cmd_name)
 
-    def _add_the_rest(self) -> None:
+    def _add_the_rest(self, until: str = "") -> None:
         for command in self._load():
             self.add_command(command)
+            if command.name == until:
+                return

@@ -27,6 +27,7 @@ def translate(context: Context, unit: Unit, hider: Hider, awaited: Collection[st
     _dependencies(context, unit, awaited)
     if unit.is_job:
         text.add("", "Service.Type", "oneshot")
+    if unit.is_job and not service.extension.schedule:
         text.add_switch("", "Service.RemainAfterExit", True)
         text.note("", "is a job: it runs to its end before the services that depend on it are changed")
     _health(unit, hider)
@@ -141,6 +142,9 @@ def _restart(unit: Unit) -> None:
     if restart is None:
         text.refuse(origin, f"{policy.condition!r} is not one of no, always, on-failure, unless-stopped")
     if restart in (None, "no"):
+        return
+    if unit.service.extension.schedule and restart == "always":
+        text.note(origin, "a scheduled job that fails waits for its next time; on-failure would repeat it")
         return
     if unit.is_job and restart == "always":
         restart = "on-failure"

@@ -16,6 +16,7 @@ class Extension(Struct):
     route: str | list[str] = []
     dump: str | list[str] = []
     dump_of: str = ""
+    schedule: str = ""
 
 
 class Grant(Struct):

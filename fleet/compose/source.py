@@ -136,6 +136,8 @@ def _check_types(name: str, service: dict[str, object], report: Report) -> None:
         form = "route: HOST[/PATH][,port=NUMBER][,OPTION...]"
         report.refuse(("services", name, EXTENSION), f"expected the key '{form}', with one route or a list")
     if isinstance(extension, dict):
+        if not isinstance(extension.get("schedule", ""), str):
+            report.refuse(("services", name, EXTENSION), "expected a text in quotes, like schedule: '30 3 * * *'")
         dump = extension.get("dump", [])
         if not all(
             isinstance(one, str)

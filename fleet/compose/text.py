@@ -8,7 +8,19 @@ from collections.abc import Iterable
 
 from .report import Place, Report
 
-_SECTIONS = ("Unit", "Container", "Pod", "Volume", "Network", "Image", "Build", "Service", "X-Fleet", "X-Argosy")
+_SECTIONS = (
+    "Unit",
+    "Container",
+    "Pod",
+    "Volume",
+    "Network",
+    "Image",
+    "Build",
+    "Service",
+    "Timer",
+    "X-Fleet",
+    "X-Argosy",
+)
 #: The sections in which ``${NAME}`` is replaced.
 _WITH_VARIABLES = ("Container", "Pod", "Volume", "Network", "Image")
 _PLAIN_WORD = re.compile(r"[\w@%$+=:,./{}*-]+", re.ASCII)

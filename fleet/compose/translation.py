@@ -5,7 +5,7 @@ from __future__ import annotations
 from ..apps.project import Project, check_name, name_from
 from ..container import companions
 from ..unitfile import limits, parser, secrets
-from . import confinement, contents, dumps, images, lifecycle, placement, process, source, swarm
+from . import confinement, contents, dumps, images, lifecycle, placement, process, schedules, source, swarm
 from .context import COMPLETED, HEALTHY, Context, Names, Unit, slug
 from .networking import Networks
 from .passwords import Passwords
@@ -46,6 +46,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         dumps.translate(context, unit, passwords)
         contents.translate(context, unit, granted)
         lifecycle.translate(context, unit, hider, awaited)
+        schedules.translate(context, unit)
         confinement.translate(context, unit)
     images.tag_bases(context)
     swarm.check_secrets(context)
@@ -84,7 +85,7 @@ def _add_units(context: Context) -> None:
     for name in sorted(context.model.services, key=lambda name: (slug(name) != name, name)):
         service, stem = context.model.services[name], names.of(name, name)
         deploy, text = service.deploy, UnitText("Container", ("services", name), context.report)
-        is_job = name in jobs or deploy.mode.endswith("-job")
+        is_job = name in jobs or deploy.mode.endswith("-job") or bool(service.extension.schedule)
         replicas = service.scale if deploy.replicas is None else deploy.replicas
         if deploy.mode not in _MODES:
             text.refuse("deploy.mode", f"{deploy.mode} is not one of {', '.join(_MODES[1:])}")

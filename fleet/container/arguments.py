@@ -269,6 +269,7 @@ class ContainerRun:
     preparation: Preparation = Preparation()
     networking: Networking = Networking()
     movable_volumes: tuple[str, ...] = ()
+    one_off: str = ""  # the value of OneOff=
 
 
 def run_arguments(

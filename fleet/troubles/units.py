@@ -185,6 +185,14 @@ def of_backup(copy: Copy, content: str, state: StateRecord) -> Trouble | None:
     )
 
 
+def of_repeated_job(copy: Copy, state: StateRecord) -> Trouble | None:
+    """The failure of a scheduled job lasts during its next run, or a frequent one would never be reported."""
+    if state.active != "activating" or not state.runs or (last := state.runs[-1]).result == "success" or _loops(state):
+        return None
+    reason = f"{_in_words(last.result, last.exit)}; the next run has begun"
+    return _failure(copy, Kind.UNIT_FAILED, "has failed", reason, last.result, last.ended)
+
+
 def shared(trouble: Trouble, units: Sequence[str], count: int) -> Trouble:
     """The trouble of ``count`` instances or machines; ``units``: the first of them."""
     if count == 1:

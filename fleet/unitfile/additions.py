@@ -16,6 +16,7 @@ SINCE_0_4: frozenset[str] = frozenset(
     """
     RestartWith StartAfter StartRequires
     DumpCommand DumpOf
+    OneOff
     MovableVolumes OnVolumeLoss VolumeStorage
     """.split()
 )

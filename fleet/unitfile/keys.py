@@ -511,6 +511,7 @@ KEYS: dict[str, dict[str, Handler]] = {
         "Replicas": _number("replicas", 0, 10_000),
         "MaxUnavailable": _number("max_unavailable", 1, 10_000),
         "Update": _parsed("update", rollout.policy),
+        "OneOff": _choice("one_off", ("attached", "detached")),
         "RemoveAfter": _duration("remove_after"),
         "Secret": _list("secrets", _secret),
         "SecretVersion": _version("secret_versions", files.parse_secret_version),

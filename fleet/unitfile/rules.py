@@ -174,6 +174,8 @@ def _placement_problems(spec: UnitSpec) -> Problems:
         problems.append(("Reschedule", "is not for Global units: they run on every machine that qualifies"))
     if is_single and spec.max_per_machine:
         problems.append(("MaxPerMachine", "is for templates (NAME@.service)"))
+    if spec.one_off and (spec.container is None or spec.type != "oneshot"):
+        problems.append(("OneOff", "is for the containers that 'argosy app run' makes"))
     if spec.remove_after != syntax.INFINITY and spec.type != "oneshot":
         problems.append(("RemoveAfter", "is for Type=oneshot: other services never complete"))
     return problems

@@ -267,6 +267,8 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     dump_of: str = ""
     #: how its volumes are stored if they are new
     volume_storage: list[VolumeStorage] = msgspec.field(default_factory=list)
+    #: of a container of ``app run``: ``attached`` or ``detached``
+    one_off: str = ""
 
     def renamed(self, name: names.UnitName) -> UnitSpec:
         """The spec of another unit with the same file.  Both share their lists: neither may be changed."""

@@ -17,6 +17,7 @@ from http.client import HTTPException
 from typing import Any, TypeVar
 
 from fleet.service import Exit
+from fleet.sessions import Execute
 from kernel.unix_http import UnixConnection
 
 T = TypeVar("T")
@@ -265,11 +266,18 @@ class Engine:
 
         return self.call(seconds, work)
 
-    def enter(self, container: str, argv: list[str], environment: dict[str, str], tty: bool) -> tuple[str, Any]:
-        """Run a command inside a running container; returns its id and the stream to and from it."""
+    def enter(
+        self, container: str, argv: list[str], environment: dict[str, str], tty: bool, options: Execute = Execute()
+    ) -> tuple[str, Any]:
+        """Run a command inside a running container; returns its id and its stream, unless it is detached."""
 
         def work(client: Any) -> tuple[str, Any]:
-            created = client.exec_create(container, argv, stdin=True, tty=tty, environment=environment)["Id"]
+            given = {"user": options.user, "workdir": options.workdir or None, "privileged": options.is_privileged}
+            given |= dict.fromkeys(("stdin", "stdout", "stderr"), not options.is_detached)
+            created = client.exec_create(container, argv, tty=tty, environment=environment, **given)["Id"]
+            if options.is_detached:
+                client.exec_start(created, detach=True)
+                return created, None
             return created, client.exec_start(created, tty=tty, socket=True)
 
         return self.call(QUERY_S_MAX, work)

@@ -6,7 +6,6 @@ When the engine does not answer, nothing is assumed: the state is queried again.
 from __future__ import annotations
 
 import asyncio
-import os
 import signal
 import time
 from collections.abc import Callable, Coroutine
@@ -16,6 +15,7 @@ from typing import Any, TypeVar
 
 from fleet.container.arguments import ContainerRun
 from fleet.service import Exit
+from fleet.sessions import Attach, Channel, Connect, Copy, Execute
 from fleet.workloads import (
     Empty,
     Ended,
@@ -35,15 +35,18 @@ from kernel.weak import weakly
 
 from ..container_guard import RECORD_FILE
 from ..images.pull import Cancelled
-from ..machine.processes import visible_start
+from ..machine.processes import descendants, send_signal, visible_start
 from ..units.sessions import UnitSession
+from . import channels
 from .engine import ContainerState, EngineUnavailable, Refused
 from .engine_calls import BackOff
 from .engine_log import Tail, write_note
 from .kept_volumes import KeptVolumes
 from .machine_commands import MachineCommands, Owner
+from .one_off import AttachedSession, Rendezvous
 from .record import REMOVED, UNIT, ContainerContext, ContainerRecord, RunningContainer
 from .session import ContainerSession
+from .socket_session import SocketSession
 from .start import ContainerStart, LeaseOver
 from .watch import ContainerWatch, drain
 
@@ -71,6 +74,7 @@ class ContainerHandle(Handle):
         self._current: ContainerState | None = None
         self._stale: list[str] = []  # running containers of other runs
         self._start: ContainerStart | None = None
+        self._rendezvous: Rendezvous | None = None  # of a one-off container
         self._tail: Tail | None = None
         self._watch: ContainerWatch | None = None
         self._watching: asyncio.Task[None] | None = None
@@ -99,6 +103,7 @@ class ContainerHandle(Handle):
                 self.is_fenced,
                 weakly(self._report),
                 self._volumes,
+                self._meet() if command.one_off else None,
             )
             self._spawn(self._run_container(self._start))
 
@@ -112,12 +117,33 @@ class ContainerHandle(Handle):
         def kill_command(command: str) -> None:
             pid = self._engine.entered(command)[1]
             if pid and visible_start(pid, current.id):
-                os.kill(pid, signal.SIGKILL)
+                send_signal([pid, *descendants(pid)], signal.SIGKILL)
 
         argv, environment = list(command.argv), {**command.environment, **self._context.variables}
+        options = command.options if isinstance(command, Inside) else Execute()
         return ContainerSession(
-            self._calls.loop, self._engine, current.id, argv, environment, size, on_news, kill_command
+            self._calls.loop, self._engine, current.id, argv, environment, size, on_news, kill_command, options
         )
+
+    def open_channel(self, request: Channel, size: tuple[int, int] | None, on_news: Callable[[], None]) -> UnitSession:
+        loop, engine, current = self._calls.loop, self._engine, self._current
+        if isinstance(request, Attach):
+            if current is not None:
+                raise OSError("it has started already")
+            return AttachedSession(loop, engine, self._meet(), size, on_news)
+        if isinstance(request, Copy) and request.is_one_off and current is None:
+            created = self._meet().created
+            return SocketSession(loop, lambda to: channels.copy(engine, created.result(), request, to), on_news)
+        if current is None:
+            raise OSError("its container is not running")
+        if isinstance(request, Connect):
+            return SocketSession(loop, partial(channels.connect, engine, current.id, request.port), on_news)
+        return SocketSession(loop, partial(channels.copy, engine, current.id, request), on_news)
+
+    def _meet(self) -> Rendezvous:
+        """The start and the session may come in either order."""
+        self._rendezvous = self._rendezvous or Rendezvous()
+        return self._rendezvous
 
     def end_session(self, name: str) -> None:
         """A session in a container ends itself when it is closed."""
@@ -169,6 +195,8 @@ class ContainerHandle(Handle):
             task.cancel()
         self._watching = None  # its exception will refer to this handle
         self._commands.close()
+        if self._rendezvous is not None:
+            self._rendezvous.fail("its unit was removed")
         if self._tail is not None:
             self._tail.close()
 
@@ -200,6 +228,8 @@ class ContainerHandle(Handle):
             self._lose(f"{type(error).__name__}: {error}", gone=False)
 
     def _report(self, event: Event) -> None:
+        if self._rendezvous is not None:
+            self._rendezvous.follow(event)
         if not self.is_closed:
             self._on_event(event)
 

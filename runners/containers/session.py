@@ -12,12 +12,14 @@ from functools import partial
 from itertools import chain
 from typing import Any
 
+from fleet.sessions import Execute
+
 from ..machine.processes import has_ended, visible_start
 from ..units.sessions import READ_BYTES, STDERR, STDOUT, UnitSession
 from .engine import Engine
 
 #: Seconds until input is offered again to an engine whose socket was full.
-_RETRY_S = 0.05
+_RETRY_S_MIN, _RETRY_S = 0.001, 0.05
 #: Seconds that the engine has to report the exit status of a command.
 _STATUS_S_MAX = 5.0
 #: So many seconds after a command's exit, Docker silently drops the output that is not in its buffer of so many bytes.
@@ -40,10 +42,12 @@ class ContainerSession(UnitSession):
         size: tuple[int, int] | None,
         on_news: Callable[[], None],
         kill: Callable[[str], None],
+        options: Execute = Execute(),
     ) -> None:
         """``kill(id)`` is called in a thread, and kills the command with this exec id."""
         super().__init__(on_news)
         self._kill = kill
+        self._options = options
         self._loop = loop
         self._engine = engine
         self._size = size
@@ -55,6 +59,7 @@ class ContainerSession(UnitSession):
         self._has_space.set()
         self._closed = False
         self._retry: asyncio.TimerHandle | None = None
+        self._pause = _RETRY_S_MIN
         self._is_input_closed = False
         self._container, self._argv, self._environment = container, argv, environment
         threading.Thread(target=self._run, name="exec session", daemon=True).start()
@@ -64,9 +69,10 @@ class ContainerSession(UnitSession):
     def _run(self) -> None:
         code, error = 126, ""
         try:
-            self._exec_id, self._stream = self._engine.enter(
-                self._container, self._argv, self._environment, self._size is not None
-            )
+            self._connect()
+            if self._stream is None:  # it is detached
+                code = 0
+                return
             if self._closed:  # the operator was gone before the engine had answered
                 self._kill(self._exec_id)
                 return
@@ -74,17 +80,32 @@ class ContainerSession(UnitSession):
             self._receive(self._stream._sock)
             code = self._status()
         except Exception as failure:
-            error = str(failure)
+            code, error = self._code_of(str(failure)), str(failure)
         finally:
             self._on_loop(lambda: super(ContainerSession, self).ended(code, error))
             if self._stream is not None:
                 self._stream._response.close()  # with its connection
 
+    def _connect(self) -> None:
+        self._exec_id, self._stream = self._engine.enter(
+            self._container, self._argv, self._environment, self._size is not None, self._options
+        )
+
+    def _code_of(self, error: str) -> int:
+        """The exit status that stands for an error."""
+        return 126
+
+    def _inspect(self) -> tuple[bool, int, int]:
+        return self._engine.entered(self._exec_id)
+
+    def _resize(self, rows: int, columns: int) -> None:
+        self._engine.resize(self._exec_id, rows, columns)
+
     def _status(self) -> int:
         """The stream may end a moment before the engine knows how the command did."""
         deadline = time.monotonic() + _STATUS_S_MAX
         while True:
-            runs, _, code = self._engine.entered(self._exec_id)
+            runs, _, code = self._inspect()
             if not runs or self._closed:
                 return int(code)
             if time.monotonic() > deadline:
@@ -127,7 +148,7 @@ class ContainerSession(UnitSession):
     def _has_exited(self) -> bool:
         if self._start:
             return has_ended(self._pid, self._start)
-        runs, self._pid, _ = self._engine.entered(self._exec_id)
+        runs, self._pid, _ = self._inspect()
         self._start = visible_start(self._pid, self._container)
         return not runs
 
@@ -173,6 +194,7 @@ class ContainerSession(UnitSession):
         """Send as much input as the socket accepts, and the rest a little later."""
         if self._socket is None or self._closed or self.code is not None:
             return
+        waiting = len(self._backlog)
         try:
             while self._backlog:  # the socket stays blocking, because the receiving thread waits on it
                 self._backlog = self._backlog[self._socket.send(self._backlog, socket.MSG_DONTWAIT) :]
@@ -180,7 +202,8 @@ class ContainerSession(UnitSession):
                 self._socket.shutdown(socket.SHUT_WR)
         except BlockingIOError:
             if self._retry is None:
-                self._retry = self._loop.call_later(_RETRY_S, self._retry_input)
+                self._pause = _RETRY_S_MIN if len(self._backlog) < waiting else min(2 * self._pause, _RETRY_S)
+                self._retry = self._loop.call_later(self._pause, self._retry_input)
         except OSError:
             self._backlog = b""  # the stream is closed
 
@@ -196,9 +219,8 @@ class ContainerSession(UnitSession):
             self._flush_input()
 
     def resize(self, rows: int, columns: int) -> None:
-        exec_id = self._exec_id
-        if exec_id and self._size is not None:
-            self._loop.run_in_executor(None, self._engine.resize, exec_id, rows, columns)
+        if self._exec_id and self._size is not None:
+            self._loop.run_in_executor(None, self._resize, rows, columns)
 
     def hang_up(self) -> None:
         """Do nothing: the command ends with its container."""

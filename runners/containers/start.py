@@ -18,6 +18,7 @@ from .engine_calls import BackOff
 from .engine_log import write_note
 from .kept_volumes import KeptVolumes
 from .networking import Connector
+from .one_off import Rendezvous
 from .preparation import Preparer
 from .record import FENCED, GENERATION, MACHINE, UNIT, ContainerContext, ContainerRecord
 
@@ -44,6 +45,7 @@ class ContainerStart:
         fenced: bool,
         report: Callable[[Event], None],
         volumes: KeptVolumes | None = None,
+        rendezvous: Rendezvous | None = None,
     ) -> None:
         self.step = step
         self.cancelled = 0  # by this signal
@@ -57,6 +59,7 @@ class ContainerStart:
         self._invocation = record.invocation
         self._generation = str(record.notes.get("fence", ""))
         self._fenced = fenced
+        self._rendezvous = rendezvous
         self._report = report
         self._image = ImagePull(context.calls, context.images, unit)
         self._preparer = Preparer(self._engine, wanted, self._unit_labels)
@@ -95,6 +98,9 @@ class ContainerStart:
                 sync = partial(self._preparer.sync, existing.id, log, self._raise_if_cancelled)
                 await self._context.calls.call_long(self._unit, sync)
             await self._connector.join(existing.id)
+            if self._rendezvous is not None:
+                is_detached = self._wanted.one_off == "detached"
+                await self._rendezvous.await_client(existing.id, is_detached, self._raise_if_cancelled)
             async with self._context.bridge.admitting(self._wanted.networking):
                 await self._call(self._check_fence)
                 self.sent.add(existing.id)
@@ -167,6 +173,8 @@ class ContainerStart:
     def _body(self) -> dict[str, Any]:
         """What the engine is asked to create."""
         create = self._preparer.prepare()
+        if self._wanted.one_off == "attached":  # the end of its client's input is the end of its own
+            create |= dict.fromkeys(("AttachStdin", "AttachStdout", "AttachStderr", "StdinOnce"), True)
         labels = {
             **create.get("Labels", {}),
             **self._unit_labels,

@@ -23,6 +23,7 @@ class UnitSession(workloads.Session):
     """The buffers and the exit status of a session.  Its methods run on the event loop."""
 
     needs_shim = False
+    input_bytes_max, output_bytes_max = INPUT_BYTES_MAX, OUTPUT_BYTES_MAX
 
     def __init__(self, on_news: Callable[[], None]) -> None:
         self._on_news = on_news
@@ -50,8 +51,8 @@ class UnitSession(workloads.Session):
             self._on_news()
 
     def write(self, data: bytes) -> None:
-        if len(self._backlog) + len(data) > INPUT_BYTES_MAX:
-            raise BufferError(f"input_bytes_max: {INPUT_BYTES_MAX} bytes wait for the command to read them")
+        if len(self._backlog) + len(data) > self.input_bytes_max:
+            raise BufferError(f"input_bytes_max: {self.input_bytes_max} bytes wait for the command to read them")
         self._backlog += data
         self._flush_input()
 
@@ -62,7 +63,7 @@ class UnitSession(workloads.Session):
 
     @property
     def _is_full(self) -> bool:
-        return self._output_bytes >= OUTPUT_BYTES_MAX
+        return self._output_bytes >= self.output_bytes_max
 
     @abstractmethod
     def _resume_reading(self) -> None:

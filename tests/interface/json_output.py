@@ -82,6 +82,9 @@ app list
 app status blog
 app releases blog
 app restart blog
+app stop blog
+app start blog
+app scale blog db=1
 app remove blog
 machine drain m3
 machine undrain m3

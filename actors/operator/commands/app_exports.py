@@ -37,7 +37,7 @@ from ..verbs import volume as volume_verbs
 from ..verbs.app import AppArguments
 from ..verbs.app_backup import FileArguments, LayerArguments, StoredSecretArguments
 from .app_data import SEARCH_S
-from .app_records import catch_up, contents, find_app, unit_states
+from .app_records import catch_up, contents, find_app, unit_states, with_extras
 from .app_tasks import refuse_during_restore
 from .edits import is_timer
 from .secrets import KEYS_S, keys_actor
@@ -119,7 +119,8 @@ async def specs_of(call: Call, release: Contents) -> list[UnitSpec]:
 
 def stored_units(fleet: FleetMirror, name: str) -> list[str]:
     """The units of an application as they are stored, which ``unit`` commands may have changed; no templates."""
-    seen = unit_states(fleet).seen(name, contents(fleet, name, find_app(fleet, name).current).parts)
+    parts = contents(fleet, name, find_app(fleet, name).current).parts
+    seen = unit_states(fleet).seen(name, with_extras(fleet, name, parts))
     return [unit for one in seen.values() if not one.is_foreign for unit in one.runs]
 
 

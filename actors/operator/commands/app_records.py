@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
+from msgspec.structs import replace
+
+from fleet.apps import one_off, replicas
 from fleet.apps.project import ProjectError, check_name
-from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, release_key
+from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, Part, owner_of, release_key
 from kernel.errors import BadRequest, Missing
 
 from ...leader.app_units import UnitStates
@@ -42,3 +46,20 @@ def contents(fleet: FleetMirror, name: str, number: int) -> Contents:
 def unit_states(fleet: FleetMirror) -> UnitStates:
     """The units as this host's mirrors have them; use the result at once."""
     return UnitStates(fleet.stored_units(), fleet.items, fleet.states_of, fleet.placements_of)
+
+
+def with_extras(fleet: FleetMirror, name: str, parts: Mapping[str, Part]) -> dict[str, Part]:
+    """The parts of a release, and the extra templates of ``app scale`` as if they were parts."""
+    found = dict(parts)
+    for template in replicas.extra_templates(parts):
+        if template not in parts and (record := fleet.unit(template)) is not None and owner_of(record) == name:
+            units, first = tuple(fleet.instances(template)), parts[template.replace("@", "")]
+            found[template] = replace(first, content=record.content, hash=record.hash, units=units)
+    return found
+
+
+def one_offs(fleet: FleetMirror, name: str, parts: Iterable[str]) -> list[str]:
+    """The one-off containers of some parts."""
+    stored = {unit: fleet.unit(unit) for part in parts for unit in one_off.unit_names(part)}
+    own = {unit: record for unit, record in stored.items() if record is not None and owner_of(record) == name}
+    return [unit for unit, record in own.items() if one_off.spec_of(unit, record.content)]

@@ -51,7 +51,7 @@ from ..fleet_mirror import FleetMirror
 from ..verbs.app import DeployArguments, RollbackArguments
 from . import handovers
 from .app_data import homes_transaction, plan_data
-from .app_records import catch_up, contents, find_app, unit_states
+from .app_records import catch_up, contents, find_app, unit_states, with_extras
 from .app_tasks import refuse_during_restore
 from .edits import (
     EDIT_TRIES,
@@ -313,7 +313,7 @@ async def _draft(
     record, known = fleet.find(AppRecord, APPS, name), fleet.stored_units()
     old = contents(fleet, name, record.current if record is not None else 0)
     left = record.releases[-1].changes if record is not None and record.releases[-1].failure else {}
-    seen = unit_states(fleet).seen(name, {*new.parts, *old.parts, *left})
+    seen = unit_states(fleet).seen(name, {*new.parts, *with_extras(fleet, name, old.parts), *left})
     revision = fleet.items(APPS)[key_of(APPS, name)].mod if record is not None else 0
     changes = parts.changes(new, old, seen)
     _refuse_during_deployment(fleet, name, record, new)

@@ -29,7 +29,8 @@ from ..verbs.app import AppArguments, RemoveArguments, StatusArguments, WaitArgu
 from ..verbs.secret import SecretArguments
 from ..verbs.unit import ChangeArguments, LogsArguments
 from . import secrets, volume_storage, volumes
-from .app_records import catch_up, contents, find_app, unit_states
+from .app_records import catch_up, contents, find_app, one_offs, unit_states, with_extras
+from .app_schedules import ScheduleRow, schedules
 from .app_tasks import refuse_during_restore
 from .edits import EDIT_TRIES, change_units, is_timer, want
 from .listings import UnitRow, rows, rows_in_turns
@@ -88,6 +89,7 @@ class AppStatus(AppRow):
     cpu: float | None = None  # the sums of the instances that were seen
     memory_bytes: int | None = None
     survival: Survival = Survival()  # of the loss of any one machine
+    schedules: list[ScheduleRow] = []
 
 
 # -- showing -----------------------------------------------------------------------------------------
@@ -122,11 +124,13 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     states = unit_states(fleet)
     own = [row for row in services if row.unit not in stored or states.owner(row.unit) == name]
     units = [unit for row in own for unit in stored.all_instances(row.unit) or [row.unit] if unit in stored]
-    instances = await rows_in_turns(call, (unit for unit in units if not names.parse(unit).is_template))
+    runs = [] if args.since else one_offs(fleet, name, (row.unit for row in own))
+    instances = await rows_in_turns(call, (unit for unit in units + runs if not names.parse(unit).is_template))
     row, history = _summary(fleet, name, record, services), _releases(record)
     status = AppStatus(
         name, row.release, row.state, row.units, row.healthy, row.detail, services, instances, history, token
     )
+    status.schedules = schedules(fleet, filter(is_timer, units))
     if cpus := [one.cpu for one in instances if one.cpu is not None]:
         status.cpu = round(sum(cpus), 4)
     if sizes := [one.memory_bytes for one in instances if one.memory_bytes is not None]:
@@ -179,6 +183,7 @@ def _services(fleet: FleetMirror, name: str, record: AppRecord) -> list[ServiceR
     live = contents(fleet, name, record.current)
     coming = contents(fleet, name, newest.number) if deployment is not None else Contents()
     parts = coming.parts | live.parts if newest.failure else coming.parts or live.parts
+    parts = with_extras(fleet, name, parts)
     seen, found = unit_states(fleet).seen(name, parts), []
     for unit, part in sorted(parts.items()):
         one = seen[unit] if not seen[unit].is_foreign else Seen()
@@ -278,13 +283,13 @@ async def restart(call: Call, args: WaitArguments) -> list[UnitRow]:
     record = find_app(fleet, name)
     if record.deployment is not None:
         raise Failed(f"{name} is being changed; 'argosy app status {name}' shows how far it is")
-    parts, stored = contents(fleet, name, record.current).parts, fleet.stored_units()
+    parts, stored = with_extras(fleet, name, contents(fleet, name, record.current).parts), fleet.stored_units()
     seen = unit_states(fleet).seen(
         name, (unit for unit, part in parts.items() if not part.is_job and not is_timer(unit))
     )
     units = stored.launched([unit for one in seen.values() if not one.is_foreign for unit in one.runs])
     if not units:
-        raise Failed(f"no service of {name} is started; 'argosy app deploy' starts them")
+        raise Failed(f"no service of {name} is started; 'argosy app start {name}' starts them")
     everywhere = [unit for unit in units if (spec := stored.spec(unit)) is not None and spec.is_global]
     if everywhere:
         revision = await change_units(

@@ -90,7 +90,7 @@ class Examiner:
     def _of_copy(self, machine: str, unit: str, now: float) -> Verdict:
         fleet = self._fleet
         record, place = fleet.unit(unit), fleet.items(PLACES).get(key_of(PLACES, machine, unit))
-        if record is None or place is None or record.desired is not Desired.LAUNCHED:
+        if record is None or place is None or record.desired is not Desired.LAUNCHED or self._is_attended(unit):
             return _FINE
         record, item = record.on(machine), fleet.items(STATES).get(key_of(STATES, machine, unit))
         state = StateRecord.load(item.value) if item is not None else None
@@ -104,6 +104,8 @@ class Examiner:
         elif tasks.is_task(record.content):
             found = app_backups.of_task(copy, record.content, state, now)
             found = found or unsafe_backups.trouble(copy, record.content, state)
+        elif unit in self._timed and (repeated := units.of_repeated_job(copy, state)) is not None:
+            found = repeated
         elif state.run_id != record.run_id:
             found = None
         elif state.is_over and state.active != "failed":
@@ -118,7 +120,7 @@ class Examiner:
             self._note_routes(unit, [])
             return _FINE
         self._note_routes(unit, [claim.route for claim in claims_of(unit, record.content)])
-        if fleet.has_state(unit) or self._completion.is_completed(unit, record, None):
+        if fleet.has_state(unit) or self._is_attended(unit) or self._completion.is_completed(unit, record, None):
             return _FINE
         placed_on = fleet.machines_of(unit)
         for machine in placed_on:
@@ -127,6 +129,10 @@ class Examiner:
             return _FINE
         volume = _first_volume(unit, record) if placed_on else ""
         return Verdict([units.unplaced(self.copy(unit, placed_on[0] if placed_on else ""), volume)])
+
+    def _is_attended(self, unit: str) -> bool:
+        """Whether it is a one-off container whose client sees what becomes of it."""
+        return bool(self._fleet.items(UNITS)[key_of(UNITS, unit)].lease)
 
     def _note_routes(self, unit: str, routes: list[str]) -> None:
         for route in self._routes.pop(unit, ()):

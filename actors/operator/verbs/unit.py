@@ -116,6 +116,7 @@ class ExchangeArguments(UnitArguments, frozen=True):
     size: tuple[int, int] | None = None
     wait: float | None = None
     machine: str = ""
+    closes: bool = False
 
 
 SUBMIT = Verb("unit.submit", SubmitArguments)

@@ -1,0 +1,122 @@
+"""Verbs about the services of an application, by their own names, and about sessions in their containers."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from fleet.sessions import Channel, CopyAction, Execute, Port, RunOptions, Text, Texts
+
+from ..arguments import UnitArguments
+from ..verb import Verb
+from .app import AppArguments, WaitArguments
+
+
+class ServiceArguments(AppArguments, frozen=True):
+    """A command about one service."""
+
+    service: str
+
+
+class ServicesArguments(WaitArguments, frozen=True):
+    """A command about some services; about all if it names none."""
+
+    services: Texts = ()
+
+
+class ScaleArguments(WaitArguments, frozen=True):
+    """The number of replicas, by service."""
+
+    replicas: dict[str, int] = {}
+
+
+class Replica(Struct, frozen=True):
+    """A running instance of a service, and the id of its machine."""
+
+    index: int
+    unit: str
+    machine: str
+
+
+class RunArguments(ServiceArguments, frozen=True):
+    """``within``: seconds to wait for the services that it depends on."""
+
+    options: RunOptions = RunOptions()
+    no_deps: bool = False
+    within: float = 60.0
+
+
+class OneOff(Struct, frozen=True):
+    """A one-off container; ``revision`` tells it from a later one of the same name."""
+
+    unit: str
+    revision: int
+    notes: list[str]
+
+
+class OneOffArguments(AppArguments, frozen=True):
+    """As in :class:`OneOff`."""
+
+    unit: str
+    revision: int
+
+
+class Whereabouts(Struct, frozen=True):
+    """The id of the machine that is starting a one-off container, or why none is."""
+
+    machine: str
+    reason: str = ""
+
+
+class SessionArguments(UnitArguments, frozen=True):
+    """Opens a session on the machine with this id; the answer is its name for ``unit.exchange``."""
+
+    on: str
+
+
+class AttachArguments(SessionArguments, frozen=True):
+    """``size``: rows and columns of a terminal, None for pipes."""
+
+    size: tuple[int, int] | None = None
+
+
+class ExecArguments(AttachArguments, frozen=True):
+    """A command and its options."""
+
+    argv: Texts = ()
+    options: Execute = Execute()
+
+
+class CopyArguments(SessionArguments, frozen=True):
+    """See :class:`~fleet.sessions.Copy`."""
+
+    action: CopyAction
+    path: Text
+    follows_link: bool = False
+
+
+class ForwardArguments(SessionArguments, frozen=True):
+    """One connection."""
+
+    port: Port
+
+
+class OpenArguments(UnitArguments, frozen=True):
+    """A session of any kind on the host that gets the command."""
+
+    request: Execute | Channel
+    argv: Texts = ()
+    size: tuple[int, int] | None = None
+
+
+REPLICAS = Verb("app.replicas", ServiceArguments)
+STOP = Verb("app.stop", ServicesArguments)
+START = Verb("app.start", ServicesArguments)
+SCALE = Verb("app.scale", ScaleArguments)
+RUN = Verb("app.run", RunArguments)
+AWAIT_RUN = Verb("app.await-run", OneOffArguments)
+END_RUN = Verb("app.end-run", OneOffArguments)
+ATTACH = Verb("app.attach", AttachArguments)
+EXEC = Verb("app.exec", ExecArguments)
+COPY = Verb("app.cp", CopyArguments)
+FORWARD = Verb("app.forward", ForwardArguments)
+OPEN_HERE = Verb("host.open", OpenArguments)

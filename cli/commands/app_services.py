@@ -1,0 +1,275 @@
+"""The everyday commands about the services of an application, with the options of Docker Compose."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import socket
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+import click
+
+from actors.operator.verbs import app_service as verbs
+from fleet.sessions import Execute, RunOptions
+
+from ..apps.containers import exchange_with, first_running, one_off, running
+from ..output import show
+from ..output.show import Answer, Table
+from ..session import FAILED, USAGE, ClientSession, die, warn
+from ..units.exec import attend, ending_cleanly, terminal_size
+from . import complete
+from .options import answers, no_block_option, pass_session
+
+_application = click.argument("name", metavar="APP", shell_complete=complete.applications)
+_service = click.argument("service", shell_complete=complete.services)
+_services = click.argument("services", metavar="[SERVICE]...", nargs=-1, shell_complete=complete.services)
+_index = click.option("--index", default=0, type=click.IntRange(0), help="The number of a replica.")
+
+
+class _WithCommand(click.Command):
+    """Takes options until the first word after APP and SERVICE: from there on they are the command's."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        options = (one for one in self.params if isinstance(one, click.Option) and not one.is_flag)
+        with_value = {name for option in options for name in option.opts}
+        at = names = 0
+        while at < len(args) and (word := args[at]) != "--":
+            if word.startswith("--"):
+                at += word in with_value
+            elif word.startswith("-"):
+                first = next((n for n, letter in enumerate(word) if f"-{letter}" in with_value), 0)
+                at += 0 < first == len(word) - 1
+            elif (names := names + 1) > 2:
+                return super().parse_args(ctx, [*args[:at], "--", *args[at:]])
+            at += 1
+        return super().parse_args(ctx, args)
+
+
+def _variables(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> tuple[str, ...]:
+    """A name alone stands for this process's variable, if that is set."""
+    return tuple(one if "=" in one else f"{one}={os.environ[one]}" for one in given if "=" in one or one in os.environ)
+
+
+def _words(_: click.Context, __: click.Parameter, given: str | None) -> tuple[str, ...] | None:
+    try:
+        return None if given is None else tuple(shlex.split(given))
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
+def _process_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    for decorate in (
+        click.argument("command", nargs=-1),
+        _service,
+        _application,
+        click.option("--privileged", "is_privileged", is_flag=True, help="With all capabilities; for administrators."),
+        click.option("--workdir", "-w", default="", metavar="PATH", help="The working directory."),
+        click.option("--user", "-u", default="", metavar="USER[:GROUP]", help="Run as this user."),
+        click.option(
+            "--env",
+            "-e",
+            "environment",
+            multiple=True,
+            callback=_variables,
+            metavar="NAME[=VALUE]",
+            help="Set a variable.",
+        ),
+        click.option("--detach", "-d", "is_detached", is_flag=True, help="Leave it running in the background."),
+        click.option("--interactive/--no-interactive", "-i", default=True, help="Pass on standard input (default)."),
+        click.option("--tty/--no-tty", "-t/-T", default=None, help="With a terminal; default: as here."),
+    ):
+        command = decorate(command)
+    return command
+
+
+def _size(tty: bool | None, is_detached: bool) -> tuple[int, int] | None:
+    is_wanted = os.isatty(0) and os.isatty(1) if tty is None else tty
+    return terminal_size() if is_wanted and not is_detached else None
+
+
+@click.command("exec", cls=_WithCommand)
+@_process_options
+@_index
+@pass_session
+def app_exec(
+    session: ClientSession, /, name: str, service: str, command: tuple[str, ...], index: int, **given: Any
+) -> None:
+    """Run a command in a service's running container, or a shell.
+
+    Exits with the status of the command.
+    """
+    size, has_input = _size(given.pop("tty"), given["is_detached"]), given.pop("interactive")
+    options, replica = Execute(**given), first_running(session, name, service, index)
+    with ending_cleanly():
+        opened = session.call(verbs.EXEC(replica.unit, replica.machine, size, command or ("/bin/sh",), options))
+        about = exchange_with(replica, opened)
+        raise SystemExit(attend(session, about, size is not None, has_input and not options.is_detached))
+
+
+@click.command("run", cls=_WithCommand)
+@_process_options
+@click.option("--entrypoint", callback=_words, help="Replace the image's entrypoint.")
+@click.option(
+    "--volume",
+    "-v",
+    "volumes",
+    multiple=True,
+    metavar="SOURCE:PATH[:ro]",
+    help="Mount a volume of the application, or a path of the machine.",
+)
+@click.option("--publish", "-p", "ports", multiple=True, metavar="PORT:PORT", help="Publish a port on its machine.")
+@click.option("--service-ports", "-P", "has_service_ports", is_flag=True, help="Publish the service's ports.")
+@click.option("--label", "-l", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label.")
+@click.option("--cap-add", multiple=True, help="Add a capability; for administrators.")
+@click.option("--cap-drop", multiple=True, help="Drop a capability.")
+@click.option("--name", "container", default="", help="The container's name, after 'APP.'.")
+@click.option("--no-deps", is_flag=True, help="Do not start the services that it depends on.")
+@click.option("--rm", is_flag=True, expose_value=False, help="Has no effect: the container is always removed.")
+@pass_session
+def app_run(
+    session: ClientSession, /, name: str, service: str, command: tuple[str, ...], no_deps: bool, **given: Any
+) -> None:
+    """Run a command in a new container of a service.
+
+    The container has the live release's image, variables, secrets, networks and volumes, and gets none of the service's
+    traffic.  Exits with the status of the command.
+    """
+    size, has_input = _size(given.pop("tty"), given["is_detached"]), given.pop("interactive")
+    given["name"] = given.pop("container")
+    options = RunOptions(command, has_terminal=size is not None, **given)
+    arguments = verbs.RunArguments(name, service, options, no_deps, session.timeout)
+    with ending_cleanly(), one_off(session, arguments) as replica:
+        about = exchange_with(replica, session.call(verbs.ATTACH(replica.unit, replica.machine, size)))
+        if code := attend(session, about, size is not None, has_input and not options.is_detached):
+            raise SystemExit(code)
+    if options.is_detached:
+        click.echo(replica.unit)
+
+
+@click.command("stop")
+@_application
+@_services
+@no_block_option
+@answers
+@pass_session
+def app_stop(session: ClientSession, name: str, services: tuple[str, ...], no_block: bool) -> Answer:
+    """Stop services and schedules, or all of them.
+
+    They stay stopped until `start` or the next deployment.
+    """
+    rows = session.call(verbs.STOP(name, session.timeout, no_block, services), session.timeout + 5)
+    return Answer(rows, Table(rows, show.UNIT_COLUMNS))
+
+
+@click.command("start")
+@_application
+@_services
+@no_block_option
+@answers
+@pass_session
+def app_start(session: ClientSession, name: str, services: tuple[str, ...], no_block: bool) -> Answer:
+    """Start stopped services, and those that they depend on.
+
+    Completed jobs are not run again.
+    """
+    rows = session.call(verbs.START(name, session.timeout, no_block, services), session.timeout + 5)
+    return Answer(rows, Table(rows, show.UNIT_COLUMNS))
+
+
+@click.command("scale")
+@_application
+@click.argument("counts", metavar="SERVICE=N...", nargs=-1, required=True, shell_complete=complete.services)
+@no_block_option
+@answers
+@pass_session
+def app_scale(session: ClientSession, name: str, counts: tuple[str, ...], no_block: bool) -> Answer:
+    """Set the number of replicas, until the next deployment."""
+    replicas = {}
+    for count in counts:
+        if not (found := re.fullmatch(r"([^=]+)=([0-9]{1,9})", count)):
+            die(f"{count}: expected SERVICE=N, like web=3", USAGE)
+        replicas[found[1]] = int(found[2])
+    answer = session.call(verbs.SCALE(name, session.timeout, no_block, replicas), session.timeout + 5)
+    for warning in answer["warnings"]:
+        warn(warning)
+    return Answer(answer, Table(answer["instances"], show.UNIT_COLUMNS))
+
+
+@click.command("cp")
+@_application
+@click.argument("source", metavar="SRC", type=click.Path(readable=False))
+@click.argument("destination", metavar="DEST", type=click.Path(readable=False))
+@_index
+@click.option("--archive", "-a", is_flag=True, help="Keep the ids of owners and groups.")
+@click.option("--follow-link", "-L", is_flag=True, help="If SRC is a link, copy its target.")
+@pass_session
+def app_cp(
+    session: ClientSession, name: str, source: str, destination: str, index: int, archive: bool, follow_link: bool
+) -> None:
+    """Copy files to or from a service.
+
+    One of SRC and DEST is SERVICE:PATH; the other is a local path, or - for a tar archive.  Files go to all replicas,
+    and come from the first.  The volumes of a stopped service can be reached too.
+    """
+    from ..apps.copying import Copier
+
+    origin, target = (re.fullmatch(r"(\w[\w.-]*):(.+)", path, re.DOTALL) for path in (source, destination))
+    if (remote := origin or target) is None or (origin and target):
+        die("exactly one of SRC and DEST must be SERVICE:PATH; write a local name with a colon as ./NAME", USAGE)
+    if target and source != "-" and not os.path.lexists(source):
+        die(f"{source}: no such file or folder", USAGE)
+    service, path = remote.groups()
+    replicas = running(session, name, service, index)[: 1 if origin else None]
+    if source == "-" and len(replicas) > 1:
+        die(f"standard input can be read only once; choose a replica of {service} with --index", USAGE)
+
+    def copy(replica: verbs.Replica) -> None:
+        copier = Copier(session, replica, follow_link, archive, is_stand_in=not replicas)
+        copier.download(path, destination) if origin else copier.upload(source, path)
+
+    with ending_cleanly():
+        for replica in replicas:
+            copy(replica)
+        if not replicas:
+            never_started = verbs.RunArguments(name, service, RunOptions(("true",)), no_deps=True)
+            with one_off(session, never_started) as replica:
+                copy(replica)
+
+
+@click.command("forward")
+@_application
+@_service
+@click.argument("ports", metavar="[LOCAL:]PORT")
+@_index
+@pass_session
+def app_forward(session: ClientSession, name: str, service: str, ports: str, index: int) -> None:
+    """Forward a port of 127.0.0.1 to a service, until Ctrl-C.
+
+    The service need not publish PORT.  LOCAL is the same by default; 0 chooses a free one.
+    """
+    from actors.operator.verbs import access as access_verbs
+
+    from ..apps import forwarding
+
+    found = re.fullmatch(r"(?:([0-9]{1,5}):)?([0-9]{1,5})", ports)
+    local, port = (int(found[1] or found[2]), int(found[2])) if found else (0, 0)
+    if not port or max(local, port) > 65_535:
+        die(f"{ports}: expected PORT or LOCAL:PORT, like 15432:5432, with ports up to 65535", USAGE)
+    locate = partial(first_running, name=name, service=service, index=index)
+    replica = locate(session)
+    wish = verbs.FORWARD(replica.unit, replica.machine, port)
+    if refusal := session.call(access_verbs.CHECK([access_verbs.Intent(wish.verb, wish.args)]))[0]:
+        die(refusal, FAILED)
+    try:
+        listener = socket.create_server(("127.0.0.1", local))
+    except OSError as error:
+        die(f"cannot listen on port {local} ({os.strerror(error.errno or 0)}); 0:{port} chooses a free one", FAILED)
+    with ending_cleanly(), listener:
+        click.echo(f"forwarding 127.0.0.1:{listener.getsockname()[1]} to port {port} of {service}")
+        forwarding.serve(session, listener, locate, port)
+
+
+COMMANDS = (app_exec, app_run, app_stop, app_start, app_scale, app_cp, app_forward)

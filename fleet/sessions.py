@@ -1,0 +1,80 @@
+"""What an operator may ask of a unit in a session: a stream of bytes in each direction, and an exit status."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+from msgspec import Meta, Struct
+
+#: The most bytes of input in one exchange.
+PIECE_BYTES = 1024 * 1024
+
+Text = Annotated[str, Meta(max_length=131_072, pattern=r"^[^\x00]*$")]
+Texts = Annotated[tuple[Text, ...], Meta(max_length=1000)]
+Port = Annotated[int, Meta(ge=1, le=65_535)]
+CopyAction = Literal["stat", "read", "write"]
+
+
+class Execute(Struct, frozen=True, tag=True, omit_defaults=True):
+    """How a command differs from the unit's main process."""
+
+    environment: Texts = ()  # NAME=VALUE
+    user: Text = ""
+    workdir: Text = ""
+    is_privileged: bool = False
+    is_detached: bool = False
+
+
+class Attach(Struct, frozen=True, tag=True):
+    """Start a one-off container, with the session as its standard streams; a detached one only reports its start."""
+
+
+class Copy(Struct, frozen=True, tag=True):
+    """``read`` prints a tar archive of a path, ``write`` unpacks one into a folder, ``stat`` prints a ``PathKind``."""
+
+    action: CopyAction
+    path: Text
+    follows_link: bool = False
+    is_one_off: bool = False  # its container need not run, and may not be created yet
+
+
+class PathKind(Struct, frozen=True):
+    """What is at a path of a container; ``path`` is the target if that is a link."""
+
+    kind: Literal["folder", "file", "missing"]
+    path: str
+    is_mounted: bool  # in a volume, or in a path of the machine
+
+
+class Connect(Struct, frozen=True, tag=True):
+    """A TCP connection to a port of the container."""
+
+    port: Port
+
+
+#: The sessions that only containers have.
+Channel = Attach | Copy | Connect
+
+
+class RunOptions(Struct, frozen=True, omit_defaults=True):
+    """How a one-off container differs from its service."""
+
+    argv: Texts = ()
+    environment: Texts = ()
+    has_terminal: bool = False
+    is_detached: bool = False
+    has_service_ports: bool = False
+    entrypoint: Texts | None = None
+    user: Text = ""
+    workdir: Text = ""
+    name: Text = ""
+    labels: Texts = ()
+    volumes: Texts = ()
+    ports: Texts = ()
+    cap_add: Texts = ()
+    cap_drop: Texts = ()
+    is_privileged: bool = False
+
+    def basic(self) -> RunOptions:
+        """Only those that give the container no more rights than its service has."""
+        return RunOptions(self.argv, self.environment, self.has_terminal, self.is_detached, self.has_service_ports)

@@ -1,0 +1,38 @@
+"""``schedule`` in ``x-argosy``."""
+
+from __future__ import annotations
+
+import pytest
+
+from .projects import lines, project, refusal, spec
+
+
+@pytest.mark.parametrize(
+    ("schedule", "events"),
+    [
+        ("*/15 * * * *", ["*-*-* *:00/15 UTC"]),
+        ("30 3 * * fri-sun Europe/Berlin", ["Sun,Fri,Sat *-*-* 03:30 Europe/Berlin"]),
+        ("0 9-13/2 1,15 JAN 7", ["*-01-01,15 09,11,13:00 UTC", "Sun *-01-* 09,11,13:00 UTC"]),
+        ("0 0 */2 * 1", ["Mon *-*-01/2 00:00 UTC"]),
+        ("@weekly", ["Sun *-*-* 00:00 UTC"]),
+        ("daily", ["daily UTC"]),
+        ("Mon *-*-* 03:30 Asia/Tokyo", ["Mon *-*-* 03:30 Asia/Tokyo"]),
+    ],
+)
+def test_a_schedule_becomes_a_timer(schedule: str, events: list[str]) -> None:
+    found = project({"web": {"restart": "always", "x-argosy": {"schedule": schedule}}})
+    assert lines(found, "web.timer") == {"[Timer]", "Persistent=yes", *(f"OnCalendar={event}" for event in events)}
+    assert spec(found).is_job and spec(found).restart == "no"
+
+
+@pytest.mark.parametrize(
+    "schedule", ["60 * * * *", "*/0 * * * *", "0 0 0 * * *", "0 0 30 2 *", "@reboot", "* * * *", "@daily Mars", 5, " "]
+)
+def test_an_invalid_schedule_is_refused_with_an_example(schedule: object) -> None:
+    assert "'30 3 * * " in refusal({"web": {"x-argosy": {"schedule": schedule}}})
+
+
+def test_a_scheduled_job_has_neither_replicas_nor_dependents() -> None:
+    job = {"x-argosy": {"schedule": "daily"}}
+    assert "once in the cluster" in refusal({"job": job | {"scale": 2}})
+    assert "only on its schedule" in refusal({"job": job, "web": {"depends_on": {"job": {}}}})

@@ -1,0 +1,142 @@
+"""Stopping, starting, scaling, one-off containers and schedules, and what operators may do with them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from fleet.unitfile import parser
+from fleet.unitfile.spec import UnitSpec
+from kernel.errors import ArgosyError
+
+from ..files.site import until
+from ..images.yard import Yard
+from ..notify.test_notifier import scene
+from . import shop as shops
+from .test_rights import CONTAINER, deploy, yard
+
+__all__ = ["yard"]
+
+WEB = CONTAINER.format("x:1")
+FILES = {
+    "db.container": CONTAINER.format("postgres:17") + "Volume=%p:/var/lib/postgresql/data\n",
+    "web.container": WEB + "[X-Argosy]\nStartRequires=db.service\n",
+}
+
+
+def running(yard: Yard) -> set[str]:
+    return {unit[5:-8] for unit, machines in yard.fleet.books.running.items() if machines}
+
+
+def app(yard: Yard, verb: str, *words: str, status: int = 0) -> str:
+    done = yard.run("app", verb, "shop", *words)
+    assert done.exit_code == status, done.output
+    return done.output
+
+
+def run(yard: Yard, service: str, **options: Any) -> UnitSpec:
+    unit = yard.relay("app.run", {"name": "shop", "service": service, "options": options})["unit"]
+    return parser.load_shared(unit, yard.ask("unit.records", {"units": [unit]})[0]["content"])
+
+
+def test_services_stop_and_start_with_their_extra_replicas(yard: Yard) -> None:
+    assert not deploy(yard, "shop", FILES)
+    assert "it has db, web" in app(yard, "stop", "wbe", status=1)
+    assert "second server" in app(yard, "scale", "web=3", "db=2", status=1) and running(yard) == {"db", "web"}
+    app(yard, "scale", "web=3")
+    app(yard, "stop", "db")
+    assert running(yard) == {"web", "web@2", "web@3"}
+    app(yard, "stop")
+    assert not running(yard)
+    app(yard, "start", "web")
+    app(yard, "scale", "web=2")
+    app(yard, "restart")
+    assert running(yard) == {"db", "web", "web@2"}
+    app(yard, "scale", "web=0")
+    assert running(yard) == {"db"}
+
+
+@pytest.mark.thorough
+def test_deployments_and_removals_leave_no_extras(yard: Yard) -> None:
+    assert not deploy(yard, "shop", FILES)
+    app(yard, "scale", "web=3")
+    assert not deploy(
+        yard, "shop", {"db.container": FILES["db.container"], "web@.container": WEB + "[X-Argosy]\nReplicas=2\n"}
+    )
+    until(yard, lambda: running(yard) == {"db", "web@1", "web@2"})
+    app(yard, "scale", "web=1")
+    run(yard, "web")
+    until(yard, lambda: running(yard) == {"db", "web@1", "web-run-1@1"})
+    assert not deploy(yard, "shop", FILES)
+    app(yard, "scale", "web=2")
+    run(yard, "web", is_detached=True)
+    app(yard, "remove")
+    assert not yard.ask("unit.files", {})
+
+
+@pytest.mark.thorough
+def test_a_database_waits_for_a_one_off_container_which_ends_without_its_client(yard: Yard) -> None:
+    assert not deploy(yard, "shop", FILES)
+    assert run(yard, "db", argv=["sh"]).container.binds == ["shop.shop-db:/var/lib/postgresql/data:ro"]
+    app(yard, "stop", "db")
+    assert run(yard, "db").container.binds == ["shop.shop-db:/var/lib/postgresql/data"]
+    with pytest.raises(ArgosyError, match=r"shop-db-run-2\.service is using"):
+        run(yard, "db", argv=["postgres"])
+    app(yard, "start", "--no-block")
+    yard.world.run(10)
+    assert running(yard) == {"web", "db-run-1", "db-run-2"}
+    until(yard, lambda: running(yard) == {"web", "db"})
+
+
+def test_options_need_the_rights_of_their_keys(yard: Yard) -> None:
+    more = {"files.container": WEB + "Volume=/srv/a:/a\nUser=7\n", "root.container": WEB + "Privileged=yes\n"}
+    assert not deploy(yard, "shop", {"web.container": WEB.replace("=none", "=bridge"), **more})
+    assert run(yard, "web", is_privileged=True).container.is_privileged
+    yard.act_as(role="operator", applications=["shop"])
+    assert run(yard, "web", user="0", volumes=["other.data:/d"], is_detached=True).volumes == ("shop.other.data",)
+    assert run(yard, "files", argv=["a\nPrivileged=yes"]).container.exec == ["a\nPrivileged=yes"]
+    for line in (
+        "run --privileged web",
+        "run -v /srv:/x web",
+        "run --cap-add NET_ADMIN web",
+        "run -p 80:80 web",
+        "run -u 0 files",
+        "run root",
+        "exec --privileged web",
+        "exec -u 0 files",
+        "exec root",
+        "cp files:/a -",
+        "forward root 0:80",
+        "scale files=2",
+    ):
+        assert "administrator" in app(yard, *line.split(), status=1), line
+    assert "control character" in app(yard, "run", "-w", "/\nPrivileged=yes", "web", status=2)
+    app(yard, "scale", "web=2")
+    assert "name shop; web=2" in str(yard.ask("access.log", {}))
+    _, second = yard.relay("app.replicas", {"name": "shop", "service": "web"})
+    assert yard.relay(
+        "app.exec", {"unit": second["unit"], "on": second["machine"], "argv": ["id"], "options": {"user": "0"}}
+    )
+
+
+@pytest.mark.parametrize("grant", [{"role": "reader"}, {"role": "operator", "applications": ["other"]}])
+def test_other_roles_may_do_none_of_it(yard: Yard, grant: dict[str, Any]) -> None:
+    assert not deploy(yard, "shop", {"web.container": WEB})
+    yard.act_as(**grant)
+    for line in ("exec web", "run web", "stop", "start", "scale web=2", "cp web:/a -", "forward web 0:80"):
+        assert "your" in app(yard, *line.split(), status=1), line
+
+
+@pytest.mark.thorough
+def test_a_job_that_is_nearly_always_running_shows_and_notifies_its_failure(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(shops, "MIGRATION_S", 58.0)
+    job = "[Service]\nType=oneshot\nExecStart=/bin/migrate bad\n[X-Argosy]\nApplication=shop\n"
+    with scene(1, 0) as stage:
+        server, shop = stage.add("hook"), shops.Shop(stage, monkeypatch)
+        assert not shop.outcome({"job": job, "job.timer": "[Timer]\nOnCalendar=minutely\n"})
+        until(stage, lambda: shop.status()["schedules"][0]["result"].startswith("failed"), 150)
+        (row,) = shop.status()["schedules"]
+        assert row["next"] - row["last"] == pytest.approx(2, abs=1)
+        stage.world.run(45)
+        assert len(server.titles) == 1 and "shop-job.service" in server.titles[0]
