@@ -1,7 +1,7 @@
 """The mounts of services, and the volumes behind them.
 
 A path on the author's disk does not exist on the machines.  What containers only read is shipped with each release.
-A folder that one of them writes to becomes a volume, which starts with the folder's content.
+A folder that one of them writes to becomes a volume, which starts with the folder's content and gets its edits.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from ..apps.data_search import Search
 from ..apps.project import Import, scoped
+from ..unitfile.files import WRITABLE
 from ..unitfile.volume_storage import KINDS
 from ..volumes import of_images
 from . import contents, folders
@@ -54,6 +55,7 @@ class Storage:
         self._resolved: dict[str, list[Mount]] = {}
         self._users: dict[str, set[str]] = {}  # by local path
         self._data: set[str] = set()  # the local paths that become volumes
+        self._databases: set[str] = set()  # those of them that a database server has
         self._writers = Counter[str]()  # by path of the machine
         #: by the key of a volume, or by local path
         self._extensions = {key: one.extension for key, one in context.model.volumes.items() if one.extension}
@@ -66,6 +68,8 @@ class Storage:
                 self._users.setdefault(mount.source, set()).add(name)
                 if self._is_data(name, mount):
                     self._data.add(mount.source)
+                if folders.is_of_database(context.units[name].service.image, mount.target):
+                    self._databases.add(mount.source)
 
     def search(self) -> Search:
         """Where Compose keeps the data of the services that were translated."""
@@ -187,9 +191,13 @@ class Storage:
             text.refuse(_ORIGIN, f"{shown} holds data, and a single file can only be shipped read-only; {remedy}")
         else:
             self._check_nesting(unit, path)
-            contents.ship(context, unit, _ORIGIN, path, mount.target)
+            is_writable = kind is Kind.FILE and not mount.read_only and context.source.is_upgraded
+            contents.ship(context, unit, _ORIGIN, path, mount.target, mount=WRITABLE * is_writable)
             if mount.read_only:
                 text.note(_ORIGIN, f"{shown} is shipped with each release")
+            elif is_writable:
+                loss = "what the container writes to it is lost when the service stops; to keep that, mount its folder"
+                text.warn(_ORIGIN, f"{shown} is shipped with each release, and {loss}")
             else:
                 text.warn(_ORIGIN, f"{shown} is shipped with each release, and the container cannot write to it")
 
@@ -228,8 +236,13 @@ class Storage:
         self._keep_in(unit, name, path)
         _add_mount(unit, f"{name}.volume", mount, [])
         became = f"{context.shown(path)} becomes the volume {name}"
-        if kind is not Kind.FOLDER:
+        wants_edits = path not in self._databases and self._extensions.get(path, VolumeExtension()).edits
+        if wants_edits and contents.sync(context, unit, _ORIGIN, path, mount.target):
+            unit.text.note(_ORIGIN, f"{became}; your edits in it arrive with each release")
+        elif kind is not Kind.FOLDER:
             unit.text.note(_ORIGIN, became)
+        elif not wants_edits:
+            unit.text.note(_ORIGIN, f"{became}, which gets its content once")
         elif not context.can_ship(path, (*unit.text.place, _ORIGIN)):
             unit.text.warn(_ORIGIN, f"{became}, which gets its content once: it is too large to ship with each release")
         else:
@@ -286,7 +299,7 @@ class Storage:
             self.needs[unit.name].volumes.add(name)
         elif not unit.is_global:  # if it is ever local, no replica starts a copy of its own
             unit.text.add(_ORIGIN, "X-Argosy.WithVolumes", name)
-        if extension == VolumeExtension():
+        if extension == VolumeExtension(edits=extension.edits):
             return
         if kind not in KINDS:
             unit.text.refuse(origin, f"storage: {kind[:80]!r} is not one of {', '.join(KINDS)}")

@@ -28,6 +28,7 @@ def on_bridge(run: ContainerRun, spec: UnitSpec, address: str, container_range: 
     servers, search, settings = (tuple(options.pop(key, ())) for key in ("Dns", "DnsSearch", "DnsOptions"))
     search = tuple(dict.fromkeys(domain for domain in search + conf.search if domain != "."))
     conf = ResolvConf(conf.servers or servers, search, conf.options + settings)
+    options["Dns"] = list(conf.servers)  # for programs that ask the engine at 127.0.0.11
     endpoint = {"IPAMConfig": {"IPv4Address": address}, "MacAddress": mac}
     create = {**run.create, "HostConfig": options, "MacAddress": mac}
     create["NetworkingConfig"] = {"EndpointsConfig": {ENGINE_NETWORK: endpoint}}

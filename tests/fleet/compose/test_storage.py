@@ -25,13 +25,11 @@ def test_what_is_only_read_is_shipped() -> None:
     ]
     found = project({"web": {"volumes": mounts}}, {"a.conf": b"", "site/index": b"", "sql/a.sql": b""})
     assert {line for line in lines(found) if line.startswith(("File", "Volume"))} == {
-        "File=./a.conf,target=/a.conf",
+        "File=./a.conf,target=/a.conf,mount=rw",
         "File=./site,target=/site",
         "File=./sql,target=/docker-entrypoint-initdb.d",
     }
-    assert "warning: web: volumes: ./a.conf is shipped with each release, and the container cannot write" in notes(
-        found
-    )
+    assert "warning: web: volumes: ./a.conf is shipped with each release, and what the container writes" in notes(found)
 
 
 @pytest.mark.parametrize(("files", "imported"), [({}, False), ({"data/db/": b""}, False), ({"data/db/a": b""}, True)])
@@ -187,15 +185,15 @@ def test_a_single_file_with_data_is_refused_unless_it_is_only_read(name: str) ->
 @pytest.mark.parametrize("name", ["zone.db", "sample.log"])
 def test_a_text_file_is_shipped_whatever_its_name(name: str) -> None:
     found = project({"web": {"volumes": [bind(name, f"/{name}")]}}, {name: b"text"})
-    assert f"File=./{name},target=/{name}" in lines(found)
+    assert f"File=./{name},target=/{name},mount=rw" in lines(found)
 
 
 def test_a_private_key_keeps_its_owner_and_mode() -> None:
     files = {"private.pem": b"-----BEGIN EC PRIVATE KEY-----\n", "private.conf": b""}
     found = project({"web": {"volumes": [bind(name, f"/{name}") for name in files]}}, files)
     assert {line for line in lines(found) if line.startswith("File")} == {
-        "File=./private.pem,target=/private.pem,uid=70,gid=71,mode=0600",
-        "File=./private.conf,target=/private.conf",
+        "File=./private.pem,target=/private.pem,uid=70,gid=71,mode=0600,mount=rw",
+        "File=./private.conf,target=/private.conf,mount=rw",
     }
     assert "./private.pem is private, but shipped files are not encrypted" in notes(found)
 

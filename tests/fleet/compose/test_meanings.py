@@ -1,0 +1,112 @@
+"""The translation of edited folders, builds from other builds, shared networks and stack files."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from fleet.container.dockerfile import needed_images
+from fleet.files.layout import synced_volumes
+from fleet.unitfile import additions, parser, syntax
+
+from .projects import HOME, bind, created, lines, notes, project, refusal, spec
+
+OVERLAY = {"networks": {"default": {"driver": "overlay"}}}
+PLACED = {"deploy": {"placement": {"constraints": ["node.role == worker"]}}}
+
+
+@pytest.mark.parametrize(
+    ("keys", "gets_edits"),
+    [
+        ({"volumes": [bind("data", "/var/lib/app")]}, True),
+        ({"volumes": [bind("missing", "/data")]}, True),
+        ({"volumes": [bind("data", "/migrations")], "image": "postgres:17"}, True),
+        ({"volumes": [bind("data", "/var/lib/postgresql/data")], "image": "postgres:17"}, False),
+        ({"volumes": [bind("data", "/data", **{"x-argosy": {"edits": False}})]}, False),
+    ],
+)
+def test_a_folder_gets_edits_unless_it_is_data(keys: dict[str, Any], gets_edits: bool) -> None:
+    unit = spec(project({"web": keys}, {"data/a": b"1"}))
+    assert (bool(synced_volumes(unit)), unit.volume_storage) == (gets_edits, [])
+
+
+@pytest.mark.parametrize("source", ["data", "data/a.ini"])
+@pytest.mark.parametrize("is_upgraded", [True, False])
+def test_older_machines_get_no_option_that_they_refuse(source: str, is_upgraded: bool) -> None:
+    text = project({"web": {"volumes": [bind(source, "/x")]}}, {"data/a.ini": b"1"}, is_upgraded).files["web.container"]
+    assert (additions.first_since_0_4(syntax.read("", text).settings) is not None) == is_upgraded
+
+
+@pytest.mark.parametrize("mount", ["", "Volume=/etc:/x:ro", "Tmpfs=/x"])
+def test_edits_go_only_into_named_volumes(mount: str) -> None:
+    text = f"[Container]\nImage=a:1\n{mount}\n[X-Argosy]\nFile=x,target=/x,mount=sync\n"
+    assert "needs a named volume" in parser.verify("web.container", text)[0][0].text
+
+
+def test_the_images_of_a_dockerfile_are_found_through_its_arguments() -> None:
+    text = """
+        ARG TAG=1
+        ARG OWNER="us"
+        # FROM comment
+        from --platform=linux/amd64 \\
+            ${OWNER}/base:$TAG AS build
+        FROM ${OTHER:-fallback}
+        COPY --from=build /a /a
+        RUN --mount=type=bind,from=tools,target=/t true
+    """
+    assert needed_images(text, {"TAG": "2"}) == {"us/base:2", "fallback:latest", "tools:latest"}
+
+
+def test_only_the_base_of_another_build_gets_its_name() -> None:
+    services = {
+        "base": {"image": "", "build": {"context": f"{HOME}/base"}},
+        "web": {"image": "nginx", "build": {"context": HOME, "additional_contexts": {"b": "service:base"}}},
+    }
+    found = project(services, {"base/Dockerfile": b"FROM debian", "Dockerfile": b"FROM nginx"})
+    assert "ImageTag=shop-base" in lines(found, "base.build")
+    assert "ImageTag" not in found.files["web.build"]
+    assert "PodmanArgs=--build-context=b=docker-image://shop-base" in lines(found, "web.build")
+
+
+def test_services_that_share_a_network_form_one_pod() -> None:
+    on_m2 = {"replicas": 1, "placement": {"constraints": ["node.hostname == m2"]}}
+    services = {
+        "vpn": {"ports": [{"target": 80, "published": "8080"}]},
+        "web": {"network_mode": "service:vpn", "deploy": on_m2},
+        "agent": {"network_mode": "service:web"},
+    }
+    found = project(services)
+    assert {"PublishPort=8080:80", "NetworkAlias=vpn", "MachineID=m2"} <= lines(found, "vpn.pod")
+    assert all(spec(found, name).machine_of == ["vpn-pod.service"] for name in services)
+    assert "one instance each" in refusal(services | {"vpn": {"scale": 2}})
+
+
+@pytest.mark.parametrize(
+    ("services", "top", "restart", "said"),
+    [
+        ({"web": {}}, {}, "no", ""),
+        ({"web": {}}, OVERLAY, "always", "Swarm stack, because of the overlay network default"),
+        ({"web": PLACED}, {}, "always", "Swarm stack, because of deploy.placement in web"),
+        ({"web": PLACED, "db": {"restart": "always"}}, {}, "no", "Compose file, because of restart in db"),
+        ({"web": {"deploy": {"restart_policy": {"condition": "none"}}}}, OVERLAY, "no", "Swarm stack"),
+        ({"web": {"deploy": {"mode": "replicated-job"}}}, OVERLAY, "on-failure", "Swarm stack"),
+        ({"web": {}}, {"x-argosy": {"kind": "stack"}}, "always", ""),
+        ({"web": {}}, {"x-argosy": {"kind": "compose"}, **OVERLAY}, "no", ""),
+    ],
+)
+def test_the_plan_says_which_kind_of_file_it_assumed(
+    services: dict[str, Any], top: dict[str, Any], restart: str, said: str
+) -> None:
+    found = project(services, **top)
+    assert spec(found).restart == restart
+    assert f"assumed to be a {said}" in notes(found) if said else "assumed" not in notes(found)
+
+
+def test_templates_are_replaced_or_named() -> None:
+    variables = {"A": "{{ .Service.Name }} {{.Task.Slot}} 5%i {{.Other}}", "B": "{{.Service.Labels}}"}
+    found = project({"web": {"environment": variables, "hostname": "web-{{.Task.Slot}}", "scale": 2}})
+    request = created(found, "web@2")
+    assert "A=shop_web 2 5%i {{.Other}}" in request["Env"]
+    assert request["Hostname"] == "web-2"
+    assert "warning: web: environment: {{.Service.Labels}} stays as it is" in notes(found)

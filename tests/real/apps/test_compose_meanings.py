@@ -1,0 +1,157 @@
+"""Edits in mounted folders, builds, names and stack files mean what they mean to Compose and Swarm."""
+
+from __future__ import annotations
+
+import io
+import json
+from collections.abc import Iterator
+from contextlib import closing
+
+import pytest
+
+from fleet.compose.source import SERVICES_MAX
+
+from ... import docker_compose
+from ...waiting import wait_until
+from ..network import images
+from ..network.site import ENGINE, Site, missing, running_site
+from .project import Project
+
+_MISSING = missing()
+pytestmark = [pytest.mark.thorough, pytest.mark.timeout(600), pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+
+BOX = r"""
+FROM busybox-files
+RUN printf '#!/bin/sh\ntrap "exit 0" TERM\nsleep 86400 & wait\n' > /bin/idle && chmod +x /bin/idle
+CMD ["idle"]
+"""
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    """A voter and an agent; the client's engine has the image ``localhost/box:1``."""
+    docker_compose.program()
+    with running_site(tmp_path_factory.mktemp("meanings"), 1, 1) as made:
+        made.client.start_engine(ENGINE)
+        with closing(made.client.engine()) as engine:
+            engine.import_image_from_data(images.archive(images.MUSL), "busybox-files")
+            list(engine.build(fileobj=io.BytesIO(BOX.encode()), tag="localhost/box:1", network_mode="none", rm=True))
+        yield made
+
+
+def test_a_new_migration_is_applied_before_the_new_code_runs(site: Site) -> None:
+    project = Project(site, "job-rerun")
+    project.deploy()
+    database = project.containers()["db"]
+    (project.folder / "migrations/002.sql").write_text("-- two\n")
+    assert "adds 002.sql" in project.deploy(EDITION="2")
+    project.await_log("migrate", "applied 001.sql 002.sql")
+    assert project.containers()["db"] == database
+
+
+def test_edits_arrive_and_roll_back_around_what_the_service_has_written(site: Site) -> None:
+    project = Project(site, "config-folder")
+    config, show = project.folder / "config", "cd /app/config; for f in $(ls -A); do echo $f $(cat $f); done"
+    for name in ("both", "old"):
+        (config / name).write_text("first")
+    project.deploy()
+    project.read("app", "cd /app/config; echo service | tee both own")
+    assert "nothing to change" in project.run(0, "plan")
+    before = project.read("app", show)
+    for name in ("app.ini", "both", "new"):
+        (config / name).write_text("edited")
+    (config / "old").unlink()
+    plan = project.run(1, "plan")
+    assert all(line in plan for line in ("replaces app.ini", "adds new", "deletes old", "conflict in both:")), plan
+    assert project.read("app", show) == before
+    other = "h1" if project.machines()["app"] == "h2" else "h2"
+    site.ok("--timeout", "150", "volume", "move", "config-folder.config-dir", other)
+    project.deploy()
+    assert project.read("app", show).splitlines() == ["app.ini edited", "both service", "new edited", "own service"]
+    project.read("app", "rm /app/config/both")  # the remedy that the plan names
+    project.run(0, "restart")
+    assert project.read("app", "cat /app/config/both") == "edited"
+    project.run(0, "rollback")
+    assert project.read("app", show) == before.replace("both service", "both first")
+
+
+def test_a_failed_job_leaves_none_of_its_files_to_the_running_service(site: Site) -> None:
+    project = Project(site, "migrated")
+    project.run(1, "deploy")
+    (project.folder / "code/migrate").write_text("exit 0")
+    project.deploy()
+    (project.folder / "code/migrate").write_text("exit 2")
+    (project.folder / "code/new").write_text("untested")
+    assert "was rolled back" in project.run(1, "deploy")
+    wait_until("the old files", lambda: project.read("app", "cat /code/*") == "exit 0")
+
+
+def test_new_code_runs_although_its_folder_covers_the_image(site: Site) -> None:
+    project = Project(site, "code-mount")
+    project.deploy()
+    (project.folder / "version").write_text("two")
+    project.deploy()
+    assert project.read("app", "cat /app/version") == "two"
+
+
+def test_an_entrypoint_may_change_the_owner_of_a_mounted_file(site: Site) -> None:
+    project = Project(site, "chown-file")
+    project.deploy()
+    assert project.read("app", "stat -c %u:%g /opt/app/local.ini; cat /opt/app/local.ini") == "33:33\na = 1"
+
+
+def test_a_service_is_built_from_the_new_image_of_another(site: Site) -> None:
+    project = Project(site, "base-image")
+    with (project.folder / "compose.yaml").open("a") as file:  # its name sorts before that of its base
+        file.write("  admin: {build: {dockerfile_inline: FROM base-image-web}}\n")
+    for version in ("one", "two"):
+        (project.folder / "base/version").write_text(version)
+        project.deploy()
+        assert [project.read(service, "cat /version") for service in ("web", "admin")] == [version, version]
+
+
+def test_the_engines_name_server_and_the_names_of_containers_answer(site: Site) -> None:
+    project = Project(site, "names")
+    project.deploy()
+    for name in ("names-database-1", "database.names_default", "names-My_Cache-1.names_default", "shop-sql"):
+        assert project.read("app", f"probe get {name} 80 /") == "hello"
+    answers = [project.read("app", f"nslookup -type=a database. {server}") for server in ("", "127.0.0.11")]
+    assert answers[0].partition("Name:")[2] == answers[1].partition("Name:")[2] != ""
+
+
+def test_services_share_a_network_through_updates_and_rollbacks(site: Site) -> None:
+    project = Project(site, "sidecar")
+    steps: list[dict[str, str]] = [{}, {"EDITION": "2"}, {"NAME": "door"}, {"NAME": "wall", "START": "exit 3"}]
+    for variables in steps:
+        project.run(1, "deploy", **variables) if "START" in variables else project.deploy(**variables)
+        assert project.answer("visitor", "gateway") == project.answer("gateway", "127.0.0.1") == "behind"
+    assert project.read("web", "hostname") == "door"
+    machine = site[int(project.machines()["web"][1:])]
+    assert site.client.ok(str(images.probe()), "get", machine.address, "8090").startswith("behind")
+
+
+def test_a_stack_has_swarms_templates_names_and_restarts(site: Site) -> None:
+    project = Project(site, "swarm-stack")
+    assert "assumed to be a Swarm stack" in project.deploy()
+    machines = project.machines()
+    for slot in (1, 2):
+        assert project.read(f"app@{slot}", "echo $SLOT $NODE") == f"{slot} {machines[f'app@{slot}']}"
+
+    def addresses(name: str) -> list[str]:
+        return sorted(project.read("app@1", f"nslookup -type=a {name}. | sed -n 's/^Address: //p'").split())
+
+    own = [project.read(f"app@{slot}", "hostname -i") for slot in (1, 2)]
+    wait_until("both tasks", lambda: addresses("tasks.app") == addresses("tasks.swarm-stack_app") == sorted(own))
+    assert addresses("swarm-stack_app") == addresses("app") != []
+    assert addresses("swarm-stack-app-2") == own[1:]
+    (killed,) = project.containers()["app@2"]
+    site[int(machines["app@2"][1:])].ok("docker", "kill", killed)
+    wait_until("a new container", lambda: project.containers().get("app@2", [killed]) != [killed])
+
+
+def test_a_plan_takes_as_many_services_as_a_conversion(site: Site) -> None:
+    project = Project(site, "names", "many-services")
+    for count, status, text in ((SERVICES_MAX, 1, f"{SERVICES_MAX} to change"), (SERVICES_MAX + 1, 2, "services_max")):
+        services = {f"s{number}": {"image": "localhost/box:1"} for number in range(count)}
+        (project.folder / "compose.yaml").write_text(json.dumps({"services": services}))
+        assert text in project.run(status, "plan")
