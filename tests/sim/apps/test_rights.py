@@ -103,6 +103,10 @@ def test_an_operator_changes_neither_the_tag_nor_the_volume_of_a_privileged_cont
         assert "let it change the volume shop.scripts" in deploy(yard, "shop", files | writer)
     reader = CONTAINER.format("localhost/shop/web") + "Volume=scripts:/data:ro\nVolume=own:/own\n"
     assert not deploy(yard, "shop", files | {"web.container": reader})
+    editor = {"web.container": reader + "[X-Argosy]\nFile=bin,target=/data,mount=sync\n", "bin/sh": "edited"}
+    assert "let it change the volume shop.scripts" in deploy(yard, "shop", files | editor)
+    with pytest.raises(ArgosyError, match="does not belong to shop"):
+        yard.relay("file.compare", {"application": "shop", "volume": "blog.rows", "tree": b""})
 
 
 def test_no_line_of_an_operator_entitles_it_to_the_images_of_another_application(yard: Yard) -> None:
