@@ -42,6 +42,8 @@ StartLimitIntervalSec=0
 
 [Service]
 Type=exec
+# Debian 13's OSD finds the code for block volumes by a relative path.
+WorkingDirectory=/
 ExecStart=ceph-{daemon} -f -c ${{{CONFIG_VARIABLE}}} -i ${{{NAME_VARIABLE}}}
 {linger if daemon is Daemon.MONITOR else ""}Restart=always
 RestartSec=200ms
