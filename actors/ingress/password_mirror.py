@@ -55,7 +55,7 @@ class PasswordMirror:
     async def _refresh(self) -> None:
         while self._names:
             await self._owner.sleep(REFRESH_S)
-            await self._read(sorted(self._names.difference(filter(is_version, self.users))))
+            await self._read(sorted(self._names - {name for name in self.users if is_version(name)}))
         self._is_refreshing = False
 
     async def _read(self, names: list[str]) -> None:

@@ -96,7 +96,7 @@ class Driver:
         self._is_leaving = wanted.is_leaving
         worker.set_leaving(wanted.is_leaving)
         is_due = time.monotonic() >= self._reload_at
-        layout = self._note_layout(wanted.layout, worker.backends) if wanted.layout is not None else None
+        layout = self._note_layout(wanted.layout, worker.frontends) if wanted.layout is not None else None
         servers, withheld = self._permitted(wanted, worker.markers)
         self._held = frozenset(map(haproxy.backend_name, wanted.held))
         expects_reload = worker.identity != self._identity and not (processes.has_failed or self._objection)
@@ -134,8 +134,8 @@ class Driver:
             self._worker = CurrentWorker(self._control, processes.worker)
         return self._worker
 
-    def _note_layout(self, wanted: Layout, backends: Collection[str]) -> Layout:
-        layout = self._tcp_ports.usable(wanted, backends)
+    def _note_layout(self, wanted: Layout, frontends: Collection[str]) -> Layout:
+        layout = self._tcp_ports.usable(wanted, frontends)
         if layout is not self._layout:
             self._layout, self._markers = layout, enforcement.markers(layout)
             self._identity = haproxy.identity(self._machine, layout)

@@ -33,11 +33,11 @@ class TcpPorts:
         """Why a route is left out; empty if none is."""
         return min((f"{route} is not served: {why}" for route, (_, why) in self._taken.items()), default="")
 
-    def usable(self, layout: Layout, backends: Collection[str] = ()) -> Layout:
-        """The rest of a layout, as the same object while nothing changes.  ``backends``: of the running worker."""
+    def usable(self, layout: Layout, frontends: Collection[str]) -> Layout:
+        """The rest of a layout, as the same object while nothing changes.  ``frontends``: of the running worker."""
         if layout is not self._given:
             self._routes = list(filter(tcp_port, layout.routes))
-        closed = (route for route in self._routes if haproxy.backend_name(route) not in backends)
+        closed = (route for route in self._routes if route not in frontends)
         taken = {route: found for route in closed if (found := self._look(route)) is not None}
         if layout is not self._given or taken.keys() != self._taken.keys():
             self._usable = replace(layout, routes={one: tls for one, tls in layout.routes.items() if one not in taken})

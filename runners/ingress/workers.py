@@ -9,7 +9,7 @@ from fleet.ingress import enforcement, haproxy, listeners
 from fleet.ingress.proxy import ProxyError, Server
 
 from . import open_requests
-from .control import BACKENDS, SERVERS, Control
+from .control import BACKENDS, FRONTENDS, SERVERS, Control
 from .open_requests import ServerId
 
 #: Servers by their backend and name.
@@ -38,7 +38,8 @@ class CurrentWorker:
             raise ProxyError("HAProxy does not answer: it is being reloaded or stopped")
         #: see :func:`fleet.ingress.haproxy.identity`
         self.identity = info.get("description", "")
-        self.backends = backends = {name for (name,) in control.table(BACKENDS, ("pxname",))}
+        self.frontends = {name for (name,) in control.table(FRONTENDS, ("pxname",))}
+        backends = {name for (name,) in control.table(BACKENDS, ("pxname",))}
         #: see :func:`fleet.ingress.enforcement.markers`
         self.markers = {name for name in backends if name.startswith(enforcement.PREFIX)}
         self._used: dict[str, set[str]] = {name: set() for name in backends if name.startswith(haproxy.ROUTE_PREFIX)}

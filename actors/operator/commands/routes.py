@@ -6,12 +6,14 @@ import msgspec
 from msgspec import Struct
 
 from brain.store import Item, Store
+from fleet.ingress import offers
 from fleet.ingress.certificates import CERTIFICATES, CertificateRecord, Source, names_for
 from fleet.ingress.claims import Claim, record_of
 from fleet.ingress.records import CONFIG, ROUTES, SERVING, IngressConfig, RouteRecord, Tls
 from fleet.ingress.routes import host_of
 from fleet.ingress.servers import target
 from fleet.records import ENDPOINTS, UNITS, EndpointRecord, key_of, name_in
+from fleet.version import KNOWS_NEW_KEYS
 from kernel.host_port import join_host_port
 
 from ...ingress.messages import INGRESS, OUTDATED, CountInstances
@@ -84,7 +86,7 @@ async def list_routes(call: Call, _: Arguments) -> Listing:
     for endpoint in filter(None, map(routed_endpoint, endpoints.values())):
         for route in endpoint.routes:
             offered.setdefault(route, []).append(endpoint)
-    rows = []
+    rows, older = [], [name for name in call.fleet.lacking(KNOWS_NEW_KEYS) if name in reached]
     for route in sorted(claims):
         current = published.get(key_of(ROUTES, route))
         record = record_of(claims[route], RouteRecord.load(current.value) if current is not None else None, created)
@@ -97,6 +99,8 @@ async def list_routes(call: Call, _: Arguments) -> Listing:
                 row.problems.append(f"HAProxy does not have it yet on {', '.join(lacking)}")
             if row.tls == Tls.ACME and not config.acme:
                 row.problems.append("tls=acme has no effect until you run 'argosy ingress enable --acme URL'")
+        if older and any(offers.is_marked(one.routes[route]) for one in offered.get(route, ())):
+            row.problems.insert(0, f"its unit's routes need Argosy {KNOWS_NEW_KEYS}; upgrade {', '.join(older)}")
         row.options = record.options.summary()
         if other := [one.unit for one in claims[route] if record.admits(one.service) and one.options != record.options]:
             row.problems.append(f"{min(other)} gives it other options than those in effect; its units must agree")

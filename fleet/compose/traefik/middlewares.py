@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from ipaddress import ip_network
@@ -82,14 +83,22 @@ def _apply(found: Effects, name: str, kind: str, keys: Labels) -> None:
         ranges = items(keys.get("sourcerange", "")) or [""]  # an empty list must not admit everybody
         found.options += [f"allow={ip_network(one, strict=False)}" for one in ranges]
     elif kind == "ratelimit" and keys.get("average", "0") != "0":
-        period = keys.get("period", "1")
-        found.options.append(f"rate={keys['average']}/{period}{'s' * period.isdigit()}")
+        found.options.append(_rate(keys))
     elif kind == "redirectscheme":
         if (keys.get("scheme"), keys.get("port", "443")) != ("https", "443"):
             raise ValueError("only a redirect to HTTPS on port 443 is translated")
         found.needs_https = True
     elif kind == "stripprefix":
         found.stripped = [prefix.rstrip("/") for prefix in items(keys.get("prefixes", ""))]
+
+
+def _rate(keys: Labels) -> str:
+    """The same average, over a time that is long enough for the burst."""
+    average, period = int(keys["average"]), re.fullmatch(r"([0-9]+)([smh]?)", keys.get("period", "1"))
+    if period is None or average < 1:
+        raise ValueError("only a positive average in whole seconds, minutes or hours is translated")
+    times = max(1, (int(keys.get("burst", "1")) + average - 1) // average)
+    return f"rate={average * times}/{int(period[1]) * times}{period[2] or 's'}"
 
 
 def _headers(keys: Labels) -> dict[str, str]:

@@ -69,6 +69,7 @@ def test_a_written_route_may_have_spaces_and_quotes_in_a_header() -> None:
         (f"{ADMIN}M.m.stripprefix.prefixes=/admin", "a.test|a.test/admin,strip-prefix"),
         (f"{USED}M.m.basicauth.users={USER}", "a.test,password-secret=traefik.m"),
         (f"{USED}M.m.chain.middlewares=n,o\nM.n.compress=true\nM.o.ratelimit.average=5", "a.test,rate=5/s"),
+        (f"{USED}M.m.ratelimit.average=5\nM.m.ratelimit.burst=48", "a.test,rate=50/10s"),
         (f"{USED}M.m.headers.stsSeconds=31536000", "a.test,hsts"),
         (f"{USED}M.m.headers.customResponseHeaders.X=%i 'a',tls=none", "a.test,header=x:%i 'a',,tls=none"),
         ("S.s.loadbalancer.sticky.cookie=true\nS.s.loadbalancer.server.scheme=h2c", "a.test,sticky,protocol=h2c"),

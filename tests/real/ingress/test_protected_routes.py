@@ -70,5 +70,6 @@ def test_a_machine_that_rolls_back_serves_nothing_without_its_protection(mixed: 
     mixed.lead("m1")
     wait_until("the route", lambda: get(http[0], "wiki.test/admin").status == 401)
     wait_until("the old ingress to close it", lambda: get(http[2], "wiki.test/admin").status == 503)
+    wait_until("the remedy", lambda: "upgrade m3" in str(mixed.ask("ingress.list")))
     mixed.upgrade("m3")
     expect(200, 200, 200, 200)

@@ -273,7 +273,10 @@ def test_a_port_in_use_delays_no_other_route(ingress: Ingress, monkeypatch: pyte
     monkeypatch.setattr(tcp_ports, "LOOK_S", 0.0)
     monkeypatch.setattr(tcp_ports, "FREE_S", 3600.0)
     with socket.create_server(("127.0.0.1", port := unused_port())):
-        serve(ingress, f"tcp:{port}", "late")
+        with pytest.MonkeyPatch.context() as earlier:  # 0.3.0 gives the route a backend, and opens no port
+            for module in (haproxy, tcp_ports):
+                earlier.setattr(module, "tcp_port", lambda _: 0)
+            serve(ingress, f"tcp:{port}", "late")
         assert f"port {port} is in use" in serve(ingress, "beside.test", "late").problem
         assert get(ingress.http, "beside.test").status == 200
     assert ingress.apply().problem  # its program may be restarting
