@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import shutil
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from cli.provision.local_cluster import INGRESS_HTTPS
+from cli.session import ClientSession
 from runners.machine.interfaces import unused_port
 
 from ...previous import PREVIOUS
@@ -70,6 +72,7 @@ def test_a_machine_that_rolls_back_serves_nothing_without_its_protection(mixed: 
     mixed.lead("m1")
     wait_until("the route", lambda: get(http[0], "wiki.test/admin").status == 401)
     wait_until("the old ingress to close it", lambda: get(http[2], "wiki.test/admin").status == 503)
-    wait_until("the remedy", lambda: "upgrade m3" in str(mixed.ask("ingress.list")))
+    with closing(ClientSession(str(mixed.context), mixed.transport(1))) as upgraded:
+        wait_until("the remedy", lambda: "upgrade m3" in str(upgraded.try_ask("ingress.list")))
     mixed.upgrade("m3")
     expect(200, 200, 200, 200)
