@@ -280,6 +280,8 @@ SCENARIOS: dict[str, str] = {
         user get al
         user remove al
         user list
+        user remove none
+        user list
         role list
     """,
 }
