@@ -22,9 +22,17 @@ def meant_by(name: str, networks: Mapping[str, NetworkNames]) -> tuple[tuple[str
         for alias in _aliases(host if host and _plain(domain) == _plain(network) else name):
             if alias in known.services or alias in known.addresses:
                 return known.services.get(alias, ()), known.addresses.get(alias, ())
-        if "_" in name and "." not in name and any(_plain(name) in names for names in known.services.values()):
-            return (_plain(name),), ()
+        for alias, service in _of_stack(name):
+            if service in known.services.get(alias, ()):
+                return (service,), ()
     return (), ()
+
+
+def _of_stack(name: str) -> Iterator[tuple[str, str]]:
+    """The alias and the service for each reading of ``STACK_SERVICE``: either part may have underscores."""
+    for at in (at for at, char in enumerate(name) if char == "_" and "." not in name):
+        alias = _plain(name[at + 1 :])
+        yield alias, f"{alias}.{_plain(name[:at])}"
 
 
 def _aliases(name: str) -> Iterator[str]:

@@ -96,7 +96,6 @@ SHOP = Client(("shop",))
         (SHOP, "db.internal", ("10.160.0.2",)),
         (SHOP, "both", ("10.160.0.2",)),
         (SHOP, "db.shop", ("10.160.0.2",)),
-        (SHOP, "shop_db", ("10.160.0.2",)),
         (SHOP, "tasks.db", ("10.128.1.2",)),
         (SHOP, "n.1", ("10.128.1.4",)),
         (SHOP, "instances.db.internal", ("10.128.1.2",)),
@@ -107,6 +106,14 @@ SHOP = Client(("shop",))
 def test_addresses_of_names(client: Client, name: str, addresses: tuple[str, ...]) -> None:
     found = look_up(TABLE, client, name)
     assert isinstance(found, Found) and found.addresses == addresses
+
+
+def test_a_service_has_the_name_that_swarm_gives_it() -> None:
+    services = {"web-app.my-shop": service("10.160.0.3", "10.128.1.6")}
+    table = Table(TABLE.scope, services, {"shop": NetworkNames({"web-app": ("web-app.my-shop",)})})
+    assert look_up(table, SHOP, "my_shop_web_app") == look_up(table, SHOP, "web-app")
+    assert look_up(table, SHOP, "tasks.my-shop_web-app") == look_up(table, SHOP, "instances.web-app.internal")
+    assert isinstance(look_up(table, SHOP, "blog_web-app"), Unknown)
 
 
 def test_names_without_records() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from collections.abc import Iterator
 
@@ -9,6 +10,7 @@ import pytest
 
 from ...waiting import wait_until
 from ..apps import stock_images
+from ..network import images
 from ..network.site import Site
 from .site import missing, storage_site
 
@@ -95,9 +97,42 @@ def test_a_database_is_converted_migrated_backed_up_and_converted_back(site: Sit
     shell(site, "psql -c 'delete from t'; rm /uploads/picture")
     site.ok("app", "restore", "bank", repository, "--yes")
     assert (rows(site), shell(site, "cat /uploads/picture")) == (1000, "imported")
+    (site.folder / "bank/uploads/picture").write_text("edited")  # the backup knows that the service has not written it
+    deploy(site, "delete from t")
+    assert shell(site, "cat /uploads/picture") == "edited"
 
     site.ok("volume", "localize", DATA)
     shell(site, "pg_amcheck --install-missing postgres")
     assert rows(site) == 1000
     site.ok("unit", "destroy", f"backup-{DATA}.service")
     assert site.json("app", "remove", "bank", "--volumes")["deleted_volumes"] == [DATA, UPLOADS]
+
+
+def test_edits_arrive_in_replicated_volumes_and_roll_back_on_another_machine(site: Site) -> None:
+    folder, kinds, unit = site.folder / "edited", ("block", "shared"), "edited-app.service"
+
+    def write(text: str) -> None:
+        for path in (folder / kind / name for kind in kinds for name in ("code", "state")):
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(f"{text}\n")
+
+    def files() -> list[str]:
+        return wait_until("its files", lambda: site.inside(unit, "sh", "-c", "cat /block/* /shared/*").stdout.split())
+
+    write("one")
+    mounts = [
+        {"type": "bind", "source": f"./{kind}", "target": f"/{kind}", "x-argosy": {"storage": kind, "size": "64m"}}
+        for kind in kinds
+    ]
+    app = {"image": images.MUSL, "pull_policy": "never", "command": "probe serve 80 up", "volumes": mounts}
+    (folder / "compose.yaml").write_text(json.dumps({"services": {"app": app}}))
+    site.ok("app", "deploy", str(folder))
+    site.inside(unit, "sh", "-c", "echo own | tee /block/state /shared/state")
+    write("two")
+    assert site.ok("app", "deploy", str(folder)).count("conflict in state:") == 2
+    assert files() == ["two", "own"] * 2
+    first, _ = site.container(unit)
+    site.ok("volume", "move", "edited.block-dir", "h1" if first is not site[1] else "h2")
+    site.ok("app", "rollback", "edited")
+    assert files() == ["one", "own"] * 2 and site.container(unit)[0] is not first
+    site.ok("app", "remove", "edited", "--volumes")
