@@ -41,7 +41,7 @@ class _Subject:
     seconds: list[float] = field(default_factory=list)  # until the new version answers
     command_seconds: list[float] = field(default_factory=list)
     requests: int = 0
-    failures: int = 0
+    failures: list[str] = field(default_factory=list)
 
     def create(self, keys: dict[str, object]) -> None:
         self.folder.mkdir()
@@ -56,10 +56,10 @@ class _Subject:
         self.seconds.append(answered - begun)
         self.command_seconds.append(ended - begun)
         self.requests += len(load.answers) + len(load.failures)
-        self.failures += len(load.failures)
+        self.failures += load.failures
 
     def __str__(self) -> str:
-        return f"{median(self.seconds):.1f} s, {self.failures:,} of {self.requests:,} requests failed"
+        return f"{median(self.seconds):.1f} s, {len(self.failures):,} of {self.requests:,} requests failed"
 
     def _deploy(self, version: int) -> tuple[float, float]:
         """When the version first answered, and when the command ended."""
@@ -111,6 +111,6 @@ def one_line(lab: Lab) -> list[Row]:
             goal=f"{RATIO_MAX} times Compose's time, and no failed request",
             met=median(ours.seconds) <= RATIO_MAX * median(plain.seconds) and ours.requests > 0 and not ours.failures,
             note=f"the service needs {START_S} s to start; the commands return after {commands}",
-            data={"seconds": {"argosy": ours.seconds, "compose": plain.seconds}},
+            data={"seconds": {"argosy": ours.seconds, "compose": plain.seconds}, "failures": ours.failures[:100]},
         )
     ]
