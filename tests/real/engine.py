@@ -145,7 +145,7 @@ class EngineHere:
 
     def client(self) -> Any:
         """A client for the test's own requests."""
-        return docker.APIClient(base_url=self.url, version="auto", timeout=30)
+        return docker.APIClient(base_url=self.url, version="auto", timeout=300)
 
     def make_image(self) -> None:
         """Import an image of busybox from a tar archive."""
