@@ -44,7 +44,7 @@ def pgbench(lab: Lab) -> list[Row]:
             rates = in_turns(lab.effort.starts, _SERVICES, partial(rate, script))
             rows.append(rate_row(f"pgbench on a replicated volume: {load}", rates, "local volume", goal))
     finally:
-        ledger.site.ok("unit", "stop", "ledger-peer")
+        ledger.site.ok("unit", "unload", "ledger-peer")
     return rows
 
 

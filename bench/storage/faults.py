@@ -9,6 +9,7 @@ from collections import Counter
 from contextlib import AbstractContextManager
 from typing import NamedTuple
 
+from cli.demo.lab.network import LabError
 from fleet.cluster.leases import LEASE_S
 
 from ..lab import Lab
@@ -23,7 +24,7 @@ STORES = (*DATABASES, "uploads")
 #: Ten consecutive seeds have these faults.
 KINDS = ("power", "freeze", "partition", "full disk", "no input", "power", "freeze", "no output", "full volume", "link")
 #: Seconds between two writes of one machine to one store.
-PAUSE_S = 0.5
+PAUSE_S = 1.5
 #: A synced write to a volume by a process that Argosy does not stop.
 _STRAY = f"cd {VOLUME} || exit 9; exec dd if=/dev/zero of=stray bs=4096 count=1 conv=fsync"
 _UNMOUNTED = 9
@@ -132,6 +133,7 @@ class Trial:
         machines.fill(self._site[victim], '"$0"', str(folder))
         try:
             until("the report", lambda: "disk full" in str(self._ledger.ask("machine.list")), PROGRESS_S, 0.5)
+            time.sleep(LEASE_S)
             self._writers.await_progress()
         finally:
             (folder / "filler").unlink()
@@ -166,7 +168,7 @@ def mixed(lab: Lab) -> list[Row]:
                 log.append(trial.run(seed).strip())
                 lab.say(log[-1])
             trial.finish()
-        except (OverdueError, subprocess.TimeoutExpired) as error:
+        except (OverdueError, LabError, subprocess.TimeoutExpired) as error:
             trial.problems.append(str(error))
     counts = {store: len(writes) for store, writes in writers.writes.items()}
     result = f"{len(trial.lost)} of {sum(counts.values()):,} writes lost, {trial.second_writes} by a second writer"

@@ -85,7 +85,9 @@ def reboots(lab: Lab) -> list[Row]:
             ledger.site.ok(f"--timeout={PROGRESS_S}", "machine", "drain", machine.name)
             writers.await_progress()
             pauses[drain], begun = writers.pause("postgres", begun), time.monotonic()
-            own[drain] = _stop_and_start_s(ledger.site.ok("unit", "logs", "-n500", "ledger-postgres")) if moves else 0
+            own[drain] = (
+                _stop_and_start_s(ledger.site.ok("unit", "logs", "--since=10m", "ledger-postgres")) if moves else 0
+            )
             machines.reboot(ledger.site, number)
             ledger.ask("machine.undrain", number, machine=machine.name)
             ledger.await_health()

@@ -11,11 +11,10 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests.real.apps import stock_images
 from tests.real.apps.project import Project
 from tests.real.apps.stock_images import POSTGRES, Image
 from tests.real.network.site import Site, running_site
-from tests.real.storage.site import missing, remove_disks
+from tests.real.storage.site import load_images, missing, remove_disks
 
 from ..lab import Lab, MissingError
 from ..waiting import OverdueError, until
@@ -51,8 +50,7 @@ class Ledger:
 
     def deploy(self, profile: str, *images: Image) -> None:
         """Start PostgreSQL, the clerks, and the services of a profile."""
-        for machine in self.site.machines.values():
-            stock_images.load(machine.engine(), POSTGRES, _CLERK, *images)
+        load_images(self.site, POSTGRES, _CLERK, *images)
         Project(self.site, str(Path(__file__).with_name("ledger")), "ledger").deploy("--profile", profile)
         ask(self.site, "postgres", "create")
         self.run("postgres", "sync", "-f", "/var/lib/postgresql/data")  # this image's initdb does not
@@ -108,7 +106,7 @@ def for_timing(lab: Lab) -> Iterator[Ledger]:
         ledger.deploy("timed")
         for service in ("postgres", "peer"):
             ledger.run(service, "sh", "-c", "until pg_isready; do sleep 1; done; pgbench -iqs 5 && psql -c checkpoint")
-        site.ok("unit", "stop", "ledger-peer")  # a drain would wait for it
+        site.ok("unit", "unload", "ledger-peer")  # a drain would wait for it
         yield ledger
 
 

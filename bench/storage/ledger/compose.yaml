@@ -6,6 +6,7 @@ x-postgres: &postgres
   image: localhost/postgres:15
   pull_policy: never
   restart: always
+  user: postgres  # as root, this image would change the owner of all files at each start
   environment: {POSTGRES_PASSWORD: only-for-tests, PGUSER: postgres}
 
 services:

@@ -13,6 +13,8 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from fleet.storage.packages import PACKAGES
+
 from ..engine import SEARCH_PATH
 from . import network
 from .machine import Machine
@@ -20,6 +22,8 @@ from .network import Network
 
 NAMES = ("m1", "m2", "m3")
 WORKSTATION = "desk"
+#: A free address in the machines' network.
+FLOATING_ADDRESS = "10.77.0.100"
 #: The programs that the machines need, and their Debian packages.
 _PACKAGES = {
     "dockerd": "docker.io",
@@ -30,6 +34,7 @@ _PACKAGES = {
     "wg": "wireguard-tools",
     "wireguard-go": "wireguard-go",
     "haproxy": "haproxy",
+    "keepalived": "keepalived",
     "pgrep": "procps",
 }
 
@@ -39,6 +44,13 @@ def missing() -> str:
     if packages := [package for name, package in _PACKAGES.items() if not shutil.which(name, path=SEARCH_PATH)]:
         return f"missing Debian packages; as root: apt-get install {' '.join(packages)}"
     return network.missing()
+
+
+def missing_for_storage() -> str:
+    """The same for their replicated storage."""
+    if all(map(shutil.which, ("ceph-mon", "ceph-osd", "ceph-mds", "ceph-fuse", "qemu-storage-daemon"))):
+        return ""
+    return f"missing Debian packages; as root: apt-get install --no-install-recommends {' '.join(PACKAGES)}"
 
 
 class Cluster:
@@ -85,6 +97,14 @@ class Cluster:
         """The machine falls silent, and loses its processes."""
         self._network.unplug(name)  # or the kernel would close its connections
         self.machines[name].power_off()
+
+    def restore_power(self, name: str) -> None:
+        """Boot a machine whose power was cut, with its engine and its host."""
+        self._network.remove(name)  # with the interfaces and firewall rules of its last boot
+        self._network.add(name)
+        self.machines[name].power_on()
+        self.machines[name].start_docker()
+        self.start_host(name)
 
     def save_logs(self) -> None:
         """Copy the logs of hosts and engines from the disks into the folder."""

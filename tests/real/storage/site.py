@@ -5,22 +5,22 @@ from __future__ import annotations
 import json
 import shutil
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from fleet.storage.packages import PACKAGES
+from cli.demo.lab.cluster import missing_for_storage
 
 from ...waiting import wait_until
+from ..apps import stock_images
 from ..network import site as network_site
 from ..network.site import ENGINE, Site, running_site
 
 
 def missing() -> str:
     """What is missing here for such a site; empty for nothing."""
-    if not all(map(shutil.which, ("ceph-mon", "ceph-osd", "ceph-mds", "ceph-fuse", "qemu-storage-daemon"))):
-        return f"missing Debian packages; as root: apt-get install {' '.join(PACKAGES)}"
-    return network_site.missing()
+    return missing_for_storage() or network_site.missing()
 
 
 def await_storage(site: Site, state: str = "healthy") -> dict[str, Any]:
@@ -45,6 +45,12 @@ def ceph(site: Site, number: int, *words: str) -> Any:
     return json.loads(
         site[number].ok("ceph", "-c", str(ceph_config(site, number)), "-f", "json", *words).strip() or "null"
     )
+
+
+def load_images(site: Site, *images: stock_images.Image) -> None:
+    """Give images to all machines at once."""
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(lambda machine: stock_images.load(machine.engine(), *images), site.machines.values()))
 
 
 def remove_disks(folder: Path) -> None:
