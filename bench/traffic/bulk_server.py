@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 class _Handler(BaseHTTPRequestHandler):
     def _answer(self) -> None:
         self.rfile.read(int(self.headers["Content-Length"] or 0))
-        size = int(self.path[1:] or 0)
+        size = int(self.path[1:] or 1)
         self.wfile.write(f"HTTP/1.0 200 OK\r\nContent-Length: {size}\r\n\r\n".encode())
         self.wfile.write(bytes(size))
 

@@ -13,6 +13,8 @@ from ...browser import chromium, open_tab
 from ...pictures.views import NARROW, show
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, running
+from ..ingress.clients import get, needs_haproxy
+from ..ingress.test_cluster import ports
 from .running import console
 
 pytestmark = [pytest.mark.thorough, pytest.mark.usefixtures("own_network")]
@@ -80,6 +82,18 @@ def test_every_view_fits_a_phone_and_shows_markup_as_text(browser: Browser, url:
             assert tab.page.locator("main img, a[href*='//']").count() == 0, view
             if view in marked:
                 expect(tab.page.locator("main")).to_contain_text(MARKUP)
+
+
+@needs_haproxy
+def test_requests_are_filtered_and_explained(browser: Browser, url: str, shop: Cluster) -> None:
+    shop.ok("ingress", "enable")
+    get(ports(shop)[0], f"unknown.test/<img>{'long' * 30}")
+    with open_tab(browser, f"{url}#/routes?tab=requests&search=unknown.test", width=NARROW) as tab:
+        expect(tab.page.locator("tbody")).to_contain_text(re.compile("404.*unknown.test/<img>.*no route has"))
+        assert tab.page.evaluate("document.documentElement.scrollWidth") == NARROW
+        tab.page.get_by_role("link", name="5xx").click()
+        expect(tab.page.locator("main")).to_contain_text("No requests.")
+    shop.ok("ingress", "disable")
 
 
 def test_a_refresh_keeps_focus_and_selection_when_rows_move(browser: Browser, url: str, shop: Cluster) -> None:
