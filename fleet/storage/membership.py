@@ -18,6 +18,8 @@ GIB = 1024**3
 MONITORS, MEMBERS_MAX = 3, 9
 #: The memory that the kernel of a machine of 2 GB reports, at least.
 MEMORY_MIN = 1750 * 1024**2
+#: What must be unused of it: as much as the units of the daemons reserve.
+AVAILABLE_MIN = 768 * 1024**2
 #: The smallest disk, the largest file that is made unasked, and what a file leaves free for everything else.
 SIZE_MIN, DEFAULT_SIZE_MAX, SPARE_BYTES = 2 * GIB, 100 * GIB, 2 * GIB
 #: Each commit takes several round trips, and the monitors' leases last a second.

@@ -11,9 +11,11 @@ import threading
 from contextlib import closing, suppress
 from pathlib import Path
 
+from fleet.sizes import format_size
 from fleet.storage.cluster import MONITOR_PORT, Member, Phase, StorageCluster
 from fleet.storage.daemons import CONFIG_VARIABLE, NAME_VARIABLE, Daemon
 from fleet.storage.judgement import removal_refusal
+from fleet.storage.membership import AVAILABLE_MIN
 from fleet.storage.packages import PACKAGES
 from fleet.storage.server_keys import derive_key
 from fleet.storage.server_port import Fitness, Setup, Survey
@@ -21,7 +23,7 @@ from fleet.storage.status import StorageStatus
 from kernel.errors import Failed
 
 from ...network.programs import find_program, run_program
-from . import devices, external
+from . import devices, external, memory
 from .config import ADMINISTRATOR
 from .connection import Ceph
 from .files import MemberFiles
@@ -44,6 +46,7 @@ class Servers:
         self._firewall = Firewall()
         self._surveyor = Surveyor()
         self._ceph = Ceph()
+        self._code = memory.LockedCode()
         self._erased: set[tuple[str, int]] = set()
         self._writing = threading.Lock()
 
@@ -54,6 +57,9 @@ class Servers:
         problems = [problem for problem in (_program_problem(), _bind_problem("", MONITOR_PORT)) if problem]
         if re.search(r'[\s"$\\,;=]', str(self._root)):
             problems.append(f'Ceph cannot use {self._root}: the path has a space or one of " $ \\ , ; =')
+        if (available := memory.available()) < AVAILABLE_MIN:
+            needed = f"Ceph needs {format_size(AVAILABLE_MIN)}; move units away, or add memory"
+            problems.append(f"only {format_size(available)} of its memory is available, and {needed}")
         if not device:
             return Fitness(tuple(problems), shutil.disk_usage(self._root.parent).free)
         try:
@@ -66,6 +72,7 @@ class Servers:
         member = setup.member
         if problem := _bind_problem(member.address, 0):
             raise Failed(f"the private network is not up: {problem}")
+        self._code.unlock(f"ceph-{daemon}")  # it may have been upgraded
         files = self._configure(setup)
         if not files.has(daemon):
             if daemon is Daemon.MONITOR:
@@ -122,6 +129,7 @@ class Servers:
             self._erased.add((fsid, member.number))
             MemberFiles(self._root, fsid, member).erase()
             self._firewall.remove()
+            self._code = memory.LockedCode()
         self.close()
 
     def check_external(self, cluster: StorageCluster, key: str) -> str:
@@ -144,6 +152,8 @@ class Servers:
                 raise Failed("this machine has left the storage")
             self._firewall.apply(setup.member.address)
             files.configure(setup)
+            for daemon in list(Daemon) if setup.member.is_monitor else [Daemon.DISK]:
+                self._code.lock(f"ceph-{daemon}")
         return files
 
     def _own(self, setup: Setup) -> Ceph:
