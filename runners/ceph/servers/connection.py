@@ -9,7 +9,7 @@ import msgspec
 
 from fleet.storage.cluster import StorageCluster
 from kernel.errors import Failed
-from kernel.replicated import Connection, StorageError
+from kernel.replicated import Connection, Kind, StorageError
 
 from ..helper import Helper
 
@@ -17,6 +17,8 @@ T = TypeVar("T")
 
 #: Seconds that the monitors and an OSD have to answer.
 MONITOR_S, DISK_S = 6.0, 3.0
+#: No volume has this name: theirs end in a hash.
+_TRIAL = "argosy-connection-check"
 
 
 class Ceph:
@@ -27,7 +29,9 @@ class Ceph:
 
     def connect(self, cluster: StorageCluster, user: str, key: str) -> Self:
         """Open the connection in the background, unless it is open with these settings."""
-        self._helper.configure(Connection(cluster.fsid, tuple(sorted(cluster.monitors)), user, key, cluster.pool, ""))
+        self._helper.configure(
+            Connection(cluster.fsid, tuple(sorted(cluster.monitors)), user, key, cluster.pool, cluster.file_system)
+        )
         return self
 
     def run(self, prefix: str, /, *, to: int | str | None = None, stdin: str = "", **arguments: object) -> bytes:
@@ -46,6 +50,11 @@ class Ceph:
             return msgspec.convert(json.loads(self.run(prefix, to=to, stdin="", **arguments)), kind)
         except ValueError as error:
             raise Failed(f"ceph {prefix}: unexpected output: {error}") from None
+
+    def try_volume(self, kind: Kind) -> None:
+        """Create an empty volume, and delete it.  Raises :class:`StorageError`."""
+        self._helper.do(kind, "create", _TRIAL, 4 << 20)
+        self._helper.do(kind, "delete", _TRIAL)
 
     def close(self) -> None:
         """End the connection; commands that are under way fail, and are not sent again."""

@@ -7,6 +7,7 @@ from msgspec import Struct
 from fleet.storage.cluster import COPIES_MIN, StorageCluster
 from fleet.storage.status import Health, StorageStatus
 from kernel.errors import Failed
+from kernel.replicated import Kind, StorageError
 
 from .connection import Ceph
 from .survey import OsdMap
@@ -62,6 +63,14 @@ def check(ceph: Ceph, cluster: StorageCluster) -> str:
         ceph.run("osd blocklist", blocklistop="add", addr=_NOBODY, expire=1.0)
     except Failed as error:
         raise Failed(f"client.{cluster.user} cannot fence ({error}); give it mon 'profile rbd'") from None
+    rights: dict[Kind, str] = {"block": f"osd 'profile rbd pool={cluster.pool}'"}
+    if cluster.file_system:
+        rights["shared"] = f"mds 'allow *' and osd 'allow rw tag cephfs data={cluster.file_system}'"
+    for kind, needed in rights.items():
+        try:
+            ceph.try_volume(kind)
+        except StorageError as refusal:
+            raise Failed(f"client.{cluster.user} cannot create {kind} volumes ({refusal}); it needs {needed}") from None
     return ceph.read(OsdMap, "osd dump").fsid
 
 

@@ -24,7 +24,8 @@ from .site import await_storage, ceph, ceph_config, missing, remove_disks
 
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(missing()), reason=missing())]
 
-GUEST = "profile rbd, allow r, allow command 'osd blocklist'"
+FENCES = "profile rbd, allow r, allow command 'osd blocklist'"
+GUEST = (FENCES, "osd", "profile rbd pool=volumes, allow rw tag cephfs data=shared", "mds", "allow *")
 DATA = hashlib.shake_128(b"rows").hexdigest(100_000)
 
 
@@ -113,12 +114,13 @@ def test_another_cluster_connects_to_it(site: Site, tmp_path: Path) -> None:
     storage = (argosy_command(), f"--context={tmp_path}/other/context.toml", "storage")
     wait_until("the other cluster", lambda: "disabled" in site[4].run(*storage, "status").stdout)
 
-    def connect(user: str, rights: str, *more: str) -> str:
-        key.write_text(ceph(site, 1, "auth", "get-or-create-key", f"client.{user}", "mon", rights)["key"])
+    def connect(user: str, rights: tuple[str, ...], *more: str) -> str:
+        key.write_text(ceph(site, 1, "auth", "get-or-create-key", f"client.{user}", "mon", *rights)["key"])
         done = site[4].run(*storage, "connect", f"--monitor={monitor}", f"--user={user}", f"--key-file={key}", *more)
         return done.stdout + done.stderr
 
-    assert "cannot fence" in connect("reader", "allow r", "--pool=volumes", "--size=1G")
+    assert "cannot fence" in connect("reader", ("allow r",), "--pool=volumes", "--size=1G")
+    assert "cannot create block volumes" in connect("idle", (FENCES,), "--pool=volumes", "--size=1G")
     assert "unrecognized pool" in connect("guest", GUEST, "--pool=other", "--size=1G")
     assert "unknown (Ceph has no manager" in connect(
         "guest", GUEST, "--pool=volumes", "--size=1G", "--file-system=shared"
