@@ -33,6 +33,7 @@ from .mount_table import Mount, mount_at, mount_table
 from .place import ClientRecord, Place, boot_id
 from .programs import LONG_S, PROGRAM_S, Programs
 from .shared import FuseShared, KernelShared
+from .stop_order import order_mounts
 
 T = TypeVar("T")
 #: Sizes are rounded up to Ceph's objects.
@@ -115,6 +116,7 @@ class CephVolumes(Replicated):
                     self._fences.add([earlier.record.address])
             self._detach(place, force=True)
             place.guard()
+            order_mounts(self._folder)
             image = f"{volume.name}+{secrets.token_hex(4)}" if volume.snapshot else volume.name
             record = ClientRecord(volume, boot_id(), requirements.has_kernel_client(volume.kind), image)
             place.save(record)
