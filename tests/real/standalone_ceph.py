@@ -15,7 +15,6 @@ from dataclasses import replace
 from pathlib import Path
 
 from kernel.replicated import Connection
-from runners.ceph.clients.fences import Fences
 from runners.ceph.helper import Helper
 
 from ..waiting import wait_until
@@ -94,8 +93,7 @@ class StandaloneCeph:
         self._daemons: dict[str, subprocess.Popen[bytes]] = {}
         folder.mkdir(parents=True, exist_ok=True)
         identity = folder / "identity.json"
-        self._is_new = not identity.exists()
-        if self._is_new:
+        if not identity.exists():
             identity.write_text(json.dumps([str(uuid.uuid4()), {name: _key() for name in _CAPS}]))
         fsid, self._keys = json.loads(identity.read_text())
         monitors = (f"{address}:3300",)
@@ -103,17 +101,12 @@ class StandaloneCeph:
         self.admin = Helper()
         self.config = folder / "ceph.conf"  # for Ceph's own tools
 
-    def start(self, lost_clients: Sequence[str] = ()) -> None:
-        """Create the cluster unless its folder has one, and wait until it serves."""
-        if self._is_new:
-            self._create_monitor()
+    def start(self) -> None:
+        """Create the cluster, and wait until it serves."""
+        self._create_monitor()
         self._start("mon", "a")
         self.admin.configure(replace(self.connection, user="admin", key=self._keys["client.admin"]))
-        if self._is_new:
-            self._create_pools()
-        else:
-            Fences(self.admin).add(lost_clients)
-            self.command("mds fail", role_or_gid="a")
+        self._create_pools()
         self._start("osd", "0")
         self._start("mds", "a")
         wait_until("the file system is active", lambda: b"up:active" in self.command("fs dump"), 180, 0.2)
@@ -132,6 +125,10 @@ class StandaloneCeph:
     def exited(self) -> list[str]:
         """The daemons that no longer run."""
         return [kind for kind, daemon in self._daemons.items() if daemon.poll() is not None]
+
+    def major_faults(self) -> int:
+        """How often the daemons have waited for a page of theirs to be read."""
+        return sum(int(Path(f"/proc/{one.pid}/stat").read_text().split()[11]) for one in self._daemons.values())
 
     @contextmanager
     def frozen(self, kind: str) -> Iterator[None]:
@@ -157,6 +154,7 @@ class StandaloneCeph:
         osd = str(uuid.uuid4())
         self.command("osd new", uuid=osd)
         (self._folder / "osd").mkdir()
+        (self._folder / "lib").symlink_to("/lib")  # Debian 13's OSD finds its classes by a relative path
         self._run(*self._daemon("osd", "0"), "--mkfs", "--osd-uuid", osd, "--no-mon-config")
         for pool in ("volumes", "metadata", "files"):
             self.command("osd pool create", pool=pool, pg_num=4)

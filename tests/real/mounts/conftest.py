@@ -7,6 +7,7 @@ import secrets
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -16,17 +17,43 @@ from kernel.replicated import Stored
 from runners.ceph.clients.volumes import CephVolumes
 
 from ..standalone_ceph import StandaloneCeph, install
+from .user_mode import CEPH_VARIABLE, MAKE_TAP, OUTSIDE
+
+
+class CephOutside(StandaloneCeph):
+    """The Ceph of the machine that runs this guest."""
+
+    @contextmanager
+    def frozen(self, kind: str) -> Iterator[None]:
+        """None of its daemons can be reached."""
+        route = ("blackhole", OUTSIDE, "metric", str(int(kind, 36)))
+        subprocess.run(["ip", "route", "add", *route], check=True)
+        try:
+            yield
+        finally:
+            subprocess.run(["ip", "route", "delete", *route], check=True)
 
 
 @pytest.fixture(scope="module")
 def ceph(tmp_path_factory: pytest.TempPathFactory) -> Iterator[StandaloneCeph]:
-    """The tests of a module run in its namespace."""
     if os.geteuid():
         pytest.skip("mounts need root")
+    if folder := os.environ.get(CEPH_VARIABLE):
+        yield CephOutside(Path(folder), OUTSIDE)
+    elif CEPH_VARIABLE in os.environ:
+        cluster = StandaloneCeph(Path("/mnt/ceph"), before=("choom", "-n", "-900", "--"))  # as in their units
+        cluster.start()
+        yield cluster
+        cluster.stop()
+    else:
+        yield from _in_namespace(tmp_path_factory.mktemp("ceph"))
+
+
+def _in_namespace(folder: Path) -> Iterator[StandaloneCeph]:
+    """The tests run there too."""
     install()
-    folder = tmp_path_factory.mktemp("ceph")
-    cluster = StandaloneCeph(folder)
-    apart = ["unshare", "--net", "sh", "-c", "ip link set lo up && echo && cat"]
+    cluster = StandaloneCeph(folder, OUTSIDE)
+    apart = ["unshare", "--net", "sh", "-c", f"ip link set lo up && {MAKE_TAP} && echo && cat"]
     with subprocess.Popen(apart, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
         assert holder.stdout.readline()
         try:

@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import os
+import re
+import sqlite3
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from kernel.replicated import Stored
+
 from ..standalone_ceph import install
+from .databases import COMMITS, CONTROL, SQLITE, UPLOADS, mounted, postgres
 from .user_mode import CUT_POWER, UserModeMachine
 
 pytestmark = pytest.mark.thorough
@@ -25,10 +31,31 @@ def guest(tmp_path: Path) -> Iterator[UserModeMachine]:
     machine.disk.unlink()
 
 
-def test_the_port_works_with_the_kernels_clients(guest: UserModeMachine) -> None:
-    assert " passed" in guest.pytest(f"{HERE}/test_volumes.py", "-k", "block or shared")
+def test_the_port_works_with_the_kernels_clients(guest: UserModeMachine, ceph) -> None:
+    """Only the tests in which the kind of client matters."""
+    chosen = "adopted or fenced or first_write or mount_that_hangs or grow"
+    output = guest.pytest(f"{HERE}/test_volumes.py", f"{HERE}/guest.py", "-k", chosen, ceph=ceph.config.parent)
+    assert "10 passed" in output
 
 
-def test_nothing_is_lost_to_a_power_cut_or_to_lack_of_memory(guest: UserModeMachine) -> None:
-    assert CUT_POWER in guest.pytest(f"{HERE}/guest.py::test_before_the_power_cut")
-    assert "4 passed" in guest.pytest(f"{HERE}/guest.py", "-k", "not before")
+def test_nothing_that_was_acknowledged_is_lost_with_the_page_cache(guest: UserModeMachine, ceph, machine) -> None:
+    def rows(volume: Stored) -> int:
+        with closing(sqlite3.connect(mounted(port, volume, sync=True) / "db")) as file:
+            return file.execute("select count(*) from t").fetchone()[0]
+
+    port = machine("successor")
+    with postgres(port) as run:
+        run("initdb", "--no-sync", "--auth=trust")
+    output = guest.pytest(f"{HERE}/guest.py::test_before_the_power_cut", ceph=ceph.config.parent)
+    assert CUT_POWER in output
+    port.fence(re.findall(r"client=(\S+)", output))
+    with postgres(port) as run:
+        assert f'count = "{COMMITS}"' in run("postgres", "--single", "postgres", stdin="select count(*) from t\n")
+    assert rows(SQLITE) == COMMITS
+    assert rows(CONTROL) < COMMITS, "the page cache survived, so this test proves nothing"
+    uploads = {file.name: file.read_text() for file in mounted(port, UPLOADS, sync=True).iterdir()}
+    assert uploads == {str(number): str(number) for number in range(COMMITS)}
+
+
+def test_a_member_of_2_gb_serves_when_its_memory_runs_out(guest: UserModeMachine) -> None:
+    assert "1 passed" in guest.pytest(f"{HERE}/guest.py", "-k", "takes_all_memory")
