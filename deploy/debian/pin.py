@@ -26,6 +26,9 @@ def python(architecture: str, scratch: str) -> set[tuple[str, str]]:
     """The addresses and digests of conda's packages."""
     command = ["env", f"CONDA_OVERRIDE_GLIBC=2.{GLIBC_MINOR}", "micromamba", "create", "--dry-run", "--json", "--yes"]
     command += [f"--prefix={scratch}/python", f"--platform={PLATFORMS[architecture]}", "--override-channels"]
+    settings = Path(scratch, "mambarc.yaml")
+    settings.write_text('pinned_packages: ["icu <0"]')  # some builds of SQLite need it, and it is as large as Python
+    command.append(f"--rc-file={settings}")
     plan = json.loads(subprocess.check_output([*command, "--channel=conda-forge", f"python={PYTHON}"]))
     return {(one["url"], one["sha256"]) for one in plan["actions"]["LINK"] if one["name"] in CONDA}
 
