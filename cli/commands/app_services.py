@@ -115,7 +115,7 @@ def app_exec(
 @click.option(
     "--volume",
     "-v",
-    "volumes",
+    "mounts",
     multiple=True,
     metavar="SOURCE:PATH[:ro]",
     help="Mount a volume of the application, or a path of the machine.",
@@ -138,7 +138,7 @@ def app_run(
     traffic.  Exits with the status of the command.
     """
     size, has_input = _size(given.pop("tty"), given["is_detached"]), given.pop("interactive")
-    given["name"] = given.pop("container")
+    given["name"], given["volumes"] = given.pop("container"), given.pop("mounts")
     options = RunOptions(command, has_terminal=size is not None, **given)
     arguments = verbs.RunArguments(name, service, options, no_deps, session.timeout)
     with ending_cleanly(), one_off(session, arguments) as replica:

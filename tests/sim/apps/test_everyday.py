@@ -6,13 +6,16 @@ from typing import Any
 
 import pytest
 
+from fleet.records import PLACES, PlaceRecord
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import ArgosyError
+from kernel.sim import Faults, World
 
 from ..files.site import until
 from ..images.yard import Yard
 from ..notify.test_notifier import scene
+from ..storage.volume_site import VolumeSite
 from . import shop as shops
 from .test_rights import CONTAINER, deploy, yard
 
@@ -140,3 +143,17 @@ def test_a_job_that_is_nearly_always_running_shows_and_notifies_its_failure(monk
         assert row["next"] - row["last"] == pytest.approx(2, abs=1)
         stage.world.run(45)
         assert len(server.titles) == 1 and "shop-job.service" in server.titles[0]
+
+
+@pytest.mark.thorough
+def test_a_one_off_container_mounts_the_replicated_volume_of_a_stopped_service(monkeypatch: pytest.MonkeyPatch) -> None:
+    with World(1, Faults()) as world:
+        site = VolumeSite(world, agents=1, size=1, before=lambda fleet: setattr(fleet, "has_engines", True))
+        files = {"db": shops.container("1", "[Container]\nVolume=shop.data:/data\n[X-Fleet]\nMachineID=a1\n")}
+        assert not shops.Shop(site, monkeypatch).outcome(files)
+        site.fleet.do("app.stop", name="shop")
+        site.fleet.do("app.run", name="shop", service="db")
+        site.wait(lambda: site.where("shop-db-run-1") == "a1")
+        (place,) = (item for key, item in site.live.items() if key.startswith(PLACES) and b"-run-" in key)
+        assert dict(PlaceRecord.load(place.value).mounts) == {"shop.data": site.record("shop.data").name}
+        assert site.writers("shop.data") == ["a1"]
