@@ -34,7 +34,7 @@ _PORT, _SSH_PORT = 8080, 8081
 
 
 def everyday(lab: Lab) -> list[Row]:
-    """The service runs on the second voter; the client connects to the first, which relays."""
+    """The service runs on a voter, which the client reaches directly, as ssh does."""
     site, ssh = lab.shared(site_with_ssh)
     mib = SIZE_MIB // (QUICK_DIVISOR if lab.effort.deployments == QUICK.deployments else 1)
     project = Project(site, "cache", "everyday")

@@ -34,6 +34,15 @@ def first_running(session: ClientSession, name: str, service: str, index: int) -
     return found[0]
 
 
+def nearest(session: ClientSession, replica: Replica) -> ClientSession:
+    """A session that prefers the container's own machine if that is an endpoint, so that no other relays its data."""
+    if replica.address not in session.endpoints[1:]:
+        return session
+    session.close()
+    endpoints = dict.fromkeys([replica.address, *session.endpoints])
+    return ClientSession(session.context, ",".join(endpoints), session.timeout)
+
+
 def exchange_with(replica: Replica, opened: str) -> ExchangeArguments:
     """The address of a session that was opened in a container."""
     return ExchangeArguments(replica.unit, opened, machine=replica.machine)

@@ -15,7 +15,7 @@ import click
 from actors.operator.verbs import app_service as verbs
 from fleet.sessions import Execute, RunOptions
 
-from ..apps.containers import exchange_with, first_running, one_off, running
+from ..apps.containers import exchange_with, first_running, nearest, one_off, running
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
@@ -227,7 +227,7 @@ def app_cp(
         die(f"standard input can be read only once; choose a replica of {service} with --index", USAGE)
 
     def copy(replica: verbs.Replica) -> None:
-        copier = Copier(session, replica, follow_link, archive, is_stand_in=not replicas)
+        copier = Copier(nearest(session, replica), replica, follow_link, archive, is_stand_in=not replicas)
         copier.download(path, destination) if origin else copier.upload(source, path)
 
     with ending_cleanly():
@@ -269,7 +269,7 @@ def app_forward(session: ClientSession, name: str, service: str, ports: str, ind
         die(f"cannot listen on port {local} ({os.strerror(error.errno or 0)}); 0:{port} chooses a free one", FAILED)
     with ending_cleanly(), listener:
         click.echo(f"forwarding 127.0.0.1:{listener.getsockname()[1]} to port {port} of {service}")
-        forwarding.serve(session, listener, locate, port)
+        forwarding.serve(nearest(session, replica), listener, locate, port)
 
 
 COMMANDS = (app_exec, app_run, app_stop, app_start, app_scale, app_cp, app_forward)

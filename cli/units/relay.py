@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import select
 import selectors
 import threading
 import time
@@ -59,7 +60,8 @@ class Relay:
 
     def run(self, write: Callable[[str, bytes], object]) -> Outcome:
         """Pass the output to ``write(stream, data)`` until the session ends.  Any exception ends it, too."""
-        sender = threading.Thread(target=self._send_all, name="input", daemon=True)
+        first = self._first_input()
+        sender = threading.Thread(target=self._send_all, args=(first,), name="input", daemon=True)
         sender.start()
         try:
             return self._receive(write)
@@ -74,11 +76,20 @@ class Relay:
             sender.join(STOP_S)  # OpenSSL frees its state at the exit, and crashes a thread that still uses it
             os.close(self._woken)
 
+    def _first_input(self) -> bytes:
+        """What standard input has already.  If it has ended, a short command needs no second connection."""
+        if self._source != 0 or not select.select([0], [], [], 0)[0]:
+            return b""
+        if not (data := _read(0)):
+            self._source = None
+        return data
+
     def _receive(self, write: Callable[[str, bytes], object]) -> Outcome:
-        request = unit_verbs.EXCHANGE.of(replace(self._about, wait=WAIT_S))
+        request = replace(self._about, wait=WAIT_S, is_over=self._source is None)
         while True:
             failure = self._failure
-            news = self._session.try_call(request, WAIT_S + 10.0)
+            news = self._session.try_call(unit_verbs.EXCHANGE.of(request), WAIT_S + 10.0)
+            request = replace(request, is_over=False)
             for stream, data in news["output"]:
                 write(stream, data)
             if news["code"] is not None:
@@ -86,14 +97,14 @@ class Relay:
             if failure is not None:  # the command would wait for the lost input for ever
                 raise failure
 
-    def _send_all(self) -> None:
+    def _send_all(self, first: bytes) -> None:
         """Signs of life keep the session while its output waits for a slow reader, such as a pager."""
         poll = selectors.SelectSelector() if self._source == 0 else selectors.PollSelector()  # macOS polls no terminal
         poll.register(self._woken, selectors.EVENT_READ)
         try:
-            if self._source is None:
-                self._send(replace(self._about, is_over=True))
-            else:
+            if first:
+                self._send(replace(self._about, data=first))
+            if self._source is not None:
                 poll.register(self._source, selectors.EVENT_READ)
             while not self._is_over:
                 ready = [key.fd for key, _ in poll.select(WAIT_S)]

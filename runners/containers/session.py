@@ -103,14 +103,14 @@ class ContainerSession(UnitSession):
 
     def _status(self) -> int:
         """The stream may end a moment before the engine knows how the command did."""
-        deadline = time.monotonic() + _STATUS_S_MAX
+        deadline, pause = time.monotonic() + _STATUS_S_MAX, _RETRY_S_MIN
         while True:
             runs, _, code = self._inspect()
             if not runs or self._closed:
                 return int(code)
             if time.monotonic() > deadline:
                 raise OSError("the engine has ended the command's output, although it still runs")
-            time.sleep(_RETRY_S)
+            time.sleep(pause := min(2 * pause, _RETRY_S))
 
     def _on_loop(self, work: Callable[[], None]) -> None:
         self._loop.call_soon_threadsafe(work)

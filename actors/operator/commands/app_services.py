@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from fleet.apps.records import Part
 from fleet.compose.context import slug
-from fleet.records import Desired
+from fleet.records import MACHINES, Desired, MachineRecord
 from fleet.unitfile import names
 from kernel.errors import Failed, Missing
 
@@ -58,7 +58,11 @@ async def list_replicas(call: Call, args: ServiceArguments) -> list[Replica]:
         states, instance = fleet.states_of(unit), names.parse(unit).instance
         for place, machine in enumerate(sorted(states, key=fleet.machine_name), 1):
             if states[machine].is_busy and states[machine].sub not in ("exited", "auto-restart"):
-                found.append(Replica(int(instance) if instance.isdecimal() else place, unit, machine))
+                index, host = (
+                    int(instance) if instance.isdecimal() else place,
+                    fleet.find(MachineRecord, MACHINES, machine),
+                )
+                found.append(Replica(index, unit, machine, host.address if host is not None else ""))
     return sorted(found, key=lambda replica: replica.index)
 
 

@@ -35,6 +35,7 @@ class Replica(Struct, frozen=True):
     index: int
     unit: str
     machine: str
+    address: str = ""  # of that machine
 
 
 class RunArguments(ServiceArguments, frozen=True):
