@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 
 from fleet.service_types import Arm, Disarm, Extend
@@ -34,6 +35,8 @@ class ServiceTimers:
             timer.cancel()
             del self._timers[kind]
         if not isinstance(action, Disarm):
+            if not math.isfinite(action.seconds):  # the start of a job has no timeout
+                return
             timer = self._turns.after(action.seconds, lambda: self._fire(kind, action.seconds))
             self._timers[kind] = (timer, self._turns.now() + action.seconds)
 
