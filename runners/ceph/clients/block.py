@@ -19,9 +19,9 @@ from .programs import FORCED_S, LONG_S, PROGRAM_S
 
 RBD_BUS = Path("/sys/bus/rbd")
 _BLOCK = 4096
-#: From the first block of ext4: the low half of its number of blocks, its state, and the high half.
-_SUPERBLOCK = struct.Struct("<1028xI50xH276xI")
-_HAS_ERRORS = 2
+#: From the first block of ext4: the low half of its number of blocks, its state, its features, and the high half.
+_SUPERBLOCK = struct.Struct("<1028xI50xH36xI236xI")
+_HAS_ERRORS, _NEEDS_RECOVERY = 2, 4
 _IN_USE = "it is still in use: its device was not released"
 #: How kernels show that ext4 has stopped writing.
 _STOPPED = frozenset({"ro", "emergency_ro", "shutdown"})
@@ -70,7 +70,7 @@ class BlockClient(Client):
         return super().problem(mounts) or ("its file system became read-only after an error" if has_stopped else "")
 
     def _prepare(self, device: str) -> int:
-        """Format a new image, or repair one with recorded errors; returns the size of the file system that it had."""
+        """Format a new image, or recover one after a crash; returns the size of the file system that it had."""
         head = self.programs.run("dd", f"if={device}", f"bs={_BLOCK}", "count=1", "iflag=direct", "status=none")
         if len(head) != _BLOCK:
             raise StorageError(f"{device} cannot be read")
@@ -78,9 +78,12 @@ class BlockClient(Client):
             if not any(head):  # mkfs writes this block last
                 self._format(device)
             self.helper.do("block", "mark_formatted", self.record.image)
-        low, state, high = _SUPERBLOCK.unpack_from(head)
+        low, state, features, high = _SUPERBLOCK.unpack_from(head)
         if state & _HAS_ERRORS:
             self.programs.run("e2fsck", "-p", device, timeout_s=LONG_S, accept=(0, 1))
+        elif features & _NEEDS_RECOVERY:
+            with suppress(StorageError):  # then the kernel replays the journal, with a request for each block
+                self.programs.run("e2fsck", "-p", "-E", "journal_only", device, accept=(0, 1))
         return int(high << 32 | low) * _BLOCK
 
     def _format(self, device: str) -> None:

@@ -231,6 +231,26 @@ def test_a_helper_that_hangs_is_replaced(ceph, monkeypatch) -> None:
         connected.close()
 
 
+@only_block
+def test_a_journal_is_replayed_with_few_requests(machine, volume) -> None:
+    def reads() -> dict[str, int]:
+        return {one.name: int((one / "stat").read_text().split()[0]) for one in Path("/sys/dev/block").iterdir()}
+
+    old, new, commits = machine("a"), machine("b"), 300
+    old.create(volume, 1 << 30)
+    client = old.attach(volume)
+    with Path(old.mount(volume), "log").open("wb", buffering=0) as log:
+        for _ in range(commits):
+            log.write(bytes(4096))
+    new.fence([client])
+    new.attach(volume)
+    before = reads()
+    found = Path(new.mount(volume), "log").stat()
+    device = f"{os.major(found.st_dev)}:{os.minor(found.st_dev)}"
+    assert found.st_size == commits * 4096
+    assert reads()[device] - before.get(device, 0) < commits
+
+
 def test_mistakes_are_refused(machine, ceph) -> None:
     port = machine("a")
     with pytest.raises(StorageError, match="not a valid name"):
