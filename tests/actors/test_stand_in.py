@@ -26,7 +26,7 @@ class Agent:
         ports: Any = SimpleNamespace(processes=processes, rng=SimpleNamespace(token=lambda: "8"))
         clock: Any = SimpleNamespace(now=lambda: self.now)
         store: Any = SimpleNamespace(grant=self._commit, write=self._commit)
-        identity: Any = SimpleNamespace(id="a1", name="a1")
+        identity: Any = SimpleNamespace(id="a1", name="a1", trial_from="")
         self.lease = MachineLease(clock, store, ports, identity, dict, lambda: None)  # type: ignore[arg-type]
         self.lease.id, self.lease.held = 7, True
         voters = Voters(dict.fromkeys(("m1", "m2", "m3"), ""), "m2")

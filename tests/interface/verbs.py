@@ -43,6 +43,8 @@ def _walk(path: str, kind: Any) -> Iterator[tuple[str, Any]]:
     elif _is_subclass(origin, Sequence | Set):
         yield from _walk(f"{path or '.'}[]", arguments[0])
     else:
+        if _is_subclass(kind, Struct) and kind.__struct_config__.tag is not None:  # one member of a union
+            path += f"<{kind.__struct_config__.tag}>"
         yield path, kind
         for key, of_key in (_fields(kind) or {}).items():
             yield from _walk(f"{path}.{key}", of_key)

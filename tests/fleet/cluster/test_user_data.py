@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import re
 import tomllib
 from pathlib import Path
 
 import pytest
 import yaml
 
+from cli.provision.package import RECOMMENDED_PACKAGES
 from fleet.cluster.user_data import NETWORK_PACKAGES, Invitation, installation, user_data
 from runners.os_image import debian
 
@@ -50,10 +50,9 @@ def test_a_package_is_downloaded_only_if_nobody_can_replace_it() -> None:
 def test_every_way_of_installing_brings_the_programs_for_the_network() -> None:
     *_, last = installation("https://x/a.deb")
     deploy = Path(__file__).parents[3] / "deploy"
-    (recommends,) = re.findall(r"^Recommends: (.*)", (deploy / "debian" / "build").read_text(), re.MULTILINE)
-    for words in (last, recommends.split(", "), (deploy / "Dockerfile").read_text().split(), debian.PACKAGES):
+    for words in (last, RECOMMENDED_PACKAGES, (deploy / "Dockerfile").read_text().split(), debian.PACKAGES):
         assert set(NETWORK_PACKAGES) <= set(words)
-    assert all("restic" in words for words in (last, recommends.split(", "), debian.PACKAGES))
+    assert all("restic" in words for words in (last, RECOMMENDED_PACKAGES, debian.PACKAGES))
 
 
 def test_the_first_machine_creates_the_cluster() -> None:

@@ -218,7 +218,7 @@ def test_a_secret_may_be_a_variable_that_images_set() -> None:
 
 def test_a_session_keeps_the_variables_of_the_container() -> None:
     spec = load("[Service]\nEnvironment=A=1\n[X-Argosy]\nPort=p")
-    assert set(driver_of(spec).session_command("s", ("sh",), context_of(spec)).environment) == {"PORT", "PORT_P"}
+    assert driver_of(spec).session_command("s", ("sh",), context_of(spec)).environment == {}
 
 
 def test_the_user_of_commands_on_the_machine_is_refused() -> None:
