@@ -33,8 +33,10 @@ def _walk(path: str, kind: Any) -> Iterator[tuple[str, Any]]:
     """The objects and scalars of a type, by their paths in jq's syntax; ``*`` stands for any key."""
     origin, arguments = get_origin(kind), get_args(kind)
     if origin in (Union, UnionType, Annotated):
-        for member in arguments[:1] if origin is Annotated else arguments:
-            yield from _walk(path, member)
+        members = arguments[:1] if origin is Annotated else arguments
+        tags = {member: f"<{member.__struct_config__.tag}>" for member in members if _is_subclass(member, Struct)}
+        for member in members:
+            yield from _walk(path + (tags.get(member, "") if len(tags) > 1 else ""), member)
     elif origin is tuple and ... not in arguments:
         for index, item in enumerate(arguments):
             yield from _walk(f"{path or '.'}[{index}]", item)
@@ -43,8 +45,6 @@ def _walk(path: str, kind: Any) -> Iterator[tuple[str, Any]]:
     elif _is_subclass(origin, Sequence | Set):
         yield from _walk(f"{path or '.'}[]", arguments[0])
     else:
-        if _is_subclass(kind, Struct) and kind.__struct_config__.tag is not None:  # one member of a union
-            path += f"<{kind.__struct_config__.tag}>"
         yield path, kind
         for key, of_key in (_fields(kind) or {}).items():
             yield from _walk(f"{path}.{key}", of_key)
