@@ -15,6 +15,7 @@ import pytest
 from cli.demo.lab.network import in_network
 from kernel.replicated import Stored
 from runners.ceph.clients.volumes import CephVolumes
+from runners.ceph.helper import OPERATION_S, REQUEST_S, Helper
 
 from ..standalone_ceph import StandaloneCeph, install
 from .user_mode import CEPH_VARIABLE, MAKE_TAP, OUTSIDE
@@ -47,6 +48,18 @@ def ceph(tmp_path_factory: pytest.TempPathFactory) -> Iterator[StandaloneCeph]:
         cluster.stop()
     else:
         yield from _in_namespace(tmp_path_factory.mktemp("ceph"))
+
+
+@pytest.fixture(autouse=True)
+def patient_guest(monkeypatch: pytest.MonkeyPatch) -> None:
+    """In a guest, the helper alone can take longer to start than a request may."""
+    do = Helper.do
+
+    def do_patiently(*arguments, timeout_s: float = OPERATION_S) -> object:
+        return do(*arguments, timeout_s=10 * timeout_s if timeout_s >= REQUEST_S else timeout_s)
+
+    if CEPH_VARIABLE in os.environ:
+        monkeypatch.setattr(Helper, "do", do_patiently)
 
 
 def _in_namespace(folder: Path) -> Iterator[StandaloneCeph]:
