@@ -3,24 +3,22 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from ..context import Context, Unit
 from ..model import EXTENSION, Service
 from .entry_points import EntryPoints, is_traefik
 from .labels import Labels, below, is_true, named
+from .neighbours import exposed
 from .routers import Candidate, Routers
 
 
 def translate(context: Context) -> list[str]:
     """Returns the names of the routes that were not adopted."""
-    found, left = _candidates(context), list[str]()
-    counts = Counter(one.route.name for candidates in found.values() for one in candidates)
-    for name, candidates in found.items():
+    left = list[str]()
+    for name, candidates in _candidates(context).items():
         unit = context.units[name]
-        if shared := [one.route.name for one in candidates if counts[one.route.name] > 1]:
-            _decline(unit, f"another service has a router for {shared[0]}, too")
-        elif context.source.adopts_routes:
+        if context.source.adopts_routes:
             for one in candidates:
                 _adopt(context, unit, one)
         else:
@@ -48,7 +46,21 @@ def _candidates(context: Context) -> dict[str, list[Candidate]]:
                 found[name] = routers.of_service(labels)
             except ValueError as error:
                 _decline(unit, str(error))
-    return found
+    return _without_conflicts(context, found, enabled)
+
+
+def _without_conflicts(
+    context: Context, found: dict[str, list[Candidate]], labels: Mapping[str, Labels]
+) -> dict[str, list[Candidate]]:
+    counts, kept = Counter(one.route.name for candidates in found.values() for one in candidates), dict(found)
+    for name, candidates in found.items():
+        if shared := [one.route.name for one in candidates if counts[one.route.name] > 1]:
+            _decline(context.units[name], f"another service has a router for {shared[0]}, too")
+            del kept[name]
+    for name, other in exposed(kept, labels).items():
+        _decline(context.units[name], f"a router of {other} is not translated, and may protect some of its paths")
+        del kept[name]
+    return kept
 
 
 def _labels(service: Service) -> Labels:

@@ -25,8 +25,9 @@ class EntryPoint(NamedTuple):
 
 
 def is_traefik(service: Service) -> bool:
-    """Whether a service runs Traefik itself."""
-    return re.fullmatch(r"(.*/)?traefik([:@].*)?", service.image) is not None
+    """Whether a service runs Traefik itself, perhaps from an image with another name."""
+    has_entry_points = any(key.startswith("entrypoints.") for key in _settings(service))
+    return has_entry_points or re.fullmatch(r"(.*/)?traefik([:@].*)?", service.image) is not None
 
 
 class EntryPoints:
@@ -75,13 +76,14 @@ def _has_file(proxy: Service) -> bool:
 
 
 def _settings(proxy: Service) -> dict[str, str]:
-    flags, key = dict[str, str](), ""
+    given, key = dict[str, list[str]](), ""
     for word in proxy.command or ():
         if word.startswith("--"):
             key, _, value = word[2:].lower().partition("=")
-            flags[key] = value or "true"
+            given.setdefault(key, []).append(value or "true")
         elif key:
-            flags[key] = word
+            given[key][-1] = word
+    flags = {key: ",".join(values) if key.endswith(".middlewares") else values[-1] for key, values in given.items()}
     return flags or {
         name.removeprefix("TRAEFIK_").lower().replace("_", "."): value or ""
         for name, value in proxy.environment.items()

@@ -126,6 +126,31 @@ def test_a_traefik_in_the_project_defines_the_entry_points() -> None:
         assert not spec(adopted(text, proxy=proxy)).routes
 
 
+def test_no_middleware_of_an_entry_point_is_overlooked() -> None:
+    flags = "--entrypoints.public.http.middlewares=m", "--entrypoints.public.http.middlewares=n"
+    text = "R.a.entrypoints=public\nM.m.ipallowlist.sourcerange=::1\nM.n.compress=true"
+    for image in ("traefik:v3", "own-proxy"):
+        assert spec(adopted(text, proxy=traefik(*flags) | {"image": image})).routes == (parse("a.test,allow=::1"),)
+
+
+@pytest.mark.parametrize(
+    ("router", "is_served"),
+    [
+        ("rule=Host(`A.test`) && PathPrefix(`/x/admin`)", False),
+        ("rule=Host(`a.test`) && Method(`POST`)", False),
+        ("rule=Host(`a.test`)\nR.a.priority=99", False),
+        ("rule=PathPrefix(`/x/admin`)\nR.a.service=s@docker", False),
+        ("rule=Host(`a.test`)", True),
+        ("rule=Host(`b.a.test`) && Method(`POST`)", True),
+        ("rule=Host(`a.test`) && PathPrefix(`/x/api`)\nR.a.service=api@internal", True),
+    ],
+)
+def test_a_route_takes_no_requests_from_another_services_untranslated_router(router: str, is_served: bool) -> None:
+    guard = IMAGE | {"labels": labels(f"R.a.middlewares=sso@file\nR.a.{router}")}
+    found = adopted("R.a.rule=Host(`a.test`) && PathPrefix(`/x`)\nS.s.loadbalancer.server.port=80", guard=guard)
+    assert (bool(spec(found).routes), "a router of guard" in notes(found)) == (is_served, not is_served)
+
+
 @given(st.lists(st.sampled_from(["Host(", "PathPrefix(`/a`)", "Host(`a`)", "`a`", "`", "(", ")", ",", "&&", "||"])))
 def test_any_rule_is_translated_or_declined(tokens: list[str]) -> None:
     with suppress(Untranslatable):
