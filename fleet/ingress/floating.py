@@ -119,6 +119,9 @@ def disagreement(states: Mapping[str, str]) -> str:
             f"{' and '.join(holders)} each hold the floating address, because they do not hear each other; "
             "let their firewalls accept VRRP (IP protocol 112) from each other"
         )
+    if holders:
+        return ""
     return (
-        "" if holders else f"no machine is known to hold the floating address; see 'argosy unit logs {FLOATING_UNIT}'"
+        "no machine is known to hold the floating address; a lost one that still runs keeps it with outdated routes, "
+        f"until you start its host or switch it off. Otherwise see 'argosy unit logs {FLOATING_UNIT}'"
     )

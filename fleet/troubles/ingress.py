@@ -1,10 +1,13 @@
-"""The troubles of the ingress: routes without an instance, and certificates."""
+"""The troubles of the ingress: routes without an instance, the floating address, and certificates."""
 
 from __future__ import annotations
+
+from collections.abc import Mapping
 
 from ..ingress.certificate_plan import Inventory
 from ..ingress.certificate_status import CertificateRow, State
 from ..ingress.certificates import Source
+from ..ingress.floating import FLOATING_UNIT, Holding, disagreement
 from ..ingress.records import UNIT, Tls
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 from .units import Copy
@@ -51,6 +54,27 @@ def not_running() -> Trouble:
         fix=argosy("unit", "restart", UNIT),
         details=argosy("ingress", "list"),
     )
+
+
+def of_floating_address(holdings: Mapping[str, Holding]) -> list[Trouble]:
+    """A trouble unless exactly one of the machines that are up, given by name, holds the address."""
+    states = {name: holding.state for name, holding in holdings.items()}
+    if not states or not (reason := disagreement(states)):
+        return []
+    trouble = Trouble(
+        id=id_of(Kind.ROUTE_DOWN, FLOATING_UNIT),
+        kind=Kind.ROUTE_DOWN,
+        severity=Severity.WARNING if "unknown" in states.values() else Severity.CRITICAL,
+        subject=Subject.UNIT,
+        name=FLOATING_UNIT,
+        unit=FLOATING_UNIT,
+        summary="the floating address has no single holder",
+        reason=reason,
+        remedy="Remove the cause, and check the result",
+        fix=argosy("ingress", "enable"),
+        details=argosy("ingress", "list"),
+    )
+    return [trouble]
 
 
 def of_certificate(row: CertificateRow, inventory: Inventory) -> Trouble | None:

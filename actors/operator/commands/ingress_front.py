@@ -112,14 +112,14 @@ async def holding_here(call: Call, args: HoldingArguments) -> Holding:
     return holding
 
 
-async def holdings(call: Call) -> Mapping[str, Holding]:
+async def holdings(call: Call, within: float = ANSWER_S, linearizable: bool = True) -> Mapping[str, Holding]:
     """The part of each machine that is up and may hold the address, by name."""
-    item = await call.read(lambda store: store.live.get(FLOATING))
+    item = await call.read(lambda store: store.live.get(FLOATING), linearizable=linearizable)
     if item is None:
         return {}
     asked = list(filter(call.fleet.is_alive, Floating.load(item.value).peers))
     command = ingress_verbs.HOLDING_HERE(revision=item.mod)
-    answers, found = await call.on_all([(machine, command) for machine in asked], ANSWER_S), {}
+    answers, found = await call.on_all([(machine, command) for machine in asked], within), {}
     for machine, answer in zip(asked, answers, strict=True):
         try:
             holding = msgspec.convert(answer, Holding)

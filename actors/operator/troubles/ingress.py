@@ -21,6 +21,7 @@ from fleet.troubles.trouble import Trouble
 from ...ingress.sources import routed_endpoint
 from ..call import Call
 from ..commands.certificates import unreadable_secrets
+from ..commands.ingress_front import holdings
 from ..fleet_mirror import FleetMirror
 from .examiner import Examiner
 
@@ -30,6 +31,8 @@ TURN_KEYS, TURN_ROUTES = 500, 100
 ENDPOINTS_MAX = 50
 #: A result is used for so many times what it took, and at most for so many seconds.
 REST, REST_S_MAX = 20.0, 30.0
+#: Seconds that a machine has to say whether it holds the floating address.
+HOLDING_S = 1.5
 
 
 class IngressTroubles:
@@ -68,6 +71,8 @@ async def _find(call: Call, examiner: Examiner) -> list[Trouble]:
     found = list(by_id.values())
     if not inventory.serving:
         return [*found, ingress.not_running()]
+    if not call.fleet.last_seen_s:  # without a quorum, it is not known which machines are up
+        found += ingress.of_floating_address(await holdings(call, HOLDING_S, linearizable=False))
     routes = iter(list(examiner.routed))
     while some := list(islice(routes, TURN_ROUTES)):
         for route in await call.read(partial(_unserved, some), linearizable=False):

@@ -98,6 +98,22 @@ def test_a_floating_address_is_checked_first_and_needs_exactly_one_holder(edge: 
     edge.wait(lambda: not (voter.share or agent.share))
 
 
+def test_the_doctor_reports_no_holder_and_two(edge: Edge) -> None:
+    def report(**states: str) -> str:
+        for name, state in states.items():
+            edge.proxies[name].announcer.holding = Holding(state)
+        edge.world.run(3)
+        return str(edge.ask("doctor")["problems"])
+
+    edge.ask("ingress.enable", floating_addresses=["192.0.2.1"])
+    assert "no machine is known to hold" in report()
+    assert "a1 and m1 each hold" in report(m1="holding", a1="holding")
+    assert "floating" not in report(m1="standby")
+    edge.machine("a1").crash()
+    edge.world.run(40)
+    assert "outdated routes" in report()
+
+
 def test_a_lost_machine_stays_a_peer_until_it_is_removed(edge: Edge) -> None:
     voter: Any = edge.proxies["m1"].announcer
     edge.ask("ingress.enable", floating_command="true")
