@@ -194,6 +194,7 @@ def _routes_part(
             tcp += [
                 f"frontend {route}",
                 _binds(machine, Address(machine.https.host, port)),
+                *(f"  {rule}" for rule in listeners.connection_rules(layout.front)),
                 f"  default_backend {backend}",
             ]
             lines = list(route_rules.tcp_rules(options))
@@ -242,8 +243,8 @@ frontend {scheme}
 {request_log.rules()}
 {_COUNT_STREAMS}
 {_locate(layout)}
-  # req.hdr() would take the last value of a list, and the unit perhaps another.
-  use_backend several-hosts if {{ req.fhdr(host) -m sub , }}
+  # req.hdr() would take the last value of a list, and the unit perhaps another, or what follows an @.
+  use_backend several-hosts if {{ req.fhdr(host) -m sub , @ }}
 {listeners.TO_ALIVE}
   use_backend successor if {{ stopping }} {{ str(replaced) -m str -f {_FLAGS} }}
 {listeners.TO_READY}

@@ -64,14 +64,17 @@ def has_proxies(front: Front) -> bool:
     return bool(front.trusted_proxies or front.proxy_protocol)
 
 
+def connection_rules(front: Front) -> list[str]:
+    """The rules of every public port, which read a balancer's PROXY header."""
+    rule = f"tcp-request connection expect-proxy layer4 if {{ src -f {_PROXY_PROTOCOL_FILE} }}"
+    return [rule] if front.proxy_protocol else []
+
+
 def visitor_rules(front: Front, scheme: str) -> str:
     """After these rules ``src`` is the visitor's address, and X-Forwarded-Proto has the visitor's scheme."""
-    rules = []
+    rules = connection_rules(front)
     if front.proxy_protocol:
-        rules += [
-            f"tcp-request connection expect-proxy layer4 if {{ src -f {_PROXY_PROTOCOL_FILE} }}",
-            "http-request set-var(txn.scheme) str(https) if { fc_rcvd_proxy } { dst_port 443 }",
-        ]
+        rules.append("http-request set-var(txn.scheme) str(https) if { fc_rcvd_proxy } { dst_port 443 }")
     if front.trusted_proxies:
         rules += _from_trusted_headers()
     rules += [
@@ -92,6 +95,9 @@ def _from_trusted_headers() -> list[str]:
     condition = "is_trusted"
     for hop in range(1, HOPS_MAX + 1):
         address = f"req.hdr_ip(x-forwarded-for,-{hop})"
+        is_illegible = f"{{ req.hdr(x-forwarded-for,-{hop}) -m found }} !{{ {address} -m found }}"
+        # Not the proxy's own address, which allow= may include.
+        rules.append(f"http-request set-src ipv4(0.0.0.0) if {condition} {is_illegible}")
         condition += f" {{ {address} -m found }}"
         rules.append(f"http-request set-src {address} if {condition}")
     return rules

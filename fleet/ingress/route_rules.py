@@ -165,8 +165,11 @@ def _protections(layout: Layout, route: str, options: RouteOptions) -> Iterator[
 
 
 def _login(route: str, users: str) -> Iterator[str]:
-    """Hashes are slow, so right passwords are remembered until the next reload, and wrong ones are limited."""
-    digest = f"req.fhdr(authorization,1),concat(:{users}),sha2(256)"
+    """Hashes are slow, so right passwords are remembered until the next reload, and wrong ones are limited.
+
+    They are remembered for each address: one that is over the limit could otherwise go on guessing those in use.
+    """
+    digest = f"req.fhdr(authorization,1),concat(:{users}:,txn.visitor),sha2(256)"
     yield "acl has_password req.fhdr(authorization) -m found"
     yield "acl is_user var(txn.is_user) -m found"
     yield f"acl is_guessing {_VISITOR},table_http_req_rate(wrong-passwords) ge {WRONG_PASSWORDS_MAX}"

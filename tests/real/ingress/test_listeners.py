@@ -127,7 +127,7 @@ def test_the_health_path_answers_for_any_name_and_fails_while_routes_are_still_s
         ("192.0.2.7:4711", "192.0.2.7"),
         ("198.51.100.1, 2001:db8::7", "2001:db8::7"),
         ("10.0.0.9, 192.0.2.7, 10.0.0.1\r\nX-Forwarded-For: 10.0.0.2", "192.0.2.7"),
-        ("198.51.100.1, unknown", PROXY),
+        ("198.51.100.1, unknown", "0.0.0.0"),
     ],
 )
 def test_only_a_trusted_proxy_names_the_visitor(ingress: Ingress, chain: str, address: str) -> None:

@@ -7,7 +7,7 @@ import json
 import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection, HTTPMessage
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -116,6 +116,42 @@ def test_the_rate_is_limited_for_each_address(ingress: Ingress) -> None:
     assert ask(ingress.http, "rate.test", OTHER).status == 200
 
 
+def test_a_visitor_behind_a_proxy_gets_neither_its_rights_nor_those_of_the_previous_visitor(ingress: Ingress) -> None:
+    ingress.front = Front(trusted_proxies=("127.0.0.10/32",))
+    serve(ingress, "lan.test,allow=127.0.0.0/8", "office")
+    strangers = ["192.0.2.1", "192.0.2.1:5000", "[2001:db8::1]:5000", f"{OTHER}, unknown", "unknown, 127.0.0.10"]
+    expected = {OTHER: 200, **dict.fromkeys(strangers, 403), f"unknown, {OTHER}": 200, f"::ffff:{OTHER}": 200}
+    found = {}
+    with closing(HTTPConnection("127.0.0.1", ingress.http, PATIENCE_S, ("127.0.0.10", 0))) as proxy:
+        for visitor in expected:
+            proxy.request("GET", "/", headers={"Host": "lan.test", "X-Forwarded-For": visitor})
+            response = proxy.getresponse()
+            found[visitor], _ = response.status, response.read()
+    assert found == expected
+
+
+def test_each_visitor_behind_a_proxy_has_its_own_rate(ingress: Ingress) -> None:
+    ingress.front = Front(trusted_proxies=("127.0.0.10/32",))
+    serve(ingress, "each.test,rate=1/h", "rate")
+    expected = dict.fromkeys(["192.0.2.1", "::ffff:192.0.2.2", "::ffff:192.0.2.3", "2001:db8::1", "2001:db8:1::"], 200)
+    expected |= dict.fromkeys(["192.0.2.2", "2001:db8::2"], 429)
+    found = {one: ask(ingress.http, "each.test", "127.0.0.10", X_Forwarded_For=one).status for one in expected}
+    assert found == expected
+
+
+def test_a_tcp_port_judges_the_visitor_behind_a_proxy(ingress: Ingress) -> None:
+    def answer(visitor: str) -> bytes:
+        client = socket.create_connection(("127.0.0.1", port), PATIENCE_S, ("127.0.0.11", 0))
+        with client, suppress(ConnectionError):
+            client.sendall(f"PROXY TCP4 {visitor} 127.0.0.1 5000 22\r\nGET / HTTP/1.0\r\n\r\n".encode())
+            return client.recv(12)
+        return b""
+
+    port, ingress.front = unused_port(), Front(proxy_protocol=("127.0.0.11/32",))
+    serve(ingress, f"tcp:{port},allow=127.0.0.0/8", "office")
+    assert [answer("192.0.2.1"), answer(OTHER), get(port, "any").status] == [b"", b"HTTP/1.1 200", 200]
+
+
 def test_passwords_are_checked_changed_and_not_guessed(ingress: Ingress) -> None:
     def status(password: str, host: str = "staff.test", source: str = "127.0.0.1") -> int:
         return ask(ingress.http, host, source, Authorization=login(password)).status
@@ -127,7 +163,9 @@ def test_passwords_are_checked_changed_and_not_guessed(ingress: Ingress) -> None
     assert ask(ingress.http, "staff.test").headers["WWW-Authenticate"].startswith('Basic realm="staff.test"')
     assert [status("one"), status("one"), status("two"), status("two")] == [200, 200, 401, 401]
     assert [status("one", "board.test"), status("two", "board.test")] == [401, 200]
+    assert status("one", source=OTHER) == 200
     wait_until("a limit to wrong passwords", lambda: status("wrong", source=OTHER) == 429)
+    assert status("two", "board.test", OTHER) == 429  # a right guess, which another address has used
     assert [status("one", source=OTHER), status("wrong")] == [200, 401]
     ingress.users["staff"] = users("three")
     ingress.apply()
@@ -145,6 +183,7 @@ def test_no_spelling_leads_to_a_protected_path_by_an_open_route(ingress: Ingress
     expected |= dict.fromkeys(["", "administer", "a//b%2Fc;d?e=/../admin", "admin/logo/1", "%C3%A4..", "a%25"], 200)
     assert {path: ask(ingress.http, f"wiki.test/{path}").status for path in expected} == expected
     assert ask(ingress.http, "wiki.test/admin/x", OTHER).status == 200
+    assert [ask(ingress.http, one).status for one in ("WIKI.test.:80/admin", "wiki.test:1@office.test")] == [403, 400]
 
 
 def test_a_prefix_is_stripped(ingress: Ingress) -> None:
