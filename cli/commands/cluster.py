@@ -37,8 +37,9 @@ _MOVE_COLUMNS = [("UNIT", "unit"), ("FROM", "from"), ("TO", "to")]
 def _more_commands() -> list[click.Command]:
     from .join import cluster_add, cluster_token, cluster_user_data
     from .recovery import cluster_recover, snapshot
+    from .upgrade import cluster_upgrade
 
-    return [cluster_add, cluster_token, cluster_user_data, snapshot, cluster_recover]
+    return [cluster_add, cluster_token, cluster_user_data, cluster_upgrade, snapshot, cluster_recover]
 
 
 @click.group(cls=LazyGroup, load=_more_commands)

@@ -29,6 +29,12 @@ def snapshot() -> None:
 @pass_session
 def snapshot_save(session: ClientSession, file: Path) -> Answer:
     """Write the whole store, as it is now, to FILE."""
+    size = save_snapshot(session, file)
+    return Answer({"file": str(file), "bytes": size}, f"{file}: {size} bytes")
+
+
+def save_snapshot(session: ClientSession, file: Path) -> int:
+    """Write the store to a private file; returns its size."""
     made = session.call(cluster_verbs.SNAPSHOT())
     temporary = file.with_name(file.name + ".part")
     with (
@@ -39,7 +45,7 @@ def snapshot_save(session: ClientSession, file: Path) -> Answer:
             piece = session.call(cluster_verbs.SNAPSHOT(token=made["token"], chunk=number))["data"]
             out.write(piece)
             advance(len(piece))
-    return Answer({"file": str(file), "bytes": made["bytes"]}, f"{file}: {made['bytes']} bytes")
+    return int(made["bytes"])
 
 
 @snapshot.command("restore")

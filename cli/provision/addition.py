@@ -24,6 +24,8 @@ from . import ssh_install
 from .join_tokens import invite_remote
 from .package import ARCHITECTURES, GLIBC_MINOR, describe, package_for
 from .ssh_install import AddError, Remote, RemoteFacts
+from .trial import Trial
+from .upgrade import reinstall
 
 #: Seconds during which the token of a machine that is added is valid.
 TOKEN_S = 600
@@ -85,7 +87,7 @@ def add_machines(session: ClientSession, destinations: Sequence[str], wanted: Wa
         packages = {target: _package_of(target, wanted) for target in targets if target not in upgraded}
         _on_all([partial(_install, target, wanted, packages.get(target)) for target in targets])
         if wanted.package and upgraded:
-            _upgrade(session, upgraded, wanted.package)
+            reinstall(session, [Trial(one.remote) for one in upgraded], wanted.package, partial(click.echo, err=True))
         _start(session, targets, wanted, context)
     return [target.facts.name for target in targets]
 
@@ -174,12 +176,6 @@ def _install(target: Target, wanted: Wanted, package: Path | None) -> None:
         ssh_install.install_storage(target.remote, target.report)
     if package is not None:
         ssh_install.install(target.remote, package, target.report)
-
-
-def _upgrade(session: ClientSession, members: list[Target], package: Path) -> None:
-    for member in members:
-        ssh_install.install(member.remote, package, member.report)
-        _await_ready(session, member)
 
 
 def _start(session: ClientSession, targets: list[Target], wanted: Wanted, context: Path) -> None:

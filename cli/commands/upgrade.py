@@ -1,0 +1,106 @@
+"""The command that upgrades Argosy on the machines of a cluster."""
+
+from __future__ import annotations
+
+import time
+from contextlib import ExitStack
+from functools import cache, partial
+from pathlib import Path
+
+import click
+
+from actors.operator.verbs import machine as machine_verbs
+from kernel.host_port import split_host_port
+
+from ..output import show
+from ..output.show import Answer, Table
+from ..provision.join_tokens import FILE
+from ..provision.package import PackageError, package_for
+from ..provision.ssh_install import AddError, Remote
+from ..provision.trial import START_S, Trial
+from ..provision.upgrade import UNATTENDED, Upgrade
+from ..session import FAILED, ClientSession, default_context, die, warn
+from .options import answers, pass_session
+from .recovery import save_snapshot
+
+_report = partial(click.echo, err=True)
+
+
+@click.command("upgrade")
+@click.argument("destinations", metavar="[[USER@]HOST]...", nargs=-1)
+@click.option("--package", type=FILE, help="A Debian package of Argosy; default: the version of this command.")
+@click.option("--user", default="root", show_default=True, help="Who logs in, if no machines are named.")
+@click.option(
+    "--snapshot",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="Where the snapshot is saved; default: a new file beside the context file.",
+)
+@click.option(
+    "--start-timeout",
+    type=click.IntRange(1, 3600),
+    default=START_S,
+    show_default=True,
+    metavar="SECONDS",
+    help="How long a new host may take to get its lease. Exclusive units stop after 42 s without one.",
+)
+@click.option("--force", is_flag=True, help="Accept a downgrade, a short loss of the quorum, and newly found problems.")
+@answers
+@pass_session
+def cluster_upgrade(
+    session: ClientSession,
+    destinations: tuple[str, ...],
+    package: Path | None,
+    user: str,
+    snapshot: Path | None,
+    start_timeout: int,
+    force: bool,
+) -> Answer:
+    """Save a snapshot, and upgrade Argosy one machine at a time.
+
+    Units keep running.  A machine whose new host is not healthy rolls back, and the upgrade stops there.  Machines are
+    reached by ssh: those that you name, or else all, at their addresses in the cluster.  The command can be repeated.
+    """
+    upgrade, saved = Upgrade(session, _report, start_timeout, force), ""
+    packages = cache(lambda architecture: package or package_for(architecture, _report))
+    try:
+        with ExitStack() as stack:
+            remotes = [stack.enter_context(Remote(to)) for to in destinations or _destinations(session, user)]
+            members = upgrade.plan([upgrade.inspect(_reach(remote), packages) for remote in remotes])
+            if not force and (risks := list(upgrade.risks(members))):
+                die(f"{'; '.join(risks)}; --force accepts that", FAILED)
+            if members:
+                saved = _save(session, snapshot)
+            names = [upgrade.run(member) for member in members]
+    except (AddError, PackageError, OSError) as error:
+        die(str(error), FAILED)
+    except KeyboardInterrupt:
+        warn(UNATTENDED)
+        raise
+    rows = session.call(machine_verbs.LIST())
+    summary = f"upgraded {', '.join(names)}" if names else "nothing to upgrade"
+    return Answer({"upgraded": names, "snapshot": saved, "machines": rows}, Table(rows, show.MACHINE_COLUMNS), summary)
+
+
+def _destinations(session: ClientSession, user: str) -> list[str]:
+    rows = [row for row in session.call(machine_verbs.LIST()) if not row["slot"]]
+    if not rows:
+        die("all machines have update slots; use 'argosy release rollout'", FAILED)
+    return [f"{user}@{split_host_port(row['address'])[0]}" for row in rows]
+
+
+def _reach(remote: Remote) -> Trial:
+    try:
+        remote.facts()
+    except AddError as error:
+        raise AddError(f"{error}; name the machines as ssh reaches them: argosy cluster upgrade USER@HOST...") from None
+    return Trial(remote)
+
+
+def _save(session: ClientSession, file: Path | None) -> str:
+    if file is None:
+        context = Path(session.context) if session.context else default_context()
+        file = context.with_name(time.strftime("before-upgrade-%Y%m%d-%H%M%S.snap"))
+        file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    save_snapshot(session, file)
+    _report(f"saved a snapshot as {file}")
+    return str(file)

@@ -1,0 +1,95 @@
+"""The client's decisions in an upgrade, against simulated hosts; ``tests/real/stock`` runs the machines' side."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import create_autospec
+
+import pytest
+
+from cli.provision import upgrade
+from cli.provision.ssh_install import AddError
+from cli.provision.trial import Installation, Progress, Trial
+from cli.session import ClientSession
+
+from ..shell import Shell, open_shell
+
+
+class Machines:
+    """Each passes its own check after ``on_trial``, and then obeys the client's verdict."""
+
+    def __init__(self, shell: Shell) -> None:
+        self.shell = shell
+        self.kept: list[str] = []
+        self.on_trial: Callable[[str], object] = lambda name: None
+        self.trials = {name: self._trial(name) for name in ("a1", "m1", "m2", "m3")}
+
+    def _trial(self, name: str) -> Any:
+        def states() -> Iterator[Progress]:
+            assert self.holders() == [name]
+            self.on_trial(name)
+            self.shell.world.run(0.5)
+            yield Progress(True, "healthy", "")
+            (objection,) = trial.judge.call_args.args
+            self.kept += [] if objection else [name]
+            yield Progress(False, "rolled-back" if objection else "kept", objection)
+
+        trial = create_autospec(Trial, instance=True)
+        trial.destination, trial.await_change.side_effect, trial.log.return_value = name, states(), ""
+        trial.progress.return_value = Progress(False, "", "")
+        trial.inspect.return_value = Installation(name, "0.3.0", "", "amd64", 2**31, True)
+        return trial
+
+    def holders(self) -> list[str]:
+        return [one["machine"] for one in self.shell.ask("lock.status", {})[0]["holders"]]
+
+    def upgrade(self, *names: str) -> None:
+        upgrade.reinstall(ClientSession(timeout=1.0), [self.trials[n] for n in names or self.trials], Path("p"), print)
+
+
+@pytest.fixture
+def machines(monkeypatch: pytest.MonkeyPatch) -> Iterator[Machines]:
+    monkeypatch.setattr(upgrade, "CHECK_S", 0.0)
+    monkeypatch.setattr(
+        upgrade, "describe", lambda _: SimpleNamespace(version="0.4.0", architecture="amd64", build="b")
+    )
+    with open_shell(3, agents=1) as shell:
+        shell.world.run(2)
+        yield Machines(shell)
+
+
+def test_the_leader_is_the_last_voter_and_an_interrupted_upgrade_continues(machines: Machines) -> None:
+    machines.shell.ask("lock.acquire", {"machine": "a1", "reason": upgrade.REASON})
+    machines.upgrade()
+    assert machines.kept[2:] == [machines.shell.fleet.leader().name, "a1"] and not machines.holders()
+
+
+def test_a_new_problem_rolls_a_machine_back_and_an_old_one_does_not(machines: Machines) -> None:
+    problems = {machine.name: machine.host.system.problems for machine in machines.shell.fleet.machines}
+    problems["m2"].report("names", "names down: before")
+    machines.shell.world.run(1)
+    machines.on_trial = lambda name: problems[name].report("names", "names down: after")
+    with pytest.raises(AddError, match=r"a1 was rolled back.*names down"):
+        machines.upgrade("m2", "a1")
+    assert machines.kept == ["m2"] and not machines.holders()
+
+
+def test_no_voter_restarts_while_another_is_only_kept_ready_by_its_lease(machines: Machines) -> None:
+    assert machines.shell.fleet.stop_host(machines.shell.fleet.machines[2])
+    machines.shell.world.run(4)
+    with pytest.raises(AddError, match="m2 cannot restart: the quorum needs it"):
+        machines.upgrade("m2")
+    assert not machines.trials["m2"].begin.called and not machines.holders()
+
+
+def test_all_machines_are_checked_before_one_is_changed(machines: Machines) -> None:
+    for name, change in {"a1": {"machine": "other"}, "m2": {"free_bytes": 0}, "m3": {"version": ""}}.items():
+        inspect = machines.trials[name].inspect
+        inspect.return_value = replace(inspect.return_value, **change)
+    with pytest.raises(AddError, match=r"another cluster\n.*0 MiB free.*\n.*not installed from a package"):
+        machines.upgrade()
+    assert not machines.trials["m1"].copy.called
