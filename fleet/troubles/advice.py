@@ -102,8 +102,7 @@ def _of_version(ident: str, summary: str, reason: str, has_slots: bool) -> Probl
     if has_slots:
         remedy, fix = "Roll the release out, unless that is under way", argosy("release", "rollout", "VERSION")
     else:
-        remedy = "Install the package on them, one after another"
-        fix = argosy("machine", "add", "USER@HOST", "--package", "FILE")
+        remedy, fix = "Upgrade them", argosy("cluster", "upgrade")
     details = argosy("release", "status") if has_slots else argosy("machine", "list")
     return Problem(
         check=Check.VERSIONS, id=ident, summary=summary, reason=reason, remedy=remedy, fix=fix, details=details
