@@ -47,6 +47,7 @@ from bench import (
     turns,
     units,
     updates,
+    upgrades,
     v2_api,
     watches,
 )
@@ -115,6 +116,7 @@ WORKS: dict[str, Work] = {
     "containers": containers.containers,
     "lock": locks.handover,
     "rolling": updates.rolling,
+    "upgrade": upgrades.upgrade,
     "image": updates.images,
     "install": installs.install,
     "idle": idle.idle,

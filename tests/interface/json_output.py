@@ -187,6 +187,7 @@ NOT_RUN = {
     "app logs": "it prints what unit logs does",
     "cluster move-store": "needs etcd",
     "cluster recover": "needs a stopped host",
+    "cluster upgrade": "needs a machine with sshd",
     "machine add": "needs a machine with sshd",
     "os build": "needs Debian packages and some minutes",
     "os install": "needs a disk",

@@ -45,8 +45,11 @@ ELSEWHERE = {
     "ssh debian@": "needs a machine that boots: tests/os/fleet.py",
     "argosy machine add": "needs machines with sshd: tests/real/install/test_debian_package.py",
     "pipx install": "tests/real/stock/test_readme.py runs it",
+    **dict.fromkeys(
+        ("argosy cluster upgrade", "argosy machine reboot", "argosy machine updates"),
+        "needs machines that boot: tests/real/stock/test_upgrades.py",
+    ),
     ". .venv/bin/activate": "the commands here have it on their path",
-    "apt install": "needs the package: tests/real/install/test_debian_package.py",
     "etcdctl role add argosy": "needs an etcd with users: tests/real/external_store/test_etcd_client.py",
     "etcdctl user add argosy": "needs an etcd with users: tests/real/external_store/test_etcd_client.py",
     'curl -H "Authorization: Bearer $ARGOSY_TOKEN"': "runs inside a unit: tests/real/security/test_unit_identity.py",
