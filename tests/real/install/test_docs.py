@@ -49,7 +49,6 @@ ELSEWHERE = {
         ("argosy cluster upgrade", "argosy machine reboot", "argosy machine updates"),
         "needs machines that boot: tests/real/stock/test_upgrades.py",
     ),
-    ". .venv/bin/activate": "the commands here have it on their path",
     "etcdctl role add argosy": "needs an etcd with users: tests/real/external_store/test_etcd_client.py",
     "etcdctl user add argosy": "needs an etcd with users: tests/real/external_store/test_etcd_client.py",
     'curl -H "Authorization: Bearer $ARGOSY_TOKEN"': "runs inside a unit: tests/real/security/test_unit_identity.py",
