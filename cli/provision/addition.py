@@ -18,6 +18,8 @@ from fleet.cluster.user_data import Invitation
 from fleet.version import VERSION
 from host.config import name_problems
 from kernel.host_port import is_loopback
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
 
 from ..session import ClientSession, default_context
 from . import ssh_install
@@ -34,6 +36,7 @@ _PARALLEL = 16
 #: MiB that Argosy needs in /opt, with room for the previous version during an upgrade.
 _DISK_MIB = 500
 _HOST_PORTS, _INGRESS_PORTS = {4001, 7001}, {80, 443}
+_RUNNING = ("ready", "draining", "drained")
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,11 +214,20 @@ def _start_founder(session: ClientSession, founder: Target, wanted: Wanted, cont
 
 
 def _await_ready(session: ClientSession, target: Target) -> None:
-    def is_ready() -> bool:
-        states = {row["name"]: row["state"] for row in session.call(machine_verbs.LIST())}
-        return states.get(target.facts.name) in ("ready", "draining", "drained")
+    silence = ""
 
-    ssh_install.await_ready(target.remote, is_ready, session.timeout)
+    def is_ready() -> bool:
+        nonlocal silence
+        try:
+            rows, silence = session.try_call(machine_verbs.LIST()), ""
+        except (UnreachableError, ClientTimeout, RemoteError) as error:  # a host listens before it answers
+            rows, silence = [], f"the cluster does not answer here ({error}); is TCP port 7001 open?\n"
+        return any(row["name"] == target.facts.name and row["state"] in _RUNNING for row in rows)
+
+    try:
+        ssh_install.await_ready(target.remote, is_ready, session.timeout)
+    except AddError as late:
+        raise AddError(f"{silence}{late}") from None
 
 
 def _on_all(steps: Sequence[Callable[[], None]]) -> None:

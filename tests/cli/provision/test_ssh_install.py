@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -12,6 +13,7 @@ from cli.provision import addition, ssh_install
 from cli.provision.ssh_install import AddError, Remote, RemoteFacts, install_engine
 from fleet.cluster.user_data import Invitation
 from fleet.version import VERSION
+from transport.client import UnreachableError
 
 ALL = frozenset({"root", "apt", "systemd"})
 FIT = RemoteFacts("m", ALL, "10.0.0.1", "arm64", 35, 9000, frozenset({22}))
@@ -82,3 +84,12 @@ def test_docker_is_installed_only_where_there_is_none() -> None:
 def test_an_installation_that_a_power_cut_has_interrupted_is_completed() -> None:
     ssh_install.install_storage(remote := Scripted("E: dpkg was interrupted, you must manually run ..."), print)
     assert "--configure" in remote.commands[1] and remote.commands[-1] == remote.commands[0]
+
+
+def test_a_slow_first_host_is_awaited_and_a_closed_port_is_named() -> None:
+    silent = UnreachableError("no answer in time")
+    session = Mock(timeout=600, try_call=Mock(side_effect=[silent, [{"name": "m", "state": "ready"}], silent]))
+    addition._await_ready(session, target())
+    session.timeout = -1
+    with pytest.raises(AddError, match="no answer in time.*port 7001"):
+        addition._await_ready(session, target())

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from host import removal
 from kernel.replicated import Attachment, StorageError, StorageTimeout, Stored
 from runners.ceph import helper
 from runners.ceph.clients import block, shared
@@ -261,3 +262,14 @@ def test_mistakes_are_refused(machine, ceph) -> None:
     with pytest.raises(StorageError, match="cannot connect to the storage at") as refusal:
         port.create(Stored("new"), MIB)
     assert ceph.connection.key not in str(refusal.value)
+
+
+def test_the_removal_of_the_package_unmounts_and_keeps_the_last_write(machine, volume, tmp_path, monkeypatch) -> None:
+    path = mounted(machine("removed"), volume, sync=False)
+    (path / "last").write_text("write")
+    monkeypatch.setattr(removal, "folder_of_mounts", lambda _: tmp_path / "removed")
+    removal.Removal(tmp_path, "", None).unmount_volumes()
+    assert_guarded(path)
+    other = machine("other")
+    other.attach(volume)
+    assert Path(other.mount(volume), "last").read_text() == "write"
