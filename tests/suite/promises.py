@@ -17,6 +17,9 @@ CLAIMS = {
     "it decides which machine runs each service": _COMPOSE,
     "keeps it running": "real/faults/test_kill.py::test_units_outlive_their_host_process",
     "moves it when a machine fails": "real/faults/test_power.py::test_power_cut[leader]",
+    "a database moves too and keeps every commit": (
+        f"{_PROJECTS}a_database_keeps_its_commits_when_its_machine_loses_power"
+    ),
     "released and rolled back as a whole": f"{_PROJECTS}a_failed_service_takes_the_others_back_with_it",
     "its images need no registry": f"{_PROJECTS}built_images_reach_the_machines_and_a_rollback_needs_no_client",
     "find each other by name over a private network": _COMPOSE,

@@ -1,4 +1,4 @@
-"""Five Compose projects of different shapes, as their users deploy them, on one cluster of three machines."""
+"""Compose projects of different shapes, as their users deploy them, on one cluster of three machines."""
 
 from __future__ import annotations
 
@@ -17,7 +17,9 @@ from ...waiting import wait_until
 from ..network import clients
 from ..network.clients import Steady
 from ..network.machine import child_of
-from ..network.site import ENGINE, Site, missing, running_site
+from ..network.site import ENGINE, Site, running_site
+from ..storage.site import await_storage, load_images, missing, remove_disks
+from . import stock_images
 from .project import RELEASE_S, Project
 
 _MISSING = missing()
@@ -34,6 +36,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     with running_site(tmp_path_factory.mktemp("projects"), 1, 2) as made:
         made.ok("--timeout", "150", "ingress", "enable")
         yield made
+    remove_disks(made.folder)
 
 
 # -- shop: dependencies, a migration, a route and releases ----------------------------------------------
@@ -224,3 +227,30 @@ def test_a_global_service_is_rolled_and_replicas_and_profiles_come_and_go(site: 
     wait_until("the others have stopped", lambda: monitor.containers().keys() == first.keys())
     assert monitor.containers()["collector@1"] == first["collector@1"]
     monitor.run(0, "remove")
+
+
+# -- orders: replicated storage; last, because it leaves a machine off ----------------------------------
+
+
+def test_a_database_keeps_its_commits_when_its_machine_loses_power(site: Site) -> None:
+    def await_commits() -> list[str]:
+        def acknowledged() -> list[str]:
+            return client.read_text().split()
+
+        before = len(acknowledged())
+        wait_until("20 more commits", lambda: len(acknowledged()) >= before + 20)
+        return acknowledged()
+
+    site.ok("storage", "enable", "--size=2G", "--machine=h1", "--machine=h2", "--machine=h3")
+    load_images(site, stock_images.POSTGRES)
+    for agent in ("h2", "h3"):
+        site.ok("machine", "metadata", agent, "pool=data")
+    orders = Project(site, "orders")
+    orders.deploy()
+    # The initdb of this image does not sync its files.
+    orders.read("db", "psql -c 'create table if not exists orders (id uuid)' && sync -f $PGDATA")
+    client = site.process_of("orders-client") / "root/tmp/acknowledged"
+    await_storage(site)
+    await_commits()
+    site.cut_power(int(orders.machines()["db"].removeprefix("h")))
+    assert set(await_commits()) <= set(orders.read("db", "psql -Atc 'table orders'").split())
