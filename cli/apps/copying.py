@@ -46,13 +46,21 @@ class Copier:
             return
         if source.endswith(("/", "/.")) and self._stat(path).kind == "file":
             raise OSError(f"{source} is not a folder")
+        names_folder = destination.endswith(("/", "/."))
+        if target.is_dir() and os.path.islink(destination):  # an earlier copy may have brought it
+            raise OSError(f"{destination} is a link to {str(target)!r}; name that path to write there")
         if target.is_dir():
             folder, name = target, "" if posixpath.basename(source) == "." else posixpath.basename(path)
         elif target.exists() and not target.is_file():
             raise OSError(f"{destination} is neither a file nor a folder; - writes an archive to standard output")
-        elif destination.endswith("/") and self._stat(path).kind == "file":
-            raise OSError(f"{destination}: no such folder")
-        else:  # a link there is replaced: an earlier copy may have brought it
+        elif names_folder:  # made here, so that the container cannot make it a link
+            if (kind := self._stat(path).kind) != "folder":
+                raise OSError(
+                    f"{destination}: no such folder" if kind == "file" else f"{source}: no such file or folder"
+                )
+            folder, name, follows_link = Path(destination), "", True
+            folder.mkdir(0o700)
+        else:  # a link there is replaced
             folder, name = Path(destination).parent, Path(destination).name
         reader, writer = _pipe()
         with ThreadPoolExecutor(1) as thread:
@@ -89,13 +97,17 @@ class Copier:
             raise OSError(f"{destination} is not a folder in the container")
         else:
             folder, name = posixpath.split(found.path)
+            if found.kind == "missing" and self._stat(folder).kind == "missing":
+                raise OSError(f"{folder}: no such file or folder in the container")
         reader, writer = _pipe()
         with ThreadPoolExecutor(1) as thread:
             packed = thread.submit(self._pack, writer, path, name)
-            with open(reader, "rb"):
-                self._relay("write", folder, False, reader, write_output)
-            with suppress(BrokenPipeError):  # the engine does not wait for the padding
-                packed.result()
+            try:
+                with open(reader, "rb"):
+                    self._relay("write", folder, False, reader, write_output)
+            finally:
+                with suppress(BrokenPipeError):  # any other failure here is the cause of the session's
+                    packed.result()
 
     def _pack(self, writer: int, path: Path, name: str) -> None:
         def owned(member: tarfile.TarInfo) -> tarfile.TarInfo:
@@ -109,8 +121,12 @@ class Copier:
             _Output(io.FileIO(writer, "w")) as pipe,
             tarfile.TarFile(None, "w", pipe, copybufsize=PIECE_BYTES) as archive,
         ):
-            for one in [path] if name else sorted(path.iterdir()):
-                archive.add(one, name or one.name, filter=owned)
+            try:
+                for one in [path] if name else sorted(path.iterdir()):
+                    archive.add(one, name or one.name, filter=owned)
+            except OSError:
+                pipe.write(b"!")  # or zeros in a file could pass for the end of the archive
+                raise
 
     def _stat(self, path: str) -> PathKind:
         answer = bytearray()

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.unit import ExchangeArguments
 from fleet.sessions import PIECE_BYTES
+from runners.machine.allocator import reuse_large_buffers
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -60,6 +61,7 @@ class Relay:
 
     def run(self, write: Callable[[str, bytes], object]) -> Outcome:
         """Pass the output to ``write(stream, data)`` until the session ends.  Any exception ends it, too."""
+        reuse_large_buffers()
         first = self._first_input()
         sender = threading.Thread(target=self._send_all, args=(first,), name="input", daemon=True)
         sender.start()

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import base64
 import ctypes
+import io
 import json
 import posixpath
 import socket
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
+from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -17,6 +20,7 @@ from fleet.sessions import PIECE_BYTES, Copy, PathKind
 
 from ..machine.processes import is_in_container
 from .engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, Refused
+from .uploads import received
 
 #: Seconds that a port has to accept a connection.
 CONNECT_S_MAX = 5.0
@@ -25,8 +29,13 @@ _CLONE_NEWNET = 0x40000000
 _FOLDER = 1 << 31
 
 
-def copy(engine: Engine, container: str, request: Copy, hand_over: Callable[[socket.socket], None]) -> None:
-    """Serve a request over a new socket.  The engine resolves all links within the container's root."""
+def copy(
+    engine: Engine, container: str, request: Copy, hand_over: Callable[[socket.socket], None], spool: Path | None = None
+) -> None:
+    """Serve a request over a new socket.  The engine resolves all links within the container's root.
+
+    ``spool``: the folder in which an upload waits until it is complete.
+    """
     ours, theirs = socket.socketpair()
     for end in (ours, theirs):
         end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, PIECE_BYTES)
@@ -50,11 +59,11 @@ def copy(engine: Engine, container: str, request: Copy, hand_over: Callable[[soc
                 while piece := response.raw.read(PIECE_BYTES):
                     ours.sendall(piece)
         else:
-            pieces = iter(lambda: ours.recv(PIECE_BYTES), b"")
             params = {"path": path, "noOverwriteDirNonDir": "true"}
+            pieces = iter(partial(upload.read, PIECE_BYTES), b"")
             _check(client.put(url, params=params, data=pieces, timeout=CHANGE_S_MAX), path)
 
-    with ours:
+    with ours, received(ours, spool) if request.action == "write" else io.BytesIO() as upload:
         engine.call(CHANGE_S_MAX, work)
 
 

@@ -131,14 +131,15 @@ class ContainerHandle(Handle):
             if current is not None:
                 raise OSError("it has started already")
             return AttachedSession(loop, engine, self._meet(), size, on_news)
+        copy = partial(channels.copy, engine, spool=self._folder)
         if isinstance(request, Copy) and request.is_one_off and current is None:
             created = self._meet().created
-            return SocketSession(loop, lambda to: channels.copy(engine, created.result(), request, to), on_news)
+            return SocketSession(loop, lambda to: copy(created.result(), request, to), on_news)
         if current is None:
             raise OSError("its container is not running")
         if isinstance(request, Connect):
             return SocketSession(loop, partial(channels.connect, engine, current.id, request.port), on_news)
-        return SocketSession(loop, partial(channels.copy, engine, current.id, request), on_news)
+        return SocketSession(loop, partial(copy, current.id, request), on_news)
 
     def _meet(self) -> Rendezvous:
         """The start and the session may come in either order."""

@@ -10,6 +10,7 @@ from contextlib import suppress
 
 from fleet.sessions import PIECE_BYTES
 
+from ..machine.allocator import reuse_large_buffers
 from ..units.sessions import STDOUT, UnitSession
 
 #: Runs in a thread, and passes a connected socket to its argument.  An exception fails the session.
@@ -23,6 +24,7 @@ class SocketSession(UnitSession):
 
     def __init__(self, loop: asyncio.AbstractEventLoop, provider: Provider, on_news: Callable[[], None]) -> None:
         super().__init__(on_news)
+        reuse_large_buffers()
         self._loop = loop
         self._socket: socket.socket | None = None
         self._is_closed = self._is_input_closed = self._has_returned = False
