@@ -28,3 +28,5 @@ def translate(context: Context, unit: Unit) -> None:
     timer.add(_ORIGIN, "OnCalendar", *events)
     timer.add_switch(_ORIGIN, "Persistent", True)
     text.note(_ORIGIN, f"it runs at {' and '.join(events)}, not when it is deployed")
+    if any(map(cron.is_skipped_in_spring, events)):
+        text.warn(_ORIGIN, "it does not run on the day when daylight saving skips that time; choose another, or UTC")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from datetime import UTC, datetime, timedelta
 
 from . import calendar
 
@@ -25,6 +26,8 @@ _NICKNAMES = {
     "@yearly": "0 0 1 1 *",
     "@annually": "0 0 1 1 *",
 }
+#: A year with the rules that time zones have today.
+_SAMPLE_YEAR = 2035
 _ENTRY = re.compile(r"(?:\*|(\w{1,3})(?:-(\w{1,3}))?)(?:/0*([1-9][0-9]?))?", re.ASCII)
 
 
@@ -41,6 +44,20 @@ def events(schedule: str) -> list[str]:
     if all(calendar.parse(event).next_after(0) is None for event in found):
         raise ValueError("there is no such date")
     return found
+
+
+def is_skipped_in_spring(event: str) -> bool:
+    """Whether one of :func:`events` names a time of day that its zone skips.  Cron makes that up; a timer does not."""
+    parsed = calendar.parse(event)
+    if parsed.is_periodic or not parsed.zone or parsed.zone == "UTC":
+        return False
+    on_the_wall = calendar.parse(f"{event.rpartition(' ')[0]} UTC")
+    new_year = datetime(_SAMPLE_YEAR, 1, 1, tzinfo=calendar.zone_named(parsed.zone))
+    for hour in (new_year + timedelta(hours=number) for number in range(365 * 24)):
+        if (gap := hour.timestamp() - hour.replace(fold=1).timestamp()) > 0:
+            start = hour.replace(tzinfo=UTC).timestamp()
+            return start <= (on_the_wall.next_after(start - 1) or 0) < start + gap
+    return False
 
 
 def _of_cron(words: list[str]) -> list[str]:

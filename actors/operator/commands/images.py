@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from fleet.container.arguments import image_source
 from fleet.unitfile import parser, secrets
+from kernel.errors import code_of
 
+from ...agent.errors import NotAllowed
 from ...unit.messages import ReadSecrets, ReadSpecifiers
 from ..call import Call
 from ..verbs.deploy import FetchArguments
@@ -14,13 +16,23 @@ async def fetch_image(call: Call, args: FetchArguments) -> str:
     """Fetch the image of a unit's new file to this machine; returns why it cannot be had, or nothing."""
     ports, machine = call.host.ports, call.actor.system.find("machine")
     here = await call.ask(machine, ReadSpecifiers())
-    container, engine = parser.load(args.unit, args.content, here)[0].container, ports.containers
+    spec = parser.load(args.unit, args.content, here)[0]
+    container, engine = spec.container, ports.containers
     if container is None or engine is None or "Image" in container.late_keys:
         return ""
     login = secrets.login_of(secrets.registry_of(container.image))
     # an agent may read only the logins that it needs
     needed = (login,) if args.has_login and container.pull != "never" else ()
-    kept = await call.ask(machine, ReadSecrets(needed))
+    try:
+        kept, refusal = await call.ask(machine, ReadSecrets(needed)), None
+    except Exception as error:
+        if code_of(error) != NotAllowed.code:
+            raise
+        kept, refusal = {}, error  # the unit is not placed here yet; its image may be public
     source = image_source(container, kept)
     why: str = await call.actor.outcome(lambda done: engine.fetch(args.unit, source, lambda why: done(why, None)))
+    if why and refusal is not None:
+        if spec.is_job:  # a scheduled one is placed only when its time comes, and pulls with the login then
+            return ""
+        raise refusal
     return why

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from .projects import lines, project, refusal, spec
+from .projects import lines, notes, project, refusal, spec
 
 
 @pytest.mark.parametrize(
@@ -36,3 +36,12 @@ def test_a_scheduled_job_has_neither_replicas_nor_dependents() -> None:
     job = {"x-argosy": {"schedule": "daily"}}
     assert "once in the cluster" in refusal({"job": job | {"scale": 2}})
     assert "only on its schedule" in refusal({"job": job, "web": {"depends_on": {"job": {}}}})
+
+
+@pytest.mark.parametrize(
+    ("schedule", "is_named"),
+    [("30 2 * * *", True), ("30 3 * * *", False), ("30 2 * * mon", False), ("*/15 * * * *", False)],
+)
+def test_the_plan_names_a_time_that_daylight_saving_skips(schedule: str, is_named: bool) -> None:
+    found = project({"web": {"x-argosy": {"schedule": f"{schedule} Europe/Berlin"}}})
+    assert ("daylight saving" in notes(found)) == is_named
