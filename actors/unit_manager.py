@@ -33,7 +33,7 @@ from .unit.drivers import driver_of
 from .unit.executor import Callbacks, Executor
 from .unit.hooks.runner import RETRY_S as SECRETS_AGAIN_S
 from .unit.main_process import FIND_MAIN_S, GUESSES_MAX
-from .unit.messages import Assign, Enter, Exchange, Gone, Halt, Here, LeaseState, Placement, Reload
+from .unit.messages import Assign, Enter, Exchange, Gone, Halt, Here, LeaseState, Placement, Reload, SetGrace
 from .unit.metrics import unit_metrics
 from .unit.permission import ASK_AGAIN_S, Permission
 from .unit.secrets import UnitSecrets
@@ -266,6 +266,11 @@ class UnitManager(Actor):
     def _on_reload(self, _: Reload) -> None:
         if self.service is not None:
             self._executor.act(driver_of(self.service.spec).reload(self.service, self.workload))
+
+    @handles(SetGrace)
+    def _on_set_grace(self, message: SetGrace) -> bool:
+        self._executor.set_grace(message.seconds, message.within)
+        return True
 
     @handles(Enter)
     def _on_enter(self, message: Enter) -> str:

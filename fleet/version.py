@@ -76,7 +76,7 @@ REBOOTS_MACHINES = Feature("0.4.0", Scope.ALL, "a round of reboots or security u
 FACES_INTERNET = Feature("0.4.0", Scope.ALL, "a floating address, or a setting for proxies in front of the ingress")
 LOGS_REQUESTS = Feature("0.4.0", Scope.CONCERNED, "the log of requests")
 EXTENDS_ACME = Feature("0.4.0", Scope.VOTERS, "DNS-01 or an external account binding")
-OPENS_CHANNELS = Feature("0.4.0", Scope.CONCERNED, "'app exec', 'app cp' or 'app forward'")
+OPENS_CHANNELS = Feature("0.4.0", Scope.CONCERNED, "'app exec', 'app cp', 'app forward' or 'app stop -t'")
 RUNS_ONE_OFFS = Feature("0.4.0", Scope.ALL, "a one-off container, or scaling a service without replicas")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))

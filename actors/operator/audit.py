@@ -6,6 +6,7 @@ An entry is written in the transaction that makes the change where there is one,
 from __future__ import annotations
 
 import logging
+import re
 from itertools import count
 from typing import Any
 
@@ -23,6 +24,7 @@ from ..store_client import StoreClient
 from .access import JOIN_TOKEN, EtcdRequest, Principal
 from .command import Command
 from .refusals import RefusalLog
+from .verbs.app_service import FORWARD
 
 logger = logging.getLogger("argosy.audit")
 
@@ -59,6 +61,10 @@ _ABOUT = (
     "version",
     "volume",
 )
+#: Likewise, the options of a command in a container.
+_OPTIONS = ("user", "cap_add", "volumes", "ports")
+#: Seconds for which the entry of a forwarded connection stands for the caller's next ones to the same port.
+FORWARD_S = 600.0
 
 
 class Logged:
@@ -93,6 +99,19 @@ class AuditLog:
         self._written = 0
         self._numbers = count(1)  # keep the entries of one millisecond in order
         self._refusals = RefusalLog(actor)
+        self._forwards: dict[tuple[str, str, str], float] = {}  # the times of the recent entries
+
+    def covers(self, who: Principal, command: Command, now: float) -> bool:
+        """Whether a recent entry stands for this command: a busy forwarded port would evict all other entries."""
+        if command.verb != FORWARD.name:
+            return False
+        self._forwards = {key: at for key, at in self._forwards.items() if abs(now - at) < FORWARD_S}
+        return _forward_key(who, command) in self._forwards
+
+    def succeeded(self, who: Principal, command: Command, now: float) -> None:
+        """Note that a logged command was executed."""
+        if command.verb == FORWARD.name:
+            self._forwards[_forward_key(who, command)] = now
 
     def begin(self, who: Principal, command: Command, host: str, now: float) -> Logged:
         """The entry of a command that ``host`` executes."""
@@ -143,22 +162,32 @@ class AuditLog:
             logger.info("the audit log is trimmed later: %s", error)
 
 
+def _forward_key(who: Principal, command: Command) -> tuple[str, str, str]:
+    return who.name, re.sub(r":\d+$", "", who.address), about(command)
+
+
 def _entry(who: Principal, command: Command, host: str, now: float) -> AuditEntry:
     return AuditEntry(round(now, 3), who.name, who.proof, who.address, host, command.verb, about(command))
 
 
 def about(command: Command) -> str:
     """What a command is about: names, never contents."""
-    words = []
-    for key in _ABOUT:
-        value = command.args.get(key)
+    options = given if isinstance(given := command.args.get("options"), dict) else {}
+    words = ["privileged"] if options.get("is_privileged") else []
+    for key in (*_ABOUT, *_OPTIONS):
+        value = (options if key in _OPTIONS else command.args).get(key)
         if isinstance(value, list | tuple):
             value = ", ".join(str(one.get("name", "")) if isinstance(one, dict) else str(one) for one in value)
         if isinstance(value, str | int) and value not in ("", False):
             words.append(f"{key} {value}")
     if command.verb == "app.scale":
         words += [f"{service}={count}" for service, count in (command.args.get("replicas") or {}).items()]
-    if isinstance(options := command.args.get("options"), dict) and options.get("is_privileged"):
-        words.insert(0, "privileged")
-    text = "; ".join(words)
-    return text if len(text) <= ABOUT_CHARS_MAX else text[: ABOUT_CHARS_MAX - 1] + "…"
+    room = ABOUT_CHARS_MAX + 2
+    for done, at in enumerate(sorted(range(len(words)), key=lambda at: len(words[at]))):  # a long one hides no other
+        words[at] = _shortened(words[at], max(room // (len(words) - done) - 2, 20))
+        room -= len(words[at]) + 2
+    return _shortened("; ".join(words), ABOUT_CHARS_MAX)
+
+
+def _shortened(text: str, length: int) -> str:
+    return text if len(text) <= length else text[: length - 1] + "…"

@@ -162,14 +162,16 @@ class Control(StoreClient):
         right = definition.required(arguments)
         with _names_checked():
             rights.check(who.access, command.verb, right, arguments, self.fleet.stored_units, self.fleet.states_of)
-        if not definition.logs(arguments):
+        if not definition.logs(arguments) or self._audit.covers(who, command, self.fleet.wall()):
             return await self._run(Call(self, self.host, self.fleet, who), definition, arguments)
         logged = self._audit.begin(who, command, self._name(), self.fleet.wall())
         try:
-            return await self._run(Call(self, self.host, self.fleet, who, logged), definition, arguments)
+            answer = await self._run(Call(self, self.host, self.fleet, who, logged), definition, arguments)
         except Exception as error:
             self._audit.refused(logged, error)
             raise
+        self._audit.succeeded(who, command, self.fleet.wall())
+        return answer
 
     @handles(Command)
     async def _on_command(self, command: Command) -> Any:

@@ -184,6 +184,7 @@ _ROWS = (
     _define(app_verbs.FAILURE_LOG, READ, apps.show_failure_log),
     _define(app_service.REPLICAS, READ, app_services.list_replicas),
     _define(app_service.STOP, OPERATE, app_services.stop),
+    _define(app_service.GRACE_HERE, ADMINISTER, app_services.set_grace_here),
     _define(app_service.START, OPERATE, app_services.start),
     _define(app_service.SCALE, OPERATE, app_scaling.scale),
     _define(app_service.RUN, OPERATE, app_runs.run),

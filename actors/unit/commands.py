@@ -80,6 +80,9 @@ class Commands:
         added = dict(variable.partition("=")[::2] for variable in options.environment)
         if not isinstance(command, Process):
             command = replace(command, environment=command.environment | added, options=options)
+        elif own := [name for name in added if name.startswith("ARGOSY_") or not name.isidentifier()]:
+            # the host acts on some of them: it hands over the files beside ARGOSY_TOKEN_FILE
+            raise ValueError(f"--env {own[0][:80]!r}: expected a variable's name that does not begin with ARGOSY_")
         elif options == Execute(options.environment):
             command = self._complete(replace(command, environment=command.environment | added))
         else:

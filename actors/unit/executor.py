@@ -68,6 +68,7 @@ class Executor:
         self._timers = ServiceTimers(turns, self._on_timer, ports.paused_within)
         self._doubted: Timer | None = None  # applies a failed check that a backup's pause may have caused
         self._doubted_since = math.inf
+        self._grace: tuple[str, float, float] | None = None  # for this invocation, until this time: so many seconds
         self._ports = ports
         self._turns = turns
         self._workload = workload
@@ -236,10 +237,23 @@ class Executor:
                     self._workload.handle.kill(action.signal, action.whole)
                 case Arm() | Disarm() | Extend():
                     self._timers.apply(action)
+                    if action.kind == "state":
+                        self._apply_grace()
                 case FindMain():
                     self._main_search.begin()
                 case Changed():
                     self._on_changed()
+
+    def set_grace(self, seconds: float, within: float) -> None:
+        """Replace the timeout of a stop that is under way, or that begins ``within`` seconds."""
+        self._grace = self._workload.notes.invocation, self._turns.now() + within, seconds
+        self._apply_grace()
+
+    def _apply_grace(self) -> None:
+        if self._grace is not None and self.service is not None and self.service.sub is Sub.STOP_SIGTERM:
+            invocation, until, seconds = self._grace
+            if invocation == self._workload.notes.invocation and self._turns.now() <= until:
+                self._timers.apply(Arm(seconds))
 
     async def _run(self, action: Run) -> None:
         """Run a command of the service; a command of the start waits for the hooks."""

@@ -173,5 +173,13 @@ class Halt:
 
 
 @dataclass(frozen=True, slots=True)
+class SetGrace:
+    """Ask: if this run is stopping, or begins to ``within`` seconds, kill it ``seconds`` later."""
+
+    seconds: float
+    within: float
+
+
+@dataclass(frozen=True, slots=True)
 class Reload:
     """Tell: run ExecReload."""

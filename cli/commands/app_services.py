@@ -8,7 +8,7 @@ import shlex
 import socket
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import IO, Any
 
 import click
 
@@ -51,6 +51,21 @@ class _WithCommand(click.Command):
 def _variables(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> tuple[str, ...]:
     """A name alone stands for this process's variable, if that is set."""
     return tuple(one if "=" in one else f"{one}={os.environ[one]}" for one in given if "=" in one or one in os.environ)
+
+
+def _from_files(_: click.Context, __: click.Parameter, files: tuple[IO[bytes], ...]) -> list[str]:
+    from fleet.unitfile.environment import read
+
+    found = []
+    for file in files:
+        try:
+            values, warnings = read(file.read())
+        except ValueError as error:
+            raise click.BadParameter(f"{file.name}: {error}") from None
+        for warning in warnings:
+            warn(f"{file.name}: {warning}")
+        found += [f"{name}={value}" for name, value in values.items()]
+    return found
 
 
 def _words(_: click.Context, __: click.Parameter, given: str | None) -> tuple[str, ...] | None:
@@ -111,6 +126,13 @@ def app_exec(
 
 @click.command("run", cls=_WithCommand)
 @_process_options
+@click.option(
+    "--env-from-file",
+    multiple=True,
+    type=click.File("rb"),
+    callback=_from_files,
+    help="Set the variables in a local file, without interpolation.",
+)
 @click.option("--entrypoint", callback=_words, help="Replace the image's entrypoint.")
 @click.option(
     "--volume",
@@ -139,6 +161,7 @@ def app_run(
     """
     size, has_input = _size(given.pop("tty"), given["is_detached"]), given.pop("interactive")
     given["name"], given["volumes"] = given.pop("container"), given.pop("mounts")
+    given["environment"] = (*given.pop("env_from_file"), *given["environment"])
     options = RunOptions(command, has_terminal=size is not None, **given)
     arguments = verbs.RunArguments(name, service, options, no_deps, session.timeout)
     with ending_cleanly(), one_off(session, arguments) as replica:
@@ -152,15 +175,17 @@ def app_run(
 @click.command("stop")
 @_application
 @_services
+@click.option("--timeout", "-t", "grace", type=click.IntRange(0, 86_400), help="Seconds before containers are killed.")
 @no_block_option
 @answers
 @pass_session
-def app_stop(session: ClientSession, name: str, services: tuple[str, ...], no_block: bool) -> Answer:
+def app_stop(session: ClientSession, name: str, services: tuple[str, ...], no_block: bool, grace: int | None) -> Answer:
     """Stop services and schedules, or all of them.
 
     They stay stopped until `start` or the next deployment.
     """
-    rows = session.call(verbs.STOP(name, session.timeout, no_block, services), session.timeout + 5)
+    within = session.timeout + (grace or 0)
+    rows = session.call(verbs.STOP(name, within, no_block, services, grace), within + 5)
     return Answer(rows, Table(rows, show.UNIT_COLUMNS))
 
 

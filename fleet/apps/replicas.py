@@ -21,10 +21,17 @@ def extra_templates(parts: Iterable[str]) -> list[str]:
 
 
 def template_text(spec: UnitSpec, content: str) -> str:
-    """The file of a service's extra template: each replica gets the image's volumes for itself."""
+    """The file of a service's extra template: each replica gets the image's volumes for itself.
+
+    Replicas that write to the same storage stay on one machine, as under Compose: a path has other files elsewhere, and
+    SQLite's locks need one kernel.
+    """
     text = dialect.unmarked(content)
     for volume in spec.movable_volumes:
         text = re.sub(rf"(?<=[= ]){re.escape(volume)}(?=[:\s])", volume.replace("_1_", "_%i_", 1), text)
+    is_placed = spec.machine_id or spec.machine_of or spec.conflicts or spec.is_global
+    if not is_placed and set(writes.written(spec)).difference(spec.movable_volumes):
+        text += f"\n\n[X-Fleet]\nMachineOf={spec.name.full}"
     return dialect.marked(
         f"{text}\n\n[X-Argosy]\nReachable=healthy\nSpread=machine\n" + "[Install]\nAlias=\n" * bool(spec.aliases)
     )
@@ -49,7 +56,7 @@ def refusal(first: UnitSpec, second: UnitSpec, count: int, machines: int) -> str
         ports += [
             port.host for port in first.container.publish if port.host.isdigit() and port in second.container.publish
         ]
-    is_tied = first.machine_id or set(first.volumes) & set(second.volumes)
+    is_tied = first.machine_id or first.name.full in second.machine_of or set(first.volumes) & set(second.volumes)
     if ports and count > (1 if is_tied else machines):
         return f"each replica needs a machine of its own for the port {ports[0]}; replace the port with a route"
     return ""

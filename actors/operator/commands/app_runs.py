@@ -20,9 +20,11 @@ from kernel.errors import BadRequest, Failed
 
 from ...stored_units import new_record
 from ...unit.sessions import ABANDONED_S
+from ..access import Forbidden
 from ..app_rights import check_one_off
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..rights import root_problem
 from ..verbs.app_service import OneOff, OneOffArguments, RunArguments, Whereabouts
 from .app_records import one_offs
 from .app_services import may_run, needed_by, parts_of, settled_parts, start_parts, stored_units
@@ -75,6 +77,9 @@ async def _checked(call: Call, args: RunArguments, parts: Mapping[str, Part]) ->
     except ProjectError as error:
         raise BadRequest(str(error)) from None
     if call.keeps_rights:
+        for original in filter(None, (service, fleet.stored_units().spec(service.name.full))):
+            if problem := root_problem(original):  # a copy without that key still has its secrets and volumes
+                raise Forbidden(f"{part} {problem}")
         await check_one_off(call, args.name, unit, one_off.text_of(lines), one_off.text_of(basic))
     own = databases.written(parser.load_shared(unit, one_off.text_of(lines)))
     servers = _servers(fleet, args.name, parts) if own else {}
@@ -108,7 +113,9 @@ def _servers(fleet: FleetMirror, name: str, parts: Mapping[str, Part]) -> dict[s
     containers = [key for key, part in parts.items() if part.has_image and writes.written_by(key, part.content)]
     for unit in (*one_offs(fleet, name, containers), *stored_units(fleet, name, containers)):
         if may_run(fleet, unit) and not finished_run(fleet, unit, known[unit].record) and (spec := known.spec(unit)):
-            found |= dict.fromkeys(databases.written(spec).values(), unit)
+            states, run_id = fleet.states_of(unit).values(), known[unit].record.run_id
+            if not (spec.is_job and states and all(state.is_over and state.run_id == run_id for state in states)):
+                found |= dict.fromkeys(databases.written(spec).values(), unit)
     return found
 
 

@@ -86,7 +86,9 @@ def _checked(call: Call, name: str, parts: Mapping[str, Part], service: str, cou
     if call.keeps_rights:
         rights.check_scale(template, count, known)
     shared = writes.common(writes.written(first), writes.written(second)) if count > 1 else []
-    return _Change(part, template, text, count, f"all replicas of {service} write to {shared[0]}" if shared else "")
+    where = ", so they run on one machine" if part in second.machine_of else ""
+    warning = f"all replicas of {service} write to {shared[0]}{where}" if shared else ""
+    return _Change(part, template, text, count, warning)
 
 
 async def _scale_single(call: Call, args: ScaleArguments, change: _Change) -> list[str]:

@@ -8,11 +8,14 @@ from fleet.apps.records import Part
 from fleet.compose.context import slug
 from fleet.records import MACHINES, Desired, MachineRecord
 from fleet.unitfile import names
+from fleet.version import OPENS_CHANNELS
 from kernel.errors import Failed, Missing
 
+from ...unit.messages import SetGrace
+from ..app_rights import check_confined
 from ..call import Call
 from ..fleet_mirror import FleetMirror
-from ..verbs.app_service import Replica, ServiceArguments, ServicesArguments
+from ..verbs.app_service import GRACE_HERE, GraceArguments, Replica, ServiceArguments, ServicesArguments, StopArguments
 from ..verbs.unit import ChangeArguments
 from . import units as unit_commands
 from .app_records import catch_up, contents, find_app, unit_states, with_extras
@@ -70,10 +73,15 @@ def _chosen(parts: Mapping[str, Part], args: ServicesArguments) -> set[str]:
     return {part for service in args.services for part in parts_of(args.name, parts, service)} or set(parts)
 
 
-async def stop(call: Call, args: ServicesArguments) -> list[UnitRow]:
+async def stop(call: Call, args: StopArguments) -> list[UnitRow]:
     """Stop services and schedules, each before those that it depends on.  Jobs that have ended stay as they are."""
     fleet, parts = call.fleet, await settled_parts(call, args.name)
     chosen, deadline = _chosen(parts, args), call.actor.now() + args.within
+    if args.grace is not None:
+        for unit in stored_units(fleet, args.name, (part for part in chosen if parts[part].has_image)):
+            check_confined(call, unit, "choose the timeout of")
+            for machine in fleet.states_of(unit):
+                fleet.require(OPENS_CHANNELS, machine)
     for wave in [sorted(chosen)] if args.no_block else _dependents_first(parts, chosen):
         seen = unit_states(fleet).seen(args.name, wave)
         units = [
@@ -83,9 +91,19 @@ async def stop(call: Call, args: ServicesArguments) -> list[UnitRow]:
             if not seen[part].is_foreign
             if not parts[part].is_job or (run.is_launched and not run.state.well and not run.state.failed)
         ]
+        if args.grace is not None:
+            containers = {unit for part in wave if parts[part].has_image for unit in seen[part].runs}
+            for unit in filter(containers.__contains__, units):
+                for machine in list(filter(fleet.is_alive, fleet.states_of(unit))):
+                    await call.on(machine, GRACE_HERE(unit, args.grace, deadline - call.actor.now()))
         if units:
             await unit_commands.stop(call, ChangeArguments(units, deadline - call.actor.now(), args.no_block))
     return await rows_in_turns(call, stored_units(fleet, args.name, sorted(chosen)))
+
+
+async def set_grace_here(call: Call, args: GraceArguments) -> None:
+    """Set the time that a unit on this machine gets for its coming stop."""
+    await call.ask(call.supervisor(args.unit), SetGrace(args.grace, args.within))
 
 
 def _dependents_first(parts: Mapping[str, Part], chosen: set[str]) -> Iterator[list[str]]:

@@ -41,6 +41,10 @@ async def copy(call: Call, args: CopyArguments) -> str:
 
 async def forward(call: Call, args: ForwardArguments) -> str:
     """Connect to a port of a container."""
+    spec = call.fleet.stored_units().spec(args.unit)
+    inner = spec.container if spec is not None else None
+    if call.keeps_rights and inner is not None and ("host" in inner.networks or inner.pod_may_use_host_network):
+        raise Forbidden(f"only administrators forward to {args.unit}, whose ports are those of its machine")
     return await _open(call, args.on, OpenArguments(args.unit, Connect(args.port)))
 
 

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
+from typing import Annotated
+
+from msgspec import Meta, Struct
 
 from fleet.sessions import Channel, CopyAction, Execute, Port, RunOptions, Text, Texts
 
 from ..arguments import UnitArguments
 from ..verb import Verb
 from .app import AppArguments, WaitArguments
+
+Grace = Annotated[int, Meta(ge=0, le=86_400)]
 
 
 class ServiceArguments(AppArguments, frozen=True):
@@ -21,6 +25,19 @@ class ServicesArguments(WaitArguments, frozen=True):
     """A command about some services; about all if it names none."""
 
     services: Texts = ()
+
+
+class StopArguments(ServicesArguments, frozen=True):
+    """``grace``: seconds before their containers are killed, instead of their own."""
+
+    grace: Grace | None = None
+
+
+class GraceArguments(UnitArguments, frozen=True):
+    """The same for a unit on the host that gets the command, if its stop begins ``within`` seconds."""
+
+    grace: Grace
+    within: float
 
 
 class ScaleArguments(WaitArguments, frozen=True):
@@ -110,7 +127,8 @@ class OpenArguments(UnitArguments, frozen=True):
 
 
 REPLICAS = Verb("app.replicas", ServiceArguments)
-STOP = Verb("app.stop", ServicesArguments)
+STOP = Verb("app.stop", StopArguments)
+GRACE_HERE = Verb("host.stop-grace", GraceArguments)
 START = Verb("app.start", ServicesArguments)
 SCALE = Verb("app.scale", ScaleArguments)
 RUN = Verb("app.run", RunArguments)

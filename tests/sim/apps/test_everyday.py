@@ -3,21 +3,26 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
+from actors.operator.audit import about
+from actors.operator.command import Command
+from actors.unit.sessions import Sessions
 from fleet.records import PLACES, PlaceRecord
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
+from runners.sim.processes import SimHandle
 
 from ..files.site import until
 from ..images.yard import Yard
 from ..notify.test_notifier import scene
 from ..storage.volume_site import VolumeSite
 from . import shop as shops
-from .test_rights import CONTAINER, deploy, yard
+from .test_rights import CONTAINER, PROCESS, deploy, yard
 
 __all__ = ["yard"]
 
@@ -157,3 +162,93 @@ def test_a_one_off_container_mounts_the_replicated_volume_of_a_stopped_service(m
         (place,) = (item for key, item in site.live.items() if key.startswith(PLACES) and b"-run-" in key)
         assert dict(PlaceRecord.load(place.value).mounts) == {"shop.data": site.record("shop.data").name}
         assert site.writers("shop.data") == ["a1"]
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("keys", "volumes"), [("[Service]\nExecStopPost=/bin/true\n", []), ("Volume=/etc:/host\n", ["spare:/host"])]
+)
+def test_an_operator_gets_no_copy_of_a_service_of_root(yard: Yard, keys: str, volumes: list[str]) -> None:
+    """The copy lacks the key, but has the secrets of the service, and the volumes that root trusts."""
+    assert not deploy(yard, "shop", {"web.container": WEB + "Volume=data:/data\n" + keys})
+    yard.act_as(role="operator", applications=["shop"])
+    with pytest.raises(ArgosyError, match="root on the machine"):
+        run(yard, "web", argv=["sh"], volumes=volumes)
+
+
+@pytest.mark.thorough
+def test_a_session_cannot_choose_the_folder_that_root_reads_credentials_from(yard: Yard) -> None:
+    assert not deploy(yard, "shop", {"api.service": PROCESS})
+    (api,) = yard.relay("app.replicas", {"name": "shop", "service": "api"})
+    request = {"unit": api["unit"], "on": api["machine"], "argv": ["id"]}
+    assert yard.relay("app.exec", request | {"options": {"environment": ["A=b"]}})
+    with pytest.raises(ArgosyError, match="ARGOSY_TOKEN_FILE"):
+        yard.relay("app.exec", request | {"options": {"environment": ["ARGOSY_TOKEN_FILE=/srv/other/x"]}})
+
+
+@pytest.mark.thorough
+def test_an_operator_forwards_no_port_of_the_machine(yard: Yard) -> None:
+    assert not deploy(yard, "shop", {"web.container": WEB.replace("=none", "=host") + "DropCapability=ALL\n"})
+    yard.act_as(role="operator", applications=["shop"])
+    (web,) = yard.relay("app.replicas", {"name": "shop", "service": "web"})
+    with pytest.raises(ArgosyError, match="only administrators"):
+        yard.relay("app.forward", {"unit": web["unit"], "on": web["machine"], "port": 80})
+
+
+@pytest.mark.thorough
+def test_forwarded_connections_do_not_flood_the_audit_log(yard: Yard) -> None:
+    assert not deploy(yard, "shop", {"web.container": WEB})
+    (web,) = yard.relay("app.replicas", {"name": "shop", "service": "web"})
+    with patch.object(Sessions, "enter", return_value="opened"):
+        for port in (80, 80, 81, 80):
+            yard.relay("app.forward", {"unit": web["unit"], "on": web["machine"], "port": port})
+    log = str(yard.ask("access.log", {}))
+    assert (log.count("port 80;"), log.count("port 81;")) == (1, 1)
+
+
+def test_the_audit_log_has_the_unit_and_the_powers_but_no_variables() -> None:
+    assert about(Command("app.cp", {"path": "/a" * 200, "unit": "shop-db.service"})).endswith("…; unit shop-db.service")
+    options = {"user": "0", "volumes": ["/:/host"], "environment": ["A=b"], "argv": ["sh"]}
+    assert about(Command("app.run", {"name": "shop", "options": options})) == "name shop; user 0; volumes /:/host"
+
+
+@pytest.mark.thorough
+def test_added_replicas_stay_with_the_files_of_the_first(yard: Yard) -> None:
+    assert not deploy(yard, "shop", {"web.container": WEB + "Volume=/srv/notes:/data\n"})
+    assert "write to /srv/notes" in app(yard, "scale", "web=3")
+    machines = [one["machine"] for one in yard.relay("app.replicas", {"name": "shop", "service": "web"})]
+    assert machines == machines[:1] * 3
+
+
+@pytest.mark.thorough
+def test_a_stop_has_its_own_grace_period_once(yard: Yard) -> None:
+    def seconds(*words: str) -> float:
+        app(yard, "start")
+        begun = yard.world.now
+        app(yard, "stop", *words)
+        assert not running(yard)
+        return yard.world.now - begun
+
+    assert not deploy(yard, "shop", {"web.container": WEB + "StopTimeout=5\n"})
+    kill = SimHandle.kill
+    with patch.object(SimHandle, "kill", lambda handle, number, whole: number == 9 and kill(handle, number, whole)):
+        assert seconds("-t", "0") < 5 < seconds() < 12 < seconds("--timeout", "12")
+
+
+@pytest.mark.thorough
+def test_variables_come_from_files_and_options_override_them(yard: Yard) -> None:
+    (file := yard.folder / "env").write_text("# both\nA='a b'\nB=file\n")
+    with patch("cli.commands.app_services.one_off", side_effect=SystemExit(0)) as made:
+        app(yard, "run", "--env-from-file", str(file), "-e", "B=option", "web")
+    assert not deploy(yard, "shop", {"web.container": WEB})
+    spec = run(yard, "web", environment=list(made.call_args.args[1].options.environment))
+    assert spec.container.environment == {"A": "a b", "B": "option"}
+
+
+@pytest.mark.thorough
+def test_a_failed_job_with_the_image_of_a_database_can_be_run_by_hand(yard: Yard) -> None:
+    job = CONTAINER.format("postgres:17") + "Volume=dumps:/dumps\n[Service]\nType=oneshot\nTimeoutStartSec=1\n"
+    job += "[X-Fleet]\nMachineID=a1\n"  # an agent, which gets no login for a job that is not placed yet
+    assert not deploy(yard, "shop", {"dump.container": job, "dump.timer": "[Timer]\nOnActiveSec=5\n"})
+    until(yard, lambda: "failed" in yard.ask("app.status", {"name": "shop"})["schedules"][0]["result"])
+    assert run(yard, "dump").container.binds == ["shop.dumps:/dumps"]
