@@ -91,7 +91,7 @@ class Steady:
         """Wait for so many further answers; returns how many each server has given."""
         first = len(self.answers)
         wait_until(f"{count} more answers", lambda: len(self.answers) >= first + count or self.failures)
-        assert not self.failures
+        assert not self.failures, self.failures
         return Counter(answer.split()[0] for answer in self.answers[first:])
 
     def _run(self) -> None:
