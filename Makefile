@@ -120,7 +120,7 @@ WHEEL := dist/.built
 # Calls between compiled modules are inlined or direct.  CFLAGS would replace Python's own flags.
 OPTIMIZE := CPPFLAGS='-flto=auto -fno-plt -fno-semantic-interposition' LDFLAGS=-Wl,-Bsymbolic-functions
 wheel: $(WHEEL)
-$(WHEEL): pyproject.toml constraints.txt hatch_build.py $(shell find $(PACKAGES) examples -type f ! -name '*.pyc') | $(INSTALLED_TEST)
+$(WHEEL): pyproject.toml constraints.txt hatch_build.py $(shell find $(PACKAGES) examples deploy -type f ! -name '*.pyc') | $(INSTALLED_TEST)
 	rm -rf dist
 	HATCH_BUILD_HOOKS_ENABLE=1 $(OPTIMIZE) $(BIN)/python -m build --no-isolation -o dist . >/dev/null
 	@touch $@
@@ -140,7 +140,7 @@ compiled: $(WHEEL)
 	find $(COMPILED) -mindepth 1 -maxdepth 1 ! -name .venv -exec rm -rf {} +
 	tar -c --exclude=__pycache__ --anchored --exclude=dist --exclude=build * .ci .gitignore | tar -x -C $(COMPILED)
 	$(PYTHON) -m zipfile -e dist/*.whl $(COMPILED)
-	rm -r $(COMPILED)/*.dist-info $(COMPILED)/cli/example_files $(COMPILED)/bench/results
+	rm -r $(COMPILED)/*.dist-info $(COMPILED)/cli/example_files $(COMPILED)/cli/deploy_files $(COMPILED)/bench/results
 	ln -s $(CURDIR)/bench/results $(COMPILED)/bench/results
 	ln -s $(CURDIR)/.git $(COMPILED)/.git
 	$(MAKE) -C $(COMPILED) $(INSTALLED_TEST) PYTHON=$(SHIPPED_PYTHON)

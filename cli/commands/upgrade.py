@@ -43,7 +43,7 @@ _report = partial(click.echo, err=True)
     metavar="SECONDS",
     help="How long a new host may take to get its lease. Exclusive units stop after 42 s without one.",
 )
-@click.option("--force", is_flag=True, help="Accept a downgrade, a short loss of the quorum, and newly found problems.")
+@click.option("--force", is_flag=True, help="Accept the named risks, such as a downgrade, and newly found problems.")
 @answers
 @pass_session
 def cluster_upgrade(
@@ -66,7 +66,7 @@ def cluster_upgrade(
         with ExitStack() as stack:
             remotes = [stack.enter_context(Remote(to)) for to in destinations or _destinations(session, user)]
             members = upgrade.plan([upgrade.inspect(_reach(remote), packages) for remote in remotes])
-            if not force and (risks := list(upgrade.risks(members))):
+            if not force and (risks := list(upgrade.risks(members, is_assembled=package is None))):
                 die(f"{'; '.join(risks)}; --force accepts that", FAILED)
             if members:
                 saved = _save(session, snapshot)

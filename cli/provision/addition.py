@@ -84,7 +84,7 @@ def add_machines(session: ClientSession, destinations: Sequence[str], wanted: Wa
         elif not all(target.is_member for target in targets):
             if founder is not None:
                 _start_founder(session, founder, wanted, context)
-            versions = {row["name"]: row["argosy"] for row in session.call(machine_verbs.LIST())}
+            versions = {row["name"]: row.get("argosy", row["version"]) for row in session.call(machine_verbs.LIST())}
             _refuse([*joining_problems(targets, wanted, versions)])
         upgraded = [target for target in targets if wanted.package and target.is_member and target.has_argosy]
         packages = {target: _package_of(target, wanted) for target in targets if target not in upgraded}

@@ -44,6 +44,7 @@ class Description:
     version: str
     architecture: str
     build: str  # a digest that tells packages of one version apart; empty before 0.4.0
+    is_compiled: bool = False  # unknown before 0.4.0
 
 
 def describe(path: Path) -> Description:
@@ -51,7 +52,8 @@ def describe(path: Path) -> Description:
     fields = deb.fields(path)
     if fields.get("Package") != "argosy":
         raise PackageError(f"{path} is a package of {fields.get('Package')}, not of Argosy")
-    return Description(fields.get("Version", ""), fields.get("Architecture", ""), fields.get("Argosy-Build", ""))
+    build, is_compiled = fields.get("Argosy-Build", ""), fields.get("Argosy-Compiled") == "yes"
+    return Description(fields.get("Version", ""), fields.get("Architecture", ""), build, is_compiled)
 
 
 def package_for(architecture: str, report: Callable[[str], None]) -> Path:
@@ -127,6 +129,7 @@ def _control_files(program: Tree, architecture: str, data: Tree) -> Tree:
         version=VERSION,
         architecture=architecture,
         build=_digest(program),
+        is_compiled="yes" if compiled else "no",
         size=sum(len(file.content) // 1024 + 1 for file in data.values()),
         glibc=max([GLIBC_MINOR, *map(int, re.findall(rb"GLIBC_2\.(\d+)", compiled))]),
         recommends=", ".join(sorted(RECOMMENDED_PACKAGES)),

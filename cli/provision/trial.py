@@ -36,6 +36,10 @@ echo "argosy: machine $(sed -n 's/.*"machine": *"\([^"]*\)".*/\1/p' /var/lib/arg
 dpkg-query --show --showformat='argosy: version ${Version}\nargosy: build ${Argosy-Build}\n' argosy
 echo "argosy: architecture $(dpkg --print-architecture)"
 echo "argosy: free $(df --block-size=1 --output=avail /opt | tail -n 1)"
+ls /opt/argosy/lib/*/site-packages/argosy__mypyc.*.so && echo "argosy: compiled"
+began=$(date +%s)
+timeout 300 nice -n -10 /opt/argosy/bin/python3 -IBc 'import host.process'
+echo "argosy: load $(($(date +%s) - began))"
 seen=$(cksum /var/lib/argosy/lease)
 for _ in $(seq 40); do
     sleep 0.25
@@ -48,10 +52,12 @@ echo "argosy: service $(systemctl is-active {_SERVICE})"
 echo "argosy: state $(cat {_WORK}/state 2>/dev/null)"
 """
 _REPAIR = """
-export DEBIAN_FRONTEND=noninteractive
+export DEBIAN_FRONTEND=noninteractive SYSTEMD_OFFLINE=1
 dpkg --force-confold --install "$1" || apt-get install -qy --reinstall --allow-downgrades \
     -o DPkg::Lock::Timeout=600 -o DPkg::Options::=--force-confold "$1"
-systemctl start argosy.service
+unset SYSTEMD_OFFLINE
+systemctl daemon-reload
+systemctl restart argosy.service
 """
 
 
@@ -65,6 +71,8 @@ class Installation:
     architecture: str
     free_bytes: int
     holds_lease: bool
+    is_compiled: bool = False
+    load_s: int = 0  # how long the host's modules take to load
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +104,14 @@ class Trial:
             raise AddError(f"{self.destination}: /var/lib/argosy belongs to no cluster; use 'argosy machine add'")
         version, build = release_of(found.get("version", "")), found.get("build", "")
         return Installation(
-            found["machine"], version, build, found["architecture"], int(found["free"]), "lease" in found
+            found["machine"],
+            version,
+            build,
+            found["architecture"],
+            int(found["free"]),
+            "lease" in found,
+            "compiled" in found,
+            int(found["load"]),
         )
 
     def install_programs(self, report: Callable[[str], None]) -> None:
@@ -136,7 +151,7 @@ class Trial:
         return self._remote.call(("sh", "-c", 'tail -n 12 "$1" 2>/dev/null; exit 0', "sh", f"{_WORK}/log")).strip()
 
     def install_unguarded(self) -> None:
-        """Install the copied package without a trial, where no working version is left to return to."""
+        """Install the copied package and restart the host, where there is no version to return to."""
         self._remote.call(("sh", "-ec", _REPAIR, "sh", f"{_WORK}/new.deb"))
         self.clean_up()
 

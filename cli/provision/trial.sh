@@ -27,6 +27,8 @@ start_host() {
     seen=$(lease) renewed=$(now) held_since=
     systemctl start argosy.service
     pid=$(host_pid)
+    # A host takes this priority only after it has loaded; until then, busy units could delay it beyond its lease.
+    [ "$pid" = 0 ] || renice -10 -p "$pid"
 }
 
 # watch_host SECONDS CONDITION...: fails if the process ends first, or does not renew its lease for so long.

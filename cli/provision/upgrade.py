@@ -99,10 +99,11 @@ class Upgrade:
         member.trial.copy(member.package)
         member.trial.install_unguarded()
 
-    def plan(self, members: Sequence[Member]) -> list[Member]:
+    def plan(self, members: Sequence[Member], needs_rollback: bool = True) -> list[Member]:
         """The machines that need their package: voters before agents, and the leader as the last voter."""
         rows = {row["id"]: row for row in self._call(machine_verbs.LIST())}
-        if obstacles := [f"{one.trial.destination}: {why}" for one in members if (why := _obstacle(one, rows))]:
+        reasons = {one.trial.destination: _obstacle(one, rows, needs_rollback) for one in members}
+        if obstacles := [f"{destination}: {why}" for destination, why in reasons.items() if why]:
             raise AddError("\n".join([*obstacles, "no machine was upgraded"]))
         by_id = {member.installed.machine: member for member in members}
         self._unlock({rows[machine]["name"] for machine in by_id})  # after an interrupted upgrade
@@ -110,10 +111,24 @@ class Upgrade:
         order = sorted(by_id, key=lambda one: (rows[one]["role"] == "agent", rows[one]["name"] == leader))
         return [by_id[machine] for machine in order if not by_id[machine].is_current]
 
-    def risks(self, members: Sequence[Member]) -> Iterator[str]:
-        """What the operator must know before these machines are upgraded."""
+    def risks(self, members: Sequence[Member], is_assembled: bool = False) -> Iterator[str]:
+        """What the operator must know first; ``is_assembled``: the operator has not chosen the packages."""
+        for member in members:
+            if 2 * member.installed.load_s > self._start_s:
+                yield (
+                    f"{member.trial.destination} needs {member.installed.load_s} s to load Argosy, so a rollback may "
+                    "come too late for its units: drain it, and raise --start-timeout of 'cluster upgrade'"
+                )
+        compiled = [member for member in members if is_assembled and member.installed.is_compiled]
+        for package in sorted({member.package for member in compiled}):
+            if not describe(package).is_compiled:
+                names = ", ".join(member.trial.destination for member in compiled if member.package == package)
+                yield (
+                    f"{names} would lose the compiled modules, and become slower: "
+                    f"use --package with the file of 'make deb', or with {package} to do without them"
+                )
         for old, new in sorted({(member.installed.version, member.version) for member in members}):
-            if is_older(new, old):
+            if old and is_older(new, old):
                 yield f"{old} to {new} is a downgrade, which can lose data: see docs/guides/upgrading.md first"
         rows = self._call(machine_verbs.LIST())
         voters = {row["id"] for row in rows if row["voter"]}
@@ -137,8 +152,12 @@ class Upgrade:
             self._unlock({name})
             raise
         try:
-            trial.begin(member.installed.version, self._start_s)
-            end = self._follow(name, trial, lambda: self._objection(machine, before))
+            if why := _why_no_rollback(member.installed, row):
+                self._report(f"{name}: warning: installing without a rollback, because {why}")
+                end = _install_unguarded(trial)
+            else:
+                trial.begin(member.installed.version, self._start_s)
+                end = self._follow(name, trial, lambda: self._objection(machine, before))
         except AddError as error:
             raise AddError(f"the trial on {name} could not be followed; {UNATTENDED}\n{error}") from None
         log = trial.log()
@@ -225,29 +244,43 @@ def reinstall(session: ClientSession, trials: Sequence[Trial], package: Path, re
         if not member.installed.holds_lease:
             upgrade.repair(member)
     if working := [member for member in members if member.installed.holds_lease and not member.is_current]:
-        due = upgrade.plan(working)
+        due = upgrade.plan(working, needs_rollback=False)
         for risk in upgrade.risks(due):
             report(f"warning: {risk}")
         for member in due:
             upgrade.run(member)
 
 
-def _obstacle(member: Member, rows: dict[str, dict[str, Any]]) -> str:
+def _obstacle(member: Member, rows: dict[str, dict[str, Any]], needs_rollback: bool) -> str:
     """Why a machine cannot be upgraded; ``rows``: the cluster's machines by id."""
     installed = member.installed
     if installed.machine not in rows:
         return "it belongs to another cluster"
-    if rows[installed.machine]["slot"]:
-        return "it has update slots; use 'argosy release rollout'"
-    if not installed.version:
-        return "Argosy was not installed from a package there; upgrade it as it was installed"
+    remedy = f"'argosy machine add {member.trial.destination} --package FILE'"
     if not installed.holds_lease:
-        return f"its host holds no lease; 'argosy machine add {member.trial.destination} --package FILE' reinstalls it"
-    if installed.free_bytes < FREE_BYTES_MIN and not member.is_current:
-        return (
-            f"/opt has {installed.free_bytes >> 20} MiB free; an upgrade and its rollback need {FREE_BYTES_MIN >> 20}"
-        )
+        return f"its host holds no lease; {remedy} reinstalls it"
+    if needs_rollback and not member.is_current and (why := _why_no_rollback(installed, rows[installed.machine])):
+        return f"{why}; {remedy} installs without a rollback"
     return ""
+
+
+def _why_no_rollback(installed: Installation, row: dict[str, Any]) -> str:
+    if row["slot"]:
+        return "its host runs from update slots, which only 'argosy release rollout' changes"
+    if not installed.version:
+        return "Argosy was not installed from a package there"
+    if installed.free_bytes < FREE_BYTES_MIN:
+        return f"/opt has {installed.free_bytes >> 20} MiB free, and a rollback needs {FREE_BYTES_MIN >> 20}"
+    return ""
+
+
+def _install_unguarded(trial: Trial) -> Progress:
+    try:
+        trial.install_unguarded()
+    except AddError as error:
+        return Progress(False, "failed", str(error))
+    why = _persistent(lambda: "" if trial.inspect().holds_lease else "the new host holds no lease")
+    return Progress(False, "failed" if why else "kept", why)
 
 
 def _persistent(objection: Callable[[], str]) -> str:

@@ -93,3 +93,10 @@ def test_a_slow_first_host_is_awaited_and_a_closed_port_is_named() -> None:
     session.timeout = -1
     with pytest.raises(AddError, match="no answer in time.*port 7001"):
         addition._await_ready(session, target())
+
+
+def test_hosts_of_0_3_0_tell_their_version_under_another_key(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(addition, "_probe", lambda *_: [target()])
+    session = Mock(context="any", call=Mock(return_value=[{"name": "a", "version": "0.3.0"}]))
+    with pytest.raises(AddError, match="the cluster runs 0.3.0"):
+        addition.add_machines(session, [], WANTED)

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 from unittest.mock import create_autospec
 
 import pytest
 
 from cli.provision import upgrade
+from cli.provision.package import Description
 from cli.provision.ssh_install import AddError
 from cli.provision.trial import Installation, Progress, Trial
 from cli.session import ClientSession
@@ -47,6 +47,14 @@ class Machines:
     def holders(self) -> list[str]:
         return [one["machine"] for one in self.shell.ask("lock.status", {})[0]["holders"]]
 
+    def change(self, name: str, **fields: Any) -> None:
+        inspect = self.trials[name].inspect
+        inspect.return_value = replace(inspect.return_value, **fields)
+
+    def inspect(self) -> tuple[upgrade.Upgrade, list[upgrade.Member]]:
+        steps = upgrade.Upgrade(ClientSession(timeout=1.0), print)
+        return steps, [steps.inspect(trial, lambda _: Path("p")) for trial in self.trials.values()]
+
     def upgrade(self, *names: str) -> None:
         upgrade.reinstall(ClientSession(timeout=1.0), [self.trials[n] for n in names or self.trials], Path("p"), print)
 
@@ -54,9 +62,7 @@ class Machines:
 @pytest.fixture
 def machines(monkeypatch: pytest.MonkeyPatch) -> Iterator[Machines]:
     monkeypatch.setattr(upgrade, "CHECK_S", 0.0)
-    monkeypatch.setattr(
-        upgrade, "describe", lambda _: SimpleNamespace(version="0.4.0", architecture="amd64", build="b")
-    )
+    monkeypatch.setattr(upgrade, "describe", lambda _: Description("0.4.0", "amd64", "b"))
     with open_shell(3, agents=1) as shell:
         shell.world.run(2)
         yield Machines(shell)
@@ -88,8 +94,30 @@ def test_no_voter_restarts_while_another_is_only_kept_ready_by_its_lease(machine
 
 def test_all_machines_are_checked_before_one_is_changed(machines: Machines) -> None:
     for name, change in {"a1": {"machine": "other"}, "m2": {"free_bytes": 0}, "m3": {"version": ""}}.items():
-        inspect = machines.trials[name].inspect
-        inspect.return_value = replace(inspect.return_value, **change)
+        machines.change(name, **change)
+    steps, members = machines.inspect()
     with pytest.raises(AddError, match=r"another cluster\n.*0 MiB free.*\n.*not installed from a package"):
+        steps.plan(members)
+    with pytest.raises(AddError, match="another cluster"):
         machines.upgrade()
     assert not machines.trials["m1"].copy.called
+
+
+def test_machine_add_reaches_machines_that_cannot_roll_back_and_stops_at_a_dead_host(machines: Machines) -> None:
+    machines.change("m2", version="")
+    machines.change("a1", free_bytes=2**29)
+    machines.upgrade("m2", "a1")
+    assert not machines.kept and not machines.holders()
+    machines.trials["m2"].install_unguarded.side_effect = lambda: machines.change("m2", holds_lease=False)
+    with pytest.raises(AddError, match="m2 has failed"):
+        machines.upgrade("m2", "a1")
+    assert machines.trials["a1"].install_unguarded.call_count == 1 and machines.holders() == ["m2"]
+
+
+def test_a_slow_machine_and_the_loss_of_compiled_modules_are_named_first(machines: Machines) -> None:
+    machines.change("m1", load_s=15)
+    machines.change("m2", is_compiled=True)
+    steps, members = machines.inspect()
+    slow, uncompiled = steps.risks(members, is_assembled=True)
+    assert slow.startswith("m1 needs 15 s") and uncompiled.startswith("m2 would lose")
+    assert list(steps.risks(members)) == [slow]
