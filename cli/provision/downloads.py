@@ -1,19 +1,26 @@
-"""Downloads the files that ``deploy/debian/sources.lock`` pins, and keeps them in the user's cache."""
+"""Downloads the files that ``deploy/debian/sources.lock`` pins, and keeps them in the user's cache.
+
+pip fetches the wheels and rattler the conda packages, each with the user's settings for mirrors and proxies.
+"""
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import os
+import subprocess
+import sys
 import tempfile
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from importlib.util import find_spec
 from pathlib import Path
 
 from .deb import PackageError
+from .runtime import PYTHON
 
-#: Downloads at a time, seconds of silence that end one, and its largest size.
-_PARALLEL, _SILENCE_S, _BYTES_MAX = 8, 60.0, 256 << 20
+#: Seconds for the download of a conda package.
+_DOWNLOAD_S = 900
 
 
 def cache_folder() -> Path:
@@ -26,12 +33,12 @@ class Source:
     """A pinned file."""
 
     sha256: str
-    url: str
+    name: str  # a wheel's file, or CHANNEL/PLATFORM/FILE of a conda package
 
     @property
     def path(self) -> Path:
         """Its place in the cache."""
-        return cache_folder() / "downloads" / self.url.rpartition("/")[2]
+        return cache_folder() / "downloads" / self.name.rpartition("/")[2]
 
     def matches(self, content: bytes) -> bool:
         """Whether this is the pinned content."""
@@ -41,34 +48,64 @@ class Source:
 def pinned(lock: str, architecture: str) -> list[Source]:
     """The files that the text of a lock names for an architecture."""
     rows = (line.split() for line in lock.splitlines() if not line.startswith("#"))
-    return [Source(digest, url) for wanted, digest, url in rows if wanted in (architecture, "all")]
+    return [Source(digest, name) for wanted, digest, name in rows if wanted in (architecture, "all")]
 
 
 def fetch(sources: Sequence[Source], report: Callable[[str], None]) -> None:
     """Download what the cache lacks, or has with another digest."""
-    if missing := [one for one in sources if not (one.path.exists() and one.matches(one.path.read_bytes()))]:
-        report(f"downloading Python and its libraries: {len(missing)} of {len(sources)} files")
-        with ThreadPoolExecutor(_PARALLEL) as threads:
-            list(threads.map(_download, missing))
+    missing = [one for one in sources if not (one.path.exists() and one.matches(one.path.read_bytes()))]
+    if not missing:
+        return
+    if not (find_spec("pip") and find_spec("rattler")):
+        raise PackageError(
+            "Python and its libraries cannot be downloaded by the Argosy of a Debian package or a system image; "
+            "use --package FILE, or an Argosy that pipx or uv has installed"
+        )
+    report(f"downloading Python and its libraries: {len(missing)} of {len(sources)} files")
+    if wheels := [one for one in missing if one.path.suffix == ".whl"]:
+        _fetch_wheels(wheels)
+    for source in missing:
+        if source not in wheels:
+            _fetch_conda(source)
 
 
-def _download(source: Source) -> None:
-    import requests  # unlike urllib, it has authorities on every workstation
+def _fetch_wheels(wheels: Sequence[Source]) -> None:
+    platforms = {tag for one in wheels for tag in one.path.stem.rpartition("-")[2].split(".")}
+    pins = "".join(f"{'=='.join(one.name.split('-')[:2])} --hash=sha256:{one.sha256}\n" for one in wheels)
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "pins").write_text(pins)
+        command = [sys.executable, "-Pm", "pip", "download", "--quiet", "--no-input", "--disable-pip-version-check"]
+        command += ["--no-deps", "--require-hashes", f"--requirement={folder}/pins", f"--dest={folder}"]
+        command += ["--only-binary=:all:", "--implementation=cp", f"--python-version={PYTHON}"]
+        command += [f"--platform={tag}" for tag in sorted(platforms)]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        if done.returncode:
+            raise _failure("the libraries", done.stderr.strip()[-1000:])
+        for wheel in wheels:
+            _accept(wheel, Path(folder, wheel.name).read_bytes())
 
-    content = bytearray()
+
+def _fetch_conda(source: Source) -> None:
+    from rattler import Channel, Client, Config
+    from rattler.package_streaming import download_bytes
+
+    channel, _, file = source.name.partition("/")
     try:
-        with requests.get(source.url, timeout=_SILENCE_S, stream=True) as answer:
-            answer.raise_for_status()
-            for piece in answer.iter_content(1 << 20):
-                content += piece
-                if len(content) > _BYTES_MAX:
-                    break
-    except requests.RequestException as error:
-        remedy = f"repeat the command, put that file into {source.path.parent}, or use --package FILE"
-        raise PackageError(f"{source.url} cannot be downloaded: {error}; {remedy}") from None
-    if not source.matches(bytes(content)):
-        raise PackageError(f"{source.url} does not have the SHA-256 digest {source.sha256}; does a proxy change it?")
-    keep(source.path, bytes(content))
+        client = Client.from_config(Config.load_from_default_locations("rattler"), timeout=_DOWNLOAD_S)
+        content = asyncio.run(download_bytes(client, Channel(channel).base_url + file))
+    except Exception as error:  # rattler's errors have no common base
+        raise _failure(source.name, str(error)) from None
+    _accept(source, content)
+
+
+def _failure(what: str, why: str) -> PackageError:
+    return PackageError(f"{what} cannot be downloaded: {why}; repeat the command, or use --package FILE")
+
+
+def _accept(source: Source, content: bytes) -> None:
+    if not source.matches(content):
+        raise PackageError(f"{source.name} does not have the SHA-256 digest {source.sha256}; does a proxy change it?")
+    keep(source.path, content)
 
 
 def keep(path: Path, content: bytes) -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from cli.provision.package import ARCHITECTURES, GLIBC_MINOR
 from cli.provision.runtime import PYTHON
+from runners.os_image.payload import DOWNLOADERS
 
 ROOT = Path(__file__).resolve().parents[2]
 PLATFORMS = {"amd64": "linux-64", "arm64": "linux-aarch64"}
@@ -18,31 +19,33 @@ PLATFORMS = {"amd64": "linux-64", "arm64": "linux-aarch64"}
 CONDA = {"python", "bzip2", "libexpat", "libffi", "liblzma", "libsqlite", "libuuid", "libzlib", "openssl"}
 #: Only the parts of plotly that are left out need it.
 UNUSED = {"narwhals"}
-#: Local folders of wheels have no address for others.
+#: Local folders of wheels are not available to others.
 ONLY_PYPI = ("PIP_CONFIG_FILE=/dev/null", "PIP_FIND_LINKS=", "PIP_EXTRA_INDEX_URL=")
 
 
 def python(architecture: str, scratch: str) -> set[tuple[str, str]]:
-    """The addresses and digests of conda's packages."""
+    """The names and digests of conda's packages."""
     command = ["env", f"CONDA_OVERRIDE_GLIBC=2.{GLIBC_MINOR}", "micromamba", "create", "--dry-run", "--json", "--yes"]
     command += [f"--prefix={scratch}/python", f"--platform={PLATFORMS[architecture]}", "--override-channels"]
     settings = Path(scratch, "mambarc.yaml")
     settings.write_text('pinned_packages: ["icu <0"]')  # some builds of SQLite need it, and it is as large as Python
     command.append(f"--rc-file={settings}")
     plan = json.loads(subprocess.check_output([*command, "--channel=conda-forge", f"python={PYTHON}"]))
-    return {(one["url"], one["sha256"]) for one in plan["actions"]["LINK"] if one["name"] in CONDA}
+    found = (one for one in plan["actions"]["LINK"] if one["name"] in CONDA)
+    return {(f"conda-forge/{PLATFORMS[architecture]}/{Path(one['url']).name}", one["sha256"]) for one in found}
 
 
 def wheels(architecture: str, scratch: str) -> set[tuple[str, str]]:
-    """The addresses and digests of the dependencies' wheels."""
+    """The names and digests of the dependencies' wheels."""
     wanted = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
+    wanted = [text for text in wanted if text.partition(">")[0] not in DOWNLOADERS]
     tags = ["2014", *(f"_2_{minor}" for minor in range(17, GLIBC_MINOR + 1))]
     command = [sys.executable, "-m", "pip", "install", "--quiet", "--dry-run", "--report=-", f"--target={scratch}"]
     command += ["--only-binary=:all:", f"--python-version={PYTHON}", f"--constraint={ROOT}/constraints.txt"]
     command += [f"--platform=manylinux{tag}_{ARCHITECTURES[architecture]}" for tag in tags]
     plan = json.loads(subprocess.check_output(["env", *ONLY_PYPI, *command, *wanted]))
     found = (one["download_info"] for one in plan["install"] if one["metadata"]["name"] not in UNUSED)
-    return {(one["url"], one["archive_info"]["hashes"]["sha256"]) for one in found}
+    return {(Path(one["url"]).name, one["archive_info"]["hashes"]["sha256"]) for one in found}
 
 
 def main() -> None:
@@ -50,9 +53,9 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as scratch:
         pins = {name: python(name, scratch) | wheels(name, scratch) for name in ARCHITECTURES}
     common = set.intersection(*pins.values())
-    lines = ["# What the package contains besides Argosy: architecture, SHA-256, address.  `make lock` writes it."]
+    lines = ["# What the package contains besides Argosy: architecture, SHA-256, file.  `make lock` writes it."]
     for name, files in {"all": common, **{name: own - common for name, own in pins.items()}}.items():
-        lines += [f"{name} {digest} {url}" for url, digest in sorted(files, key=lambda pin: Path(pin[0]).name)]
+        lines += [f"{name} {digest} {file}" for file, digest in sorted(files, key=lambda pin: Path(pin[0]).name)]
     Path(__file__).with_name("sources.lock").write_text("\n".join(lines) + "\n")
 
 

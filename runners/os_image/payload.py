@@ -13,6 +13,8 @@ from pathlib import Path
 HOME = "usr/lib/argosy"
 #: Argosy's packages, for an installation that refers to a source tree.
 PACKAGES = ("actors", "argosy", "brain", "cli", "fleet", "gateway", "host", "kernel", "metrics", "runners", "transport")
+#: Dependencies that only a workstation needs, to assemble the Debian package; they take 100 MB.
+DOWNLOADERS = frozenset({"pip", "py-rattler"})
 #: Files of an installed package that only make sense where it is installed.
 _LEFT_OUT = {"..", "__pycache__", ".pth", "direct_url.json", "RECORD", "REQUESTED"}
 #: Of these packages Argosy needs only the files that match, and not what they require.
@@ -62,7 +64,7 @@ def own_files() -> Iterator[tuple[str, Path]]:
 
 def _installed_files(package: str, is_alone: bool = False) -> Iterator[tuple[str, Path]]:
     """The files of a package and of all that it requires, with their names in ``site-packages``."""
-    left, seen = [package], set[str]()
+    left, seen = [package], set(DOWNLOADERS)
     while left:
         name = left.pop()
         if name in seen:

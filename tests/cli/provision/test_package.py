@@ -7,15 +7,18 @@ import re
 import subprocess
 import threading
 import tomllib
+import zipfile
 from collections.abc import Iterator
 from functools import partial
 from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
 
 import pytest
+from rattler import Channel, Config
 
 from cli.provision import deb, downloads, package, runtime
 from cli.provision.deb import File, PackageError
+from runners.os_image.payload import DOWNLOADERS
 
 from ...test_tidy import ROOT
 
@@ -26,14 +29,14 @@ CONTROL = {"control": File(b"Package: argosy\nVersion: 1.2\nArchitecture: arm64\
 def test_machines_get_the_versions_that_are_tested(architecture: str) -> None:
     """Otherwise run `make lock`."""
     sources = downloads.pinned((ROOT / "deploy/debian/sources.lock").read_text(), architecture)
-    assert all(
-        re.match(r"https://(wheels.example|conda.example/conda-forge)/", one.url) for one in sources
-    )
+    assert all(re.fullmatch(r"[^/]+\.whl|conda-forge/[^/]+/[^/]+\.conda", one.name) for one in sources)
     wheels = dict(one.path.name.lower().split("-")[:2] for one in sources if one.path.suffix == ".whl")
     tested = dict(line.split("==") for line in (ROOT / "constraints.txt").read_text().lower().replace("-", "_").split())
     assert wheels.items() <= tested.items()
     needed = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
-    assert {re.split("[<>=]", text)[0].lower().replace("-", "_") for text in needed} <= wheels.keys()
+    assert {re.split("[<>=]", text)[0].lower() for text in needed} - DOWNLOADERS <= {
+        name.replace("_", "-") for name in wheels
+    } | wheels.keys()
 
 
 @pytest.fixture
@@ -42,22 +45,37 @@ def source(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[download
     monkeypatch.setenv("no_proxy", "*")
     with HTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=tmp_path)) as server:
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
-        yield downloads.Source(hashlib.sha256(b"pinned").hexdigest(), f"http://127.0.0.1:{server.server_port}/a.whl")
+        mirror = f'[mirrors]\n"{Channel("conda-forge").base_url}" = ["http://127.0.0.1:{server.server_port}/"]'
+        monkeypatch.setattr(Config, "load_from_default_locations", lambda _: Config.from_toml(mirror))
+        yield downloads.Source(hashlib.sha256(b"pinned").hexdigest(), "conda-forge/a.conda")
         server.shutdown()
 
 
 def test_only_the_pinned_content_is_used(source: downloads.Source, tmp_path: Path) -> None:
-    with pytest.raises(PackageError, match="404.*put that file into"):
+    with pytest.raises(PackageError, match="404.*--package"):
         downloads.fetch([source], print)
-    (tmp_path / "a.whl").write_bytes(b"other")
+    (tmp_path / "a.conda").write_bytes(b"other")
     with pytest.raises(PackageError, match="digest"):
         downloads.fetch([source], print)
     assert not source.path.exists()
-    (tmp_path / "a.whl").write_bytes(b"pinned")
+    (tmp_path / "a.conda").write_bytes(b"pinned")
     downloads.keep(source.path, b"damaged")
     downloads.fetch([source], print)
     assert source.path.read_bytes() == b"pinned"
     downloads.fetch([source], pytest.fail)
+
+
+@pytest.mark.thorough
+def test_pip_fetches_the_pinned_wheel_of_another_platform(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in {"XDG_CACHE_HOME": tmp_path / "cache", "PIP_NO_INDEX": 1, "PIP_FIND_LINKS": tmp_path}.items():
+        monkeypatch.setenv(name, str(value))
+    with zipfile.ZipFile(wheel := tmp_path / "a-1-cp39-abi3-manylinux_2_28_aarch64.whl", "w") as archive:
+        archive.writestr("a-1.dist-info/METADATA", "Metadata-Version: 2.1\nName: a\nVersion: 1\n")
+        archive.writestr("a-1.dist-info/WHEEL", "Wheel-Version: 1.0\n")
+    with pytest.raises(PackageError, match="HASHES"):
+        downloads.fetch([downloads.Source("0" * 64, wheel.name)], print)
+    downloads.fetch([source := downloads.Source(hashlib.sha256(wheel.read_bytes()).hexdigest(), wheel.name)], print)
+    assert source.path.read_bytes() == wheel.read_bytes()
 
 
 def test_dpkg_reads_our_packages_and_we_read_its(tmp_path: Path) -> None:
