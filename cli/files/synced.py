@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import stat
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,6 +21,7 @@ from ..units.origins import tracked_files
 _IGNORED = frozenset(b".git .hg .svn .DS_Store __pycache__ .mypy_cache .pytest_cache .ruff_cache".split())
 #: Folders of packages, which can be left out without the code beside them.
 _PACKAGES = frozenset(b"node_modules vendor venv .venv".split())
+_PRIVATE_NAME = re.compile(rb".*\.env|\.env\.(?!example|sample|dist|template).*|acme\w*\.json")
 #: What a node takes in a tree besides its name and its data, and the bytes that tell a database's file.
 _NODE_BYTES, _START_BYTES = 40, 512
 
@@ -139,7 +141,7 @@ class SyncedFolder:
         if not stat.S_ISREG(mode):
             return sync.leaf(name, Kind.LINK, os.readlink(path)) if stat.S_ISLNK(mode) else None
         data = _start(path, TREE_BYTES_MAX)
-        if name in (b".env", b"acme.json") or b"PRIVATE KEY-----" in data[:_START_BYTES]:
+        if _PRIVATE_NAME.fullmatch(name) or b"PRIVATE KEY-----" in data[:_START_BYTES]:
             self._private.add(inner)
         return sync.leaf(name, Kind.PROGRAM if mode & stat.S_IXUSR else Kind.FILE, data, is_private)
 

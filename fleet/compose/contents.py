@@ -10,7 +10,7 @@ from ..files.archive import ARCHIVE_BYTES_MAX
 from ..sizes import format_size
 from ..unitfile import secrets
 from ..unitfile.files import SYNCED
-from .context import Context, Unit
+from .context import Context, Unit, is_within
 from .model import Content, Grant
 from .report import Place
 from .source import Kind
@@ -104,6 +104,7 @@ def ship(context: Context, unit: Unit, origin: str, path: str, target: str, **op
         options = options if any(options.values()) else _protection(context, unit, origin, path)
         given = _options({"target": target, **options, "mount": mount})
         unit.text.add(origin, "X-Argosy.File", ",".join((source, *given)))
+        _warn_of_secrets(context, unit, origin, path)
 
 
 def sync(context: Context, unit: Unit, origin: str, path: str, target: str) -> bool:
@@ -112,7 +113,15 @@ def sync(context: Context, unit: Unit, origin: str, path: str, target: str) -> b
     is_plain = source.isprintable() and source == source.strip() and not _OPTION.search(f"{source} {target}")
     if can_sync := is_plain and context.source.is_upgraded:
         unit.text.add(origin, "X-Argosy.File", f"{source},target={target},mount={SYNCED}")
+        _warn_of_secrets(context, unit, origin, path)
     return can_sync
+
+
+def _warn_of_secrets(context: Context, unit: Unit, origin: str, folder: str) -> None:
+    for file in (secret.file for secret in context.model.secrets.values()):
+        if file and file != folder and is_within(file, folder):
+            remedy = f"move it out of {context.shown(folder)}"
+            unit.text.warn(origin, f"{context.shown(file)} is a secret, but shipped files are not encrypted; {remedy}")
 
 
 def _protection(context: Context, unit: Unit, origin: str, path: str) -> dict[str, str]:

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from ..apps.data_search import Search
 from ..apps.project import Import, scoped
+from ..files.sync import is_database_file
 from ..unitfile.files import WRITABLE
 from ..unitfile.volume_storage import KINDS
 from ..volumes import of_images
@@ -191,7 +192,7 @@ class Storage:
             text.refuse(_ORIGIN, f"{shown} holds data, and a single file can only be shipped read-only; {remedy}")
         else:
             self._check_nesting(unit, path)
-            is_writable = kind is Kind.FILE and not mount.read_only and context.source.is_upgraded
+            is_writable = kind is Kind.FILE and self._may_write_to_copy(unit, mount)
             contents.ship(context, unit, _ORIGIN, path, mount.target, mount=WRITABLE * is_writable)
             if mount.read_only:
                 text.note(_ORIGIN, f"{shown} is shipped with each release")
@@ -200,6 +201,13 @@ class Storage:
                 text.warn(_ORIGIN, f"{shown} is shipped with each release, and {loss}")
             else:
                 text.warn(_ORIGIN, f"{shown} is shipped with each release, and the container cannot write to it")
+
+    def _may_write_to_copy(self, unit: Unit, mount: Mount) -> bool:
+        """A database had better fail than accept what the next stop deletes."""
+        if mount.read_only or not self._context.source.is_upgraded:
+            return False
+        start = self._context.start_of(mount.source, (*unit.text.place, _ORIGIN))
+        return not is_database_file(posixpath.basename(mount.target).encode(), start)
 
     def _is_data_file(self, unit: Unit, mount: Mount) -> bool:
         place = (*unit.text.place, _ORIGIN)
@@ -237,7 +245,9 @@ class Storage:
         _add_mount(unit, f"{name}.volume", mount, [])
         became = f"{context.shown(path)} becomes the volume {name}"
         wants_edits = path not in self._databases and self._extensions.get(path, VolumeExtension()).edits
-        if wants_edits and contents.sync(context, unit, _ORIGIN, path, mount.target):
+        if self._leaves_edits_to_others(unit, path):
+            unit.text.note(_ORIGIN, became)
+        elif wants_edits and contents.sync(context, unit, _ORIGIN, path, mount.target):
             unit.text.note(_ORIGIN, f"{became}; your edits in it arrive with each release")
         elif kind is not Kind.FOLDER:
             unit.text.note(_ORIGIN, became)
@@ -248,6 +258,11 @@ class Storage:
         else:
             remedy = "if all services mount it with :ro, each release ships it"
             unit.text.warn(_ORIGIN, f"{became}, which gets its content once; {remedy}")
+
+    def _leaves_edits_to_others(self, unit: Unit, path: str) -> bool:
+        """A timer may start the old job during a deployment, which would take the new files from a running service."""
+        users = (self._context.units[name] for name in self._users[path])
+        return bool(unit.service.extension.schedule) and any(not one.is_job and one.replicas != 0 for one in users)
 
     def _owner(self, path: str) -> tuple[int, int]:
         """The user and group for whom an empty folder was made; 0 leaves the choice to the image."""

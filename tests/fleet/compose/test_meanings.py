@@ -110,3 +110,29 @@ def test_templates_are_replaced_or_named() -> None:
     assert "A=shop_web 2 5%i {{.Other}}" in request["Env"]
     assert request["Hostname"] == "web-2"
     assert "warning: web: environment: {{.Service.Labels}} stays as it is" in notes(found)
+
+
+@pytest.mark.parametrize(
+    ("other", "brings_files"), [({}, False), ({"scale": 0}, True), ({"x-argosy": {"schedule": "weekly"}}, True)]
+)
+def test_a_timer_takes_no_new_files_from_a_service(other: dict[str, Any], brings_files: bool) -> None:
+    """During a deployment it may start the old version of its job."""
+    mount = {"volumes": [bind("code", "/code")]}
+    found = project({"web": mount | other, "job": mount | {"x-argosy": {"schedule": "daily"}}}, {"code/a": b"1"})
+    assert bool(synced_volumes(spec(found, "job"))) == brings_files
+    assert "content once" not in notes(found)
+
+
+@pytest.mark.parametrize(("name", "start"), [("code.fossil", b"SQLite format 3\0"), ("rows.duckdb", b"\0")])
+def test_a_database_in_a_single_file_accepts_no_writes_that_would_be_lost(name: str, start: bytes) -> None:
+    found = project({"web": {"volumes": [bind(name, f"/{name}")]}}, {name: start})
+    assert f"File=./{name},target=/{name}" in lines(found)
+    assert "the container cannot write to it" in notes(found)
+
+
+@pytest.mark.parametrize("read_only", [False, True])
+@pytest.mark.parametrize("file", ["app/token", "token"])
+def test_the_plan_names_a_secret_that_a_folder_ships(file: str, read_only: bool) -> None:
+    services = {"web": {"volumes": [bind("app", "/app", read_only=read_only)], "secrets": [{"source": "token"}]}}
+    found = project(services, {"app/a": b"1", file: b"made-up"}, secrets={"token": {"file": f"{HOME}/{file}"}})
+    assert ("shipped files are not encrypted" in notes(found)) == (file == "app/token")
