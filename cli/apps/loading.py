@@ -29,6 +29,7 @@ from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
 from .folder import Units, read_folder, units_of
 
 _NEW_CONTAINERS = Note("", "unlike with Compose, each restart loses what a container has written outside its volumes")
+_VARIABLES = Note("", "containers also get INVOCATION_ID and variables named ARGOSY_*")
 
 
 def load(
@@ -73,7 +74,7 @@ def _project(
             )
             project = read(is_upgraded=False)
         return msgspec.structs.replace(
-            project, notes=[*project.notes, *_about_unit_files(Path(project.directory)), _NEW_CONTAINERS]
+            project, notes=[*project.notes, *_about_unit_files(Path(project.directory)), _VARIABLES, _NEW_CONTAINERS]
         )
     if profiles or env_files:
         raise ProjectError(

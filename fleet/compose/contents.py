@@ -86,6 +86,7 @@ def translate(context: Context, unit: Unit, names: dict[tuple[str, str], str]) -
             if name := names.get((section, grant.source)):
                 given = _options({"target": target, **options})
                 unit.text.add_words(section, "Secret", [",".join((name, *given))])
+                _explain_access(context, options)
             elif content := getattr(context.model, section).get(grant.source):
                 ship(context, unit, section, content.file, target, **options)
             else:
@@ -104,6 +105,7 @@ def ship(context: Context, unit: Unit, origin: str, path: str, target: str, **op
         options = options if any(options.values()) else _protection(context, unit, origin, path)
         given = _options({"target": target, **options, "mount": mount})
         unit.text.add(origin, "X-Argosy.File", ",".join((source, *given)))
+        _explain_access(context, options)
         _warn_of_secrets(context, unit, origin, path)
 
 
@@ -115,6 +117,11 @@ def sync(context: Context, unit: Unit, origin: str, path: str, target: str) -> b
         unit.text.add(origin, "X-Argosy.File", f"{source},target={target},mount={SYNCED}")
         _warn_of_secrets(context, unit, origin, path)
     return can_sync
+
+
+def _explain_access(context: Context, options: dict[str, str]) -> None:
+    if not any(options.values()):
+        context.report.note((), "by default, shipped files and secrets belong to root, and all users can read them")
 
 
 def _warn_of_secrets(context: Context, unit: Unit, origin: str, folder: str) -> None:

@@ -199,6 +199,8 @@ class Storage:
             elif is_writable:
                 loss = "what the container writes to it is lost when the service stops; to keep that, mount its folder"
                 text.warn(_ORIGIN, f"{shown} is shipped with each release, and {loss}")
+                if len(self._users[path]) > 1 or (unit.replicas or 1) > 1:
+                    text.warn(_ORIGIN, f"{shown} is not shared: each container has its own copy")
             else:
                 text.warn(_ORIGIN, f"{shown} is shipped with each release, and the container cannot write to it")
 
@@ -248,7 +250,7 @@ class Storage:
         if self._leaves_edits_to_others(unit, path):
             unit.text.note(_ORIGIN, became)
         elif wants_edits and contents.sync(context, unit, _ORIGIN, path, mount.target):
-            unit.text.note(_ORIGIN, f"{became}; your edits in it arrive with each release")
+            unit.text.note(_ORIGIN, f"{became}; your edits in it arrive with each release, except for permissions")
         elif kind is not Kind.FOLDER:
             unit.text.note(_ORIGIN, became)
         elif not wants_edits:

@@ -1,0 +1,1 @@
+"""Generated projects and edits, under Docker Compose and under Argosy."""

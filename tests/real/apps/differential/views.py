@@ -1,0 +1,86 @@
+"""What the containers of a project see, whoever has started them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+from ...network.machine import Machine
+
+#: By instance, such as ``web@1``, and by aspect, such as ``file /m/motd``.
+View = dict[str, dict[str, str]]
+
+#: Prints ASPECT=VALUE, each ended by a zero byte.  Its arguments are the names to try.
+_LOOK = r"""
+say() { printf '%s=%s\0' "$1" "$2"; }
+say user "$(grep -E '^(Uid|Gid|Groups|CapBnd|NoNewPrivs|Umask)' /proc/1/status)"
+say limits "$(cat /proc/1/limits)"
+say command "$(tr '\0' '|' < /proc/1/cmdline)"
+say directory "$PWD"
+xargs -0 printf 'variable %s\0' < /proc/1/environ
+find /m/* /run/secrets/* /tmp | while IFS= read -r path; do
+    if [ -L "$path" ]; then say "file $path" "-> $(readlink "$path")"
+    elif [ -d "$path" ]; then say "file $path" folder
+    elif [ ! -r "$path" ]; then say "file $path" unreadable
+    else IFS= read -r -d '' text < "$path"; say "file $path" "$text"
+    fi
+done
+find /m/* /run/secrets/* -type f -exec stat -c 'mode %n=%a %u:%g' {} + | tr '\n' '\0'
+for name; do
+    (answer=$(probe get "$name" 80); say "name $name" "${answer%% *}") &
+done
+wait
+"""
+#: Writes wherever it may.
+_WRITE = """
+for folder in /m/*/ /tmp/; do echo data > "$folder$1"; done
+for file in /m/code/both /m/app.ini /m/motd /m/rules /run/secrets/token; do [ -f $file ] && echo "$1" > $file; done
+"""
+
+
+class Containers:
+    """Those of one project in a machine's engine."""
+
+    def __init__(self, machine: Machine, project: str) -> None:
+        self._machine, self._project = machine, project
+        self._starts: dict[str, str] = {}  # by instance, as of the last write
+
+    def write(self, release: int) -> None:
+        """Let each leave data behind."""
+        running = self._running()
+        for instance, (container, _) in running.items():
+            self._run(container, _WRITE, f"{instance}-{release}")
+        self._starts = {instance: start for instance, (_, start) in running.items()}
+
+    def view(self, names: Iterable[str]) -> View:
+        running = self._running()
+
+        def look(instance: str) -> dict[str, str]:
+            container, start = running[instance]
+            records = self._run(container, _LOOK, *names).replace(container[:12], "ID").split("\0")[:-1]
+            process = "kept" if self._starts.get(instance) == start else "new"
+            return dict(record.split("=", 1) for record in records) | {"process": process}
+
+        with ThreadPoolExecutor() as threads:  # a name that does not exist may take seconds
+            return dict(zip(running, threads.map(look, running), strict=True))
+
+    def _running(self) -> dict[str, tuple[str, str]]:
+        """The id and the start time of each instance."""
+        found = {}
+        with closing(self._machine.engine()) as client:
+            for one in client.containers():
+                name = one["Labels"].get("argosy.unit") or one["Names"][0]
+                if match := re.fullmatch(rf"/?{self._project}-(\D+?)(?:[@-](\d))?(?:\.service)?", name):
+                    start = client.inspect_container(one)["State"]["StartedAt"]
+                    found[f"{plain(match[1])}@{match[2] or 1}"] = (one["Id"], start)
+        return dict(sorted(found.items()))
+
+    def _run(self, container: str, script: str, *arguments: str) -> str:
+        return self._machine.run("docker", "exec", container, "sh", "-c", script, "sh", *arguments).stdout
+
+
+def plain(text: str) -> str:
+    """A text in which a service and its unit are spelled alike."""
+    return text.lower().replace("_", "-")
