@@ -29,8 +29,8 @@ def listen(port: int) -> socket.socket:
 
 def run(session: ClientSession, listening: socket.socket, context: str, fragment: str, opens_browser: bool) -> None:
     """Print the console's URL, and serve it until SIGINT or SIGTERM."""
-    if not os.access(peers.IPV4_TABLE, os.R_OK):
-        die(f"the console needs {peers.IPV4_TABLE} of Linux to tell your connections from other users'", FAILED)
+    if missing := peers.missing():
+        die(f"the console needs {missing} to tell your connections from other users'", FAILED)
     credentials = session.identity() or Credentials()
 
     def connect(endpoint: str) -> Client | LocalClient:
@@ -63,6 +63,6 @@ async def _serve(server: ConsoleServer, listening: socket.socket, url: str, open
 
 def _open_browser(url: str) -> None:
     # without a display, Python would start a text browser in this terminal
-    has_browser = any(os.environ.get(name) for name in ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER"))
+    has_browser = peers.IS_MACOS or any(os.environ.get(name) for name in ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER"))
     if not (has_browser and webbrowser.open(url)):
         warn("no browser could be opened; open the URL yourself")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import shutil
 import socket
 import threading
 from collections.abc import Iterator
@@ -198,3 +199,22 @@ def test_views_change_nothing_and_actions_are_audited() -> None:
 )
 def test_only_the_view_is_taken_from_a_link(link: str, fragment: str) -> None:
     assert fragment_of(link) == fragment
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(not shutil.which("lsof"), reason="apt-get install lsof")
+def test_on_macos_lsof_names_the_owner_of_the_clients_end(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(peers, "IS_MACOS", True)
+    monkeypatch.setattr(peers, "LSOF", shutil.which("lsof"))
+    monkeypatch.setattr(peers, "LSOF_S", None)
+    with launch.listen(0) as listening, socket.create_connection(listening.getsockname()) as client:
+        accepted, peer = listening.accept()
+        with accepted:
+            assert peers.owner_of(peer, accepted.getsockname()) == os.geteuid()
+            hidden, other = socket.socketpair()
+            with hidden, other:  # in flight, it is open and as invisible as another user's
+                socket.send_fds(hidden, [b"x"], [client.fileno()])
+                client.close()
+                assert peers.owner_of(peer, accepted.getsockname()) is None
+    monkeypatch.setattr(peers, "LSOF", "/absent/lsof")
+    assert (peers.missing(), peers.owner_of(peer, peer)) == ("/absent/lsof", None)
