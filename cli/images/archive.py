@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import IO, TypeVar, cast
 
 import msgspec
+import zstandard
 from msgspec import Struct
 
 from fleet.images import manifest, names
@@ -26,8 +27,9 @@ from .docker import ImageError
 
 T = TypeVar("T")
 _GZIP, _ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
+_READ_BYTES = 1024 * 1024
 #: What reading a damaged archive raises.
-_DAMAGE = (OSError, EOFError, tarfile.TarError, zlib.error, RecursionError)
+_DAMAGE = (OSError, EOFError, tarfile.TarError, zlib.error, zstandard.ZstdError, RecursionError)
 
 
 class _Entry(Struct, rename="pascal"):
@@ -84,11 +86,14 @@ class Archive:
         start = file.read(len(_ZSTD))
         file.seek(0)
         if start == _ZSTD:
-            raise ValueError("a layer is compressed with zstd; build the image with gzip, which is the default")
+            return zstandard.ZstdDecompressor().stream_reader(file, read_across_frames=True)
         return cast("IO[bytes]", gzip.GzipFile(fileobj=file)) if start.startswith(_GZIP) else file
 
     def _size(self, path: str) -> int:
-        return self._open(path).seek(0, io.SEEK_END)
+        file = self._open(path)
+        if file.seekable():
+            return file.seek(0, io.SEEK_END)
+        return sum(map(len, iter(lambda: file.read(_READ_BYTES), b"")))
 
     def _decode(self, path: str, kind: type[T]) -> T:
         try:

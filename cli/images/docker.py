@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -37,7 +38,8 @@ class Present(msgspec.Struct, frozen=True, rename="pascal"):
 def _run(*arguments: str, folder: Path | None = None, shows_output: bool = False) -> subprocess.CompletedProcess[str]:
     program = shutil.which("docker")
     if program is None:
-        raise ImageError("images are built and read with the program docker, which is missing: apt install docker.io")
+        remedy = "install Docker Desktop or Colima" if sys.platform == "darwin" else "apt install docker.io"
+        raise ImageError(f"images are built and read with the program docker, which is missing: {remedy}")
     return subprocess.run(
         [program, *arguments],
         cwd=folder,
@@ -57,6 +59,13 @@ def image_id(image: str) -> str:
     if done.returncode:
         raise ImageError(f"{image} cannot be read from the engine: {done.stdout.strip()}")
     return done.stdout.split()[-1]
+
+
+def native_platform() -> str:
+    """The platform of the user's engine, which need not be this computer's; empty if it does not answer."""
+    done = _run("version", "--format={{.Server.Os}}/{{.Server.Arch}}")
+    found = re.search(r"^\w+/\w+$", done.stdout, re.MULTILINE)
+    return found[0] if found and not done.returncode else ""
 
 
 def present(images: list[str]) -> dict[str, Present]:

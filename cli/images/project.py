@@ -19,6 +19,7 @@ from fleet.sizes import format_size
 
 from ..session import FAILED, ClientSession, die, warn
 from . import docker
+from .platforms import DefaultPlatform
 from .push import Outcome, push_from_engine
 
 #: Seconds that the cluster has to find the digest of one image.
@@ -124,6 +125,7 @@ class _Builder:
         self._session = session
         self._application = application
         self._dry_run = dry_run
+        self._platform = DefaultPlatform(session, application)
         self._by_file: dict[Path, str] = {}
         #: the built images by their ImageTag=
         self.by_tag: dict[str, str] = {}
@@ -169,7 +171,7 @@ class _Builder:
             tag = image_prefix(self._application) + default.removeprefix("localhost/")
             local = [tag, *(one for one in wanted.tags if one != default)]
         self._build_bases(folder, name, wanted)
-        source = docker.build(name, wanted, folder, local)
+        source = docker.build(name, self._platform.applied(wanted), folder, local)
         outcome = _push(self._session, name, source, tag, self._dry_run)
         self.sources[outcome.pinned] = source
         self.by_tag |= dict.fromkeys(map(names.canonical, local), outcome.pinned)

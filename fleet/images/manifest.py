@@ -7,7 +7,7 @@ same image therefore has the same manifest whichever engine saved it, and the ma
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Annotated
 
 import msgspec
@@ -79,3 +79,11 @@ def runs_on(platform: str, architecture: str) -> bool:
     """Whether an image for a platform like ``linux/amd64`` runs on a machine; ``architecture`` is systemd's name."""
     system, wanted = platform.partition("/")[0], architecture_of(platform)
     return system == "linux" and (architecture in ("", wanted) or (wanted, architecture) == ("x86", "x86-64"))
+
+
+def cross_platform(native: str, architectures: Sequence[str]) -> str:
+    """The platform to build for; empty if a machine with one of these architectures runs the builder's own."""
+    if not architectures or any(runs_on(native, one) for one in architectures):
+        return ""
+    names = {theirs: ours for ours, theirs in _ARCHITECTURES.items()}
+    return "linux/" + min(names.get(one, one) for one in architectures)

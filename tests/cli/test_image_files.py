@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from pathlib import Path
+from unittest.mock import Mock, patch
 
 import pytest
+import zstandard
 
 from actors.images.pins import named_images, with_pins
 from actors.operator.arguments import DropIn, UnitFile
 from cli.images.archive import open_archive
 from cli.images.docker import ImageError
+from cli.images.platforms import DefaultPlatform
 from cli.units.files import FileReader
 from fleet.container import build_file
 from fleet.container.words import Findings
@@ -101,3 +104,31 @@ def test_instances_with_drop_ins_get_their_own_pins() -> None:
     text = with_pins(file, named_images(file), lambda named: named.image and f"{named.image}:pinned").merged()[0]
     specs = [parser.load_as(f"web@{number}.service", text, parser.Dialect.CURRENT) for number in (1, 2, 3)]
     assert [spec.container.image for spec in specs] == ["one:pinned", "two:pinned", "x:3"]
+
+
+def test_layers_may_be_compressed_with_zstd_in_several_frames(tmp_path: Path) -> None:
+    with patch("gzip.compress", lambda data, mtime: zstandard.compress(data[:100]) + zstandard.compress(data[100:])):
+        packed = write_archive(tmp_path / "zstd", LAYERS, is_oci=True)
+    with open_archive(packed, "web") as archive, open_archive(write_archive(tmp_path / "tar", LAYERS), "web") as plain:
+        assert archive.digest == plain.digest
+        assert all(list(archive.parts(digest, 64)) == list(plain.parts(digest, 64)) for digest in plain.blobs)
+
+
+@pytest.mark.parametrize(
+    ("engine", "machines", "line", "options"),
+    [
+        ("linux/arm64", ["x86-64"], "", ["--platform=linux/amd64"]),
+        ("linux/amd64", ["arm64"], "", ["--platform=linux/arm64"]),
+        ("linux/amd64", ["x86-64"], "", []),
+        ("linux/arm64", ["arm64", "x86-64"], "", []),
+        ("linux/arm64", ["x86-64"], "Arch=386", ["--platform=linux/386"]),
+        ("", ["x86-64"], "", []),
+    ],
+)
+def test_a_build_is_for_the_machines(engine: str, machines: list[str], line: str, options: list[str]) -> None:
+    session = Mock(try_call=lambda _: {"images": [], "architectures": machines})
+    with (
+        patch("cli.images.docker.native_platform", lambda: engine),
+        patch.dict("os.environ", DOCKER_DEFAULT_PLATFORM=""),
+    ):
+        assert DefaultPlatform(session, "shop").applied(read(f"File=Dockerfile\n{line}")).options == options

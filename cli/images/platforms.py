@@ -1,0 +1,45 @@
+"""Chooses the platform of builds that name none."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import replace
+from functools import cached_property
+
+import msgspec
+
+from actors.operator.verbs import image as image_verbs
+from fleet.container.build_file import BuildFile
+from fleet.images import manifest
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
+
+from ..session import ClientSession, warn
+from . import docker
+
+
+class DefaultPlatform:
+    """The machines' platform, where none of them runs what the user's engine builds by itself."""
+
+    def __init__(self, session: ClientSession, application: str) -> None:
+        self._session, self._application = session, application
+
+    def applied(self, build: BuildFile) -> BuildFile:
+        """The build for that platform, unless the user has chosen one."""
+        is_chosen = any(option.startswith("--platform=") for option in build.options)
+        if is_chosen or os.environ.get("DOCKER_DEFAULT_PLATFORM") or not self._platform:
+            return build
+        return replace(build, options=[*build.options, f"--platform={self._platform}"])
+
+    @cached_property
+    def _platform(self) -> str:
+        if not (native := docker.native_platform()):
+            return ""
+        try:
+            answer = self._session.try_call(image_verbs.RESOLVE(self._application, []))
+        except (RemoteError, ClientTimeout, UnreachableError):  # the push reports it, and refuses an unfit image
+            return ""
+        platform = manifest.cross_platform(native, msgspec.convert(answer, image_verbs.Resolution).architectures)
+        if platform:
+            warn(f"building for the machines' {platform}; your engine is {native}, and must emulate it for RUN")
+        return platform
