@@ -14,6 +14,7 @@ from pathlib import Path
 from fleet.network.lookup import PROBE
 from fleet.network.names_port import Demand, Flows, Names
 from fleet.network.names_table import Change
+from fleet.network.nsswitch import NSSWITCH, without_resolved
 from fleet.network.port import Done, MachineNetwork, NetworkError, NetworkState
 from fleet.network.resolv_conf import ResolvConf
 from fleet.network.translation import ENGINE_BRIDGE, LOG_GROUP
@@ -104,6 +105,7 @@ class HostNames(Names):
             write_atomically(path, text.encode())
             path.chmod(0o644)
         self._written = text
+        copy_nsswitch(Path("/etc", NSSWITCH), self._folder / NSSWITCH)
         return str(path)
 
     def check(self, done: Done) -> None:
@@ -192,3 +194,13 @@ async def _probe(address: Address, is_tcp: bool) -> str:
         f"the resolver does not answer at {join_host_port(*address)} over {'TCP' if is_tcp else 'UDP'}; "
         "the machine's firewall must accept queries to it"
     )
+
+
+def copy_nsswitch(original: Path, copy: Path) -> None:
+    """Keep a copy for units while the machine's file would hide the names of services from them."""
+    text = original.read_text("latin-1") if original.exists() else ""
+    if (wanted := without_resolved(text)) == text:
+        copy.unlink(missing_ok=True)
+    elif not copy.exists() or copy.read_text("latin-1") != wanted:
+        write_atomically(copy, wanted.encode("latin-1"))
+        copy.chmod(0o644)

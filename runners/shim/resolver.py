@@ -4,6 +4,7 @@ import ctypes
 import os
 
 RESOLV_CONF = "/etc/resolv.conf"
+NSSWITCH = "nsswitch.conf"
 #: From linux/sched.h and linux/mount.h; move_mount(2) has this number on all architectures that Argosy supports.
 CLONE_NEWNS = 0x20000
 MS_RDONLY, MS_REMOUNT, MS_BIND, MS_PRIVATE, MS_SLAVE = 1, 32, 4096, 1 << 18, 1 << 19
@@ -15,6 +16,7 @@ def use_resolv_conf(libc: ctypes.CDLL, path: str) -> None:
 
     Other mounts propagate between the unit and the machine as if there were no namespace.  For that, the file system
     that holds resolv.conf leaves its peer group for the one mount, and then joins it again (Linux 5.15).
+    An nsswitch.conf beside the file is mounted in the same way.
     """
 
     def call(result: int) -> None:
@@ -24,18 +26,22 @@ def use_resolv_conf(libc: ctypes.CDLL, path: str) -> None:
     def mount(source: str, target: str, flags: int) -> None:
         call(libc.mount(os.fsencode(source), os.fsencode(target), None, ctypes.c_ulong(flags), None))
 
-    target = os.path.realpath(RESOLV_CONF, strict=True)
-    holder = _mount_point_of(target)
-    original = os.open(holder, os.O_PATH | os.O_CLOEXEC)
+    sources = {os.path.realpath(RESOLV_CONF, strict=True): path}
+    if os.path.exists(beside := os.path.join(os.path.dirname(path), NSSWITCH)):
+        sources[os.path.realpath(f"/etc/{NSSWITCH}", strict=True)] = beside
+    originals = {holder: os.open(holder, os.O_PATH | os.O_CLOEXEC) for holder in map(_mount_point_of, sources)}
     call(libc.unshare(CLONE_NEWNS))
-    copy = os.open(holder, os.O_PATH | os.O_CLOEXEC)
+    copies = {holder: os.open(holder, os.O_PATH | os.O_CLOEXEC) for holder in originals}
     can_rejoin = [int(part) for part in os.uname().release.replace("-", ".").split(".")[:2]] >= [5, 15]
-    mount("", holder, MS_PRIVATE if can_rejoin else MS_SLAVE)
-    mount(path, target, MS_BIND)
-    mount("", target, MS_BIND | MS_REMOUNT | MS_RDONLY)
-    if can_rejoin and holder != target:
-        flags = MOVE_MOUNT_EMPTY_PATHS | MOVE_MOUNT_SET_GROUP  # this fails if the original is private too
-        libc.syscall(ctypes.c_long(SYS_MOVE_MOUNT), original, b"", copy, b"", flags)
+    for holder in originals:
+        mount("", holder, MS_PRIVATE if can_rejoin else MS_SLAVE)
+    for target, source in sources.items():
+        mount(source, target, MS_BIND)
+        mount("", target, MS_BIND | MS_REMOUNT | MS_RDONLY)
+    for holder, original in originals.items():
+        if can_rejoin and holder not in sources:
+            flags = MOVE_MOUNT_EMPTY_PATHS | MOVE_MOUNT_SET_GROUP  # this fails if the original is private too
+            libc.syscall(ctypes.c_long(SYS_MOVE_MOUNT), original, b"", copies[holder], b"", flags)
 
 
 def _mount_point_of(path: str) -> str:

@@ -7,6 +7,7 @@ import os
 import re
 from dataclasses import dataclass, field
 
+from fleet.network.nsswitch import NSSWITCH
 from fleet.unitfile.execution import Setup
 from fleet.unitfile.native import PERCENTAGES
 from fleet.volumes.usage import folder_of
@@ -183,8 +184,11 @@ def _resolver(command: Process) -> list[tuple[str, str]]:
         return []
     if not command.setup.user and any(_MOUNTS.search(word) for word in command.argv):
         return []
-    source = command.setup.resolv_conf.replace("\\", "\\\\").replace('"', '\\"')
-    return [("BindReadOnlyPaths", _plain(f'-"{source}":/etc/resolv.conf'))]
+    files = {"resolv.conf": command.setup.resolv_conf}
+    if os.path.exists(beside := os.path.join(os.path.dirname(command.setup.resolv_conf), NSSWITCH)):
+        files[NSSWITCH] = beside
+    quoted = {name: path.replace("\\", "\\\\").replace('"', '\\"') for name, path in files.items()}
+    return [("BindReadOnlyPaths", _plain(f'-"{source}":/etc/{name}')) for name, source in quoted.items()]
 
 
 def _forking(command: Process, context: ServiceContext) -> list[tuple[str, str]]:

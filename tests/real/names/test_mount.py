@@ -12,6 +12,7 @@ import pytest
 from fleet.unitfile.execution import Setup
 from fleet.unitfile.native import Native
 from fleet.workloads import Process
+from runners.network.names import copy_nsswitch
 from runners.systemd import unit_file
 
 from ...waiting import wait_until
@@ -79,3 +80,33 @@ def test_a_service_of_the_real_systemd_sees_it(tmp_path: Path) -> None:
         assert wait_until("the output", (shared / "seen").read_text) == "nameserver 10.128.0.1\n"
     finally:
         booted.end()
+
+
+@pytest.mark.parametrize(
+    ("sources", "wanted"),
+    [
+        ("files myhostname resolve [!UNAVAIL=return] dns", "files myhostname dns"),
+        ("mdns4 [NOTFOUND=return] resolve", "mdns4 [NOTFOUND=return] files dns"),
+    ],
+)
+def test_a_process_does_not_ask_systemd_resolved(tmp_path: Path, sources: str, wanted: str) -> None:
+    process = Process(["/bin/serve"], {}, True, Setup(resolv_conf=f"{tmp_path}/resolv.conf"))
+    context = unit_file.ServiceContext("a.service", "1", "argosy.slice", "/run/env", "/run/pid")
+    (original := tmp_path / "original").write_text(f"passwd: files\nhosts:   {sources}\nrpc: db\n")
+    copy_nsswitch(original, copy := tmp_path / "nsswitch.conf")
+    assert copy.read_text() == f"passwd: files\nhosts: {wanted}\nrpc: db\n"
+    assert f'BindReadOnlyPaths=-"{copy}":/etc/nsswitch.conf\n' in unit_file.text(process, context)
+    original.write_text("hosts:   files dns # resolve\n")
+    copy_nsswitch(original, copy)
+    assert "nsswitch" not in unit_file.text(process, context)
+
+
+@pytest.mark.skipif(os.getuid() != 0, reason="needs root")
+def test_the_machine_keeps_its_nsswitch_conf(tmp_path: Path) -> None:
+    (conf := tmp_path / "resolv.conf").touch()
+    (tmp_path / "nsswitch.conf").write_text("hosts: files\n")
+    (target := tmp_path / "data").mkdir()
+    script = MACHINE.replace("/etc/resolv.conf", "/etc/nsswitch.conf")
+    command = ["unshare", "--mount", "--propagation=private", sys.executable, "-c", script, str(conf), str(target)]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, cwd=Path(__file__).parents[3])
+    assert done.stdout == "hosts: files\nTrue True\n", done.stderr
