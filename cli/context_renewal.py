@@ -24,7 +24,7 @@ WARN_DAYS = 60
 def refresh(client: Client, context: Context) -> None:
     """Update a context file from the cluster; a failure does not fail the command."""
     context = _renew(client, context)
-    endpoints = _voters(client, context.endpoints)
+    endpoints = _voters(client, context.endpoints, context.reached_at)
     if endpoints != context.endpoints:
         try:
             replace(context, endpoints=endpoints).save()
@@ -32,20 +32,24 @@ def refresh(client: Client, context: Context) -> None:
             pass  # a copy that cannot be written works as long as one of its endpoints does
 
 
-def _voters(client: Client, known: tuple[str, ...]) -> tuple[str, ...]:
+def _voters(client: Client, known: tuple[str, ...], reached_at: dict[str, str]) -> tuple[str, ...]:
     """The addresses of all voters, those that were known first.
 
-    If none of the known ones belongs to a voter, the cluster is reached through a proxy or another network, and
-    they stay.
+    If none of the known ones belongs to a voter, the cluster is reached through a proxy or another network.  They
+    stay then, and only the voters in ``reached_at`` come and go.
     """
     try:
         status = client.ask(cluster_verbs.RAFT_STATUS(), VOTERS_S)
     except (RemoteError, ClientTimeout, UnreachableError):
         return known
     voters = [status["info"][voter][1] for voter in status["voters"] if voter in status["info"]]
-    if not status["leader"] or not set(known) & set(voters):
+    if not status["leader"]:
         return known
-    return tuple(dict.fromkeys([*(address for address in known if address in voters), *sorted(voters)]))
+    if any(voter in known and voter not in reached_at for voter in voters):
+        usable = {reached_at.get(voter, voter) for voter in voters}
+    else:
+        usable = {reached_at[voter] for voter in voters if voter in reached_at} | {*known} - {*reached_at.values()}
+    return tuple(dict.fromkeys([*(address for address in known if address in usable), *sorted(usable)])) or known
 
 
 def _renew(client: Client, context: Context) -> Context:

@@ -79,6 +79,11 @@ class ClientSession:
         context = self._where()[1]
         return context.identity if context is not None else None
 
+    def reached_at(self) -> dict[str, str]:
+        """By the addresses of hosts behind NAT, those that the context file has for them."""
+        context = self._where()[1]
+        return context.reached_at if context is not None else {}
+
     def twin(self) -> ClientSession:
         """A session with the same settings and a connection of its own."""
         return ClientSession(self.context, self.endpoint, self.timeout)

@@ -108,11 +108,19 @@ class HostConfig:
         "Whether this host may set up the private network on its machine; default: it may, as root.", True
     )
     resync: bool = _option("Replace a damaged store with that of the other hosts.", False)
+    public_address: str = _option("Behind 1:1 NAT, the IP address at which other hosts reach --transport.")
+
+    @property
+    def public_transport(self) -> str:
+        """The address that other hosts and clients connect to."""
+        if not self.public_address:
+            return self.transport
+        return join_host_port(self.public_address, split_host_port(self.transport)[1])
 
     @property
     def member(self) -> tuple[str, str, str]:
         """This host's entry in the member list: its name, its transport address, and the URL for clients."""
-        return self.name, self.transport, f"http://{self.client[0]}" if self.client else ""
+        return self.name, self.public_transport, f"http://{self.client[0]}" if self.client else ""
 
     @property
     def listeners(self) -> str:
@@ -326,6 +334,21 @@ def _check_ingress(config: HostConfig, problems: list[str]) -> None:
         problems.append("--ingress-http and --ingress-https must differ")
 
 
+def _check_public_address(config: HostConfig, problems: list[str]) -> None:
+    if not config.public_address:
+        return
+    try:
+        address = ip_address(config.public_address)
+    except ValueError:
+        problems.append(f"--public-address: {config.public_address!r} is not an IP address without a port")
+        return
+    config.public_address = str(address)
+    if address.is_loopback or address.is_unspecified or address.is_multicast or address.is_link_local:
+        problems.append(f"--public-address: other machines cannot connect to {address}")
+    if config.transport == HostConfig().transport:
+        problems.append("--public-address: also set --transport to the private address that it is translated to")
+
+
 def _check_dns(config: HostConfig, problems: list[str]) -> None:
     for text in config.dns_forward:
         try:
@@ -373,6 +396,7 @@ def _check(config: HostConfig, problems: list[str]) -> None:
     _check_tls(config, problems)
     _check_ingress(config, problems)
     _check_dns(config, problems)
+    _check_public_address(config, problems)
     if config.bootstrap and config.join:
         problems.append("--bootstrap and --join exclude each other")
     if config.token and not config.join:

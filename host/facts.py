@@ -44,7 +44,7 @@ def machine_identity(
     return Identity(
         id=membership.machine,
         name=config.name,
-        address=config.transport,
+        address=config.public_transport,
         endpoint=f"http://{join_host_port(*addresses[0])}" if addresses else tls_url(config),
         host=config.advertise or resolve(config.transport)[0],
         metadata={**_cloud_labels(), **config.metadata},

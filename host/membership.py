@@ -98,7 +98,7 @@ def found_cluster(config: HostConfig, folder: Path) -> Membership:
         mark_founding(folder)
     membership = Membership(machine, cluster, secure=True)
     membership.save(folder)
-    write_context(folder, [config.transport], certificate, key)
+    write_context(folder, [config.public_transport], certificate, key)
     return membership
 
 

@@ -75,7 +75,7 @@ class HostPorts:
         listeners = Address.parse(config.ingress_http), Address.parse(config.ingress_https)
         self._proxy, self._announcer = HaproxyPort(folder, *listeners), KeepalivedPort(folder, *listeners)
         address = network_address(config)
-        self._network = HostNetwork(folder, machine, address, config.engine) if address else None
+        self._network = HostNetwork(folder, machine, address, config.engine, config.public_address) if address else None
         self._names: HostNames | None = None
         if address or config.dns:
             self._names = HostNames(folder, self._network, config.dns_address, config.dns_forwarders)

@@ -7,7 +7,7 @@ name other files instead; they are read, and written in this form when something
 from __future__ import annotations
 
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from kernel.atomic_file import write_atomically
@@ -34,6 +34,8 @@ class Context:
     path: Path
     endpoints: tuple[str, ...]
     identity: tls.Identity | None
+    #: by the address that a host advertises, the one at which this client reaches it
+    reached_at: dict[str, str] = field(default_factory=dict, hash=False)
 
     @classmethod
     def load(cls, path: Path) -> Context:
@@ -45,11 +47,14 @@ class Context:
         endpoints = values.get("endpoints", [])
         if not isinstance(endpoints, list) or not all(isinstance(endpoint, str) for endpoint in endpoints):
             raise ContextError('endpoints: a list like ["10.0.0.1:7001"]')
+        reached_at = values.get("reached-at", {})
+        if not isinstance(reached_at, dict) or not all(isinstance(address, str) for address in reached_at.values()):
+            raise ContextError('reached-at: a table like {"10.0.0.1:7001" = "203.0.113.1:7001"}')
         parts = [_pem(name, str(values[name])) for name in IDENTITY_KEYS if name in values]
         missing = [name for name in IDENTITY_KEYS if name not in values]
         if parts and missing:
             raise ContextError(f"{missing[0]} is missing")
-        return cls(path, tuple(endpoints), tls.Identity(*parts) if parts else None)
+        return cls(path, tuple(endpoints), tls.Identity(*parts) if parts else None, reached_at)
 
     def save(self) -> None:
         """Write the file, for its owner only.  Several commands may do so at once: each has a draft of its own."""
@@ -57,6 +62,8 @@ class Context:
         if self.identity is not None:
             parts = (self.identity.authority, self.identity.certificate, self.identity.key)
             values |= {name: pem.decode() for name, pem in zip(IDENTITY_KEYS, parts, strict=True)}
+        if self.reached_at:
+            values["reached-at"] = self.reached_at
         target = self.path.resolve()  # a user's default context may be a link to a cluster's
         draft = target.with_name(f"{target.name}.{os.getpid()}")
         write_atomically(target, dump_toml(values).encode(), mode=0o600, sync=True, temporary=draft)

@@ -33,6 +33,7 @@ logger = logging.getLogger("argosy.network")
 T = TypeVar("T")
 #: The actor's name, which is also the source of its problems, and what those begin with.
 NETWORK_ACTOR, PROBLEM = "network", "network broken: "
+_ENGINE_RULES = "engine-rules"
 #: Seconds between two comparisons of the kernel with the plan, and the further seconds for each peer.
 REPAIR_S, REPAIR_S_PER_PEER = 5.0, 0.005
 #: Seconds for which changes are collected, for each peer: a pass costs more with each.
@@ -190,6 +191,7 @@ class NetworkManager(StoreClient):
             if self._plan is not None:
                 await self._call(self._overlay.remove)
                 self._plan = None
+                self.system.problems.report(_ENGINE_RULES, "")
         elif self._plan is not None:
             return (await self._apply(self._plan)).problem
         return ""
@@ -225,6 +227,7 @@ class NetworkManager(StoreClient):
             return Applied(problem=str(error))
         self._plan = plan
         self._publish(NetworkState(True, plan.config, plan.subnet, "", applied.engine_problem, is_coming=False))
+        self.system.problems.report(_ENGINE_RULES, applied.engine_rules)
         if applied.repaired:
             logger.warning("network: restored what something else had changed: %s", ", ".join(applied.repaired))
             self._repairs.update(applied.repaired)

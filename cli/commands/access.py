@@ -94,7 +94,8 @@ def access_grant(
     )
     try:
         identity = tls.Identity(answer["authorities"], answer["certificate"], key)
-        Context(file, tuple(answer["endpoints"]), identity).save()
+        reached_at = session.reached_at()
+        Context(file, tuple(reached_at.get(one, one) for one in answer["endpoints"]), identity, reached_at).save()
     except OSError as error:
         die(f"--out {file}: {error.strerror}; 'argosy access revoke {name}' revokes the access", FAILED)
     return Answer(

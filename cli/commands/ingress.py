@@ -11,6 +11,7 @@ from fleet.ingress.settings import AUTHORITY_CHARS_MAX
 from fleet.version import EXTENDS_ACME, FACES_INTERNET, refusal
 from kernel.text_file import read_text
 
+from ..doctor import entrances
 from ..output.show import PROBLEMS_SHOWN, Answer, Columns, Table, stamp
 from ..session import FAILED, USAGE, ClientSession, die
 from . import complete
@@ -207,6 +208,7 @@ def ingress_list(session: ClientSession) -> Answer:
     problems = [f"{row['machine']}: {row['problem']}" for row in machines if row["problem"]]
     problems += [f"{row['route']}: {problem}" for row in routes for problem in row["problems"]]
     serving = [row["machine"] for row in machines if row["state"] == "serving"]
+    problems += entrances.warnings(session) if serving else []
     shown = ", ".join(serving) if len(serving) <= PROBLEMS_SHOWN else f"{len(serving)} machines"
     hint = (
         f"HAProxy serves on {shown or 'no machine'}" if answer["enabled"] else "'argosy ingress enable' serves routes"

@@ -10,6 +10,7 @@ from actors.operator.verbs import ingress as ingress_verbs
 from actors.operator.verbs import machine as machine_verbs
 from fleet.cluster.user_data import Invitation
 
+from ..doctor import entrances
 from ..output import show
 from ..output.show import Answer, Table
 from ..provision import addition, deb, ssh_install
@@ -31,6 +32,7 @@ TOKEN_S = addition.TOKEN_S
 @click.option("--docker", is_flag=True, help="Install the distribution's Docker on machines that have none.")
 @click.option("--ingress", is_flag=True, help="Then run 'argosy ingress enable', which opens ports 80 and 443.")
 @click.option("--storage", is_flag=True, help="Install the distribution's Ceph, for replicated storage.")
+@click.option("--public", is_flag=True, help="Hosts advertise the address that ssh connects to, also behind 1:1 NAT.")
 @wireguard_option
 @answers
 @pass_session
@@ -45,6 +47,7 @@ def machine_add(
     ingress: bool,
     wireguard: Path | None,
     storage: bool = False,
+    public: bool = False,
 ) -> Answer:
     """Install hosts on Debian or Ubuntu machines, and let them join.
 
@@ -53,8 +56,10 @@ def machine_add(
     """
     if wireguard is not None and len(destinations) > 1:
         die("--wireguard: each machine needs its own configuration; add one at a time", USAGE)
+    if wireguard is not None and public:
+        die("--public and --wireguard exclude each other", USAGE)
     settings = Invitation((), "", role, labels_of(metadata), wireguard=tunnel_of(wireguard))
-    wanted = addition.Wanted(settings, package, bootstrap, docker, ingress, storage)
+    wanted = addition.Wanted(settings, package, bootstrap, docker, ingress, storage, public)
     try:
         names = addition.add_machines(session, destinations, wanted)
     except (ssh_install.AddError, deb.PackageError) as error:
@@ -66,4 +71,5 @@ def machine_add(
     ]
     table = Table(rows, show.MACHINE_COLUMNS)
     hint = "'argosy storage enable' makes machines keep copies; 'argosy storage status' lists them" if storage else ""
-    return Answer(rows, table, warnings=problems[: show.PROBLEMS_SHOWN], hint=hint, status=FAILED if problems else 0)
+    warnings = problems + (entrances.warnings(session) if ingress else [])
+    return Answer(rows, table, warnings=warnings[: show.PROBLEMS_SHOWN], hint=hint, status=FAILED if problems else 0)

@@ -25,6 +25,7 @@ from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
 from ..session import ClientSession, default_context
+from . import entrances
 
 #: The id of the problem that no host answers.
 UNREACHABLE = "unreachable"
@@ -51,6 +52,8 @@ class Examination:
             self._findings.add([_unreachable(self._session.endpoints, error)])
             checks = list(Check)  # to leave one out might hide this problem
         else:
+            if Check.NETWORK in checks:
+                self._check_entrances()
             if Check.PRIVATE_NETWORK in checks:
                 self._check_private_network()
             if Check.NOTIFICATIONS in checks:
@@ -99,6 +102,19 @@ class Examination:
         self._findings.add(advice.of_authority(status.get("authority_end", 0.0), status["leader"], time.time()))
         self._findings.add([advice.older_cluster(version["version"], VERSION)])
         self._findings.skip_rest(f"the hosts that answer have Argosy {version['version']}")
+
+    def _check_entrances(self) -> None:
+        try:
+            if not self._session.try_call(cluster_verbs.RAFT_STATUS())["leader"]:
+                return  # the host's report says so
+            problems, silent = entrances.probe(self._session)
+        except _NO_ANSWER as error:
+            if not _is_too_old(error):
+                self._findings.skip(Check.NETWORK, str(error))
+            return
+        self._findings.add(problems)
+        if silent:
+            self._findings.skip(Check.NETWORK, f"the ingress of {some(silent)}: no port there answers this computer")
 
     def _check_notifications(self) -> None:
         check, findings = Check.NOTIFICATIONS, self._findings

@@ -19,10 +19,11 @@ from fleet.version import VERSION
 from host.config import name_problems
 from kernel.host_port import is_loopback
 from transport.client import ClientTimeout, UnreachableError
+from transport.context import Context
 from transport.errors import RemoteError
 
 from ..session import ClientSession, default_context
-from . import ssh_install
+from . import addresses, ssh_install
 from .join_tokens import invite_remote
 from .package import ARCHITECTURES, GLIBC_MINOR, describe, package_for
 from .ssh_install import AddError, Remote, RemoteFacts
@@ -49,6 +50,7 @@ class Wanted:
     docker: bool = False
     ingress: bool = False
     storage: bool = False
+    public: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +59,7 @@ class Target:
 
     remote: Remote
     facts: RemoteFacts
+    public_address: str = ""  # with --public, if it is behind NAT
 
     @property
     def is_member(self) -> bool:
@@ -67,6 +70,10 @@ class Target:
     def has_argosy(self) -> bool:
         """Whether a whole installation was there before this command."""
         return "installed" in self.facts.found
+
+    def addressed(self, invitation: Invitation) -> Invitation:
+        """The settings of a host that listens where ssh has reached it."""
+        return replace(invitation, address=self.facts.address, public_address=self.public_address)
 
     def report(self, text: str) -> None:
         """Show progress."""
@@ -92,6 +99,7 @@ def add_machines(session: ClientSession, destinations: Sequence[str], wanted: Wa
         if wanted.package and upgraded:
             reinstall(session, [Trial(one.remote) for one in upgraded], wanted.package, partial(click.echo, err=True))
         _start(session, targets, wanted, context)
+        _remember_addresses(session, targets, wanted, context)
     return [target.facts.name for target in targets]
 
 
@@ -100,7 +108,7 @@ def _probe(remotes: list[Remote], wanted: Wanted) -> list[Target]:
     targets, problems, architecture = [], [], describe(wanted.package).architecture if wanted.package else ""
     for remote in remotes:
         try:
-            targets.append(target := Target(remote, remote.facts()))
+            targets.append(target := _target(remote, wanted))
         except AddError as error:
             problems.append(str(error))
         else:
@@ -111,6 +119,19 @@ def _probe(remotes: list[Remote], wanted: Wanted) -> list[Target]:
             problems.append(f"{same}: each is named {name}; rename them with: hostnamectl set-hostname NAME")
     _refuse(problems)
     return targets
+
+
+def _target(remote: Remote, wanted: Wanted) -> Target:
+    target = Target(remote, remote.facts())
+    if "ufw" in target.facts.found and not target.is_member:
+        rules = ("7001/tcp", "7002/udp", *(("80/tcp", "443/tcp") if wanted.ingress else ()))
+        target.report(f"warning: ufw is on, and needs these rules: {' && '.join(f'ufw allow {one}' for one in rules)}")
+    if not wanted.public:
+        return target
+    try:
+        return replace(target, public_address=addresses.public_address(remote.host_name(), target.facts.address))
+    except ValueError as error:
+        raise AddError(f"{remote.destination}: {error}") from None
 
 
 def machine_problems(target: Target, wanted: Wanted, architecture: str) -> Iterator[str]:
@@ -196,6 +217,8 @@ def _start(session: ClientSession, targets: list[Target], wanted: Wanted, contex
             target.report("joining")
             invitation = invite_remote(session, wanted.settings.role, TOKEN_S, wanted.settings.metadata)
             invitation = replace(invitation, wireguard=wanted.settings.wireguard)
+            if wanted.public:
+                invitation = target.addressed(invitation)
             starts.append(partial(ssh_install.start, target.remote, invitation))
     _on_all(starts)
     for target in targets:
@@ -205,12 +228,25 @@ def _start(session: ClientSession, targets: list[Target], wanted: Wanted, contex
 def _start_founder(session: ClientSession, founder: Target, wanted: Wanted, context: Path) -> None:
     if not founder.is_member:
         founder.report("creating the cluster")
-        ssh_install.start(founder.remote, replace(wanted.settings, role="voter", address=founder.facts.address))
+        ssh_install.start(founder.remote, founder.addressed(replace(wanted.settings, role="voter")))
     elif founder.has_argosy:
         ssh_install.start(founder.remote, None)
     if not context.exists():
         ssh_install.fetch_context(founder.remote, context, session.timeout)
         founder.report(f"saved the administrator's context as {context}")
+
+
+def _remember_addresses(session: ClientSession, targets: list[Target], wanted: Wanted, path: Path) -> None:
+    if not path.exists():  # on a machine of the cluster
+        return
+    remotes = {target.facts.name: target.remote for target in targets}
+    rows = [row for row in session.call(machine_verbs.LIST()) if row["name"] in remotes]
+    hosts, before = {row["address"]: remotes[row["name"]].host_name() for row in rows}, Context.load(path)
+    if (after := addresses.with_machines(before, hosts, wanted.settings.role == "voter")) != before:
+        try:
+            after.save()
+        except OSError as error:
+            click.echo(f"warning: {path} cannot keep the machines' public addresses: {error.strerror}", err=True)
 
 
 def _await_ready(session: ClientSession, target: Target) -> None:

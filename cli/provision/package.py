@@ -113,6 +113,7 @@ def _system_files(program: Tree) -> Tree:
     files = {
         "etc/argosy/host.toml": File(program[f"{_DEPLOY}/debian/host.toml"].content, 0o600),
         "lib/systemd/system/argosy.service": program[f"{_DEPLOY}/argosy.service"],
+        "lib/systemd/system/system.slice.d/10-argosy.conf": program[f"{_DEPLOY}/debian/system-slice.conf"],
         "usr/bin/argosy": File(link=f"{runtime.HOME}/bin/argosy"),
         "usr/share/doc/argosy/examples/hello@.service": program["cli/example_files/hello/hello@.service"],
     }

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import re
 import shlex
-import socket
 import subprocess
 import tempfile
 import time
@@ -26,17 +25,16 @@ from fleet.cluster.user_data import (
     transport_address,
 )
 from fleet.storage.packages import PACKAGES
-from kernel.host_port import split_host_port
 from transport import tls
 from transport.context import Context
 from transport.local import MACHINE_SOCKET
+
+from ..reach import is_reachable
 
 #: Where the package is on the machine while it is installed.
 _PACKAGE = "/var/cache/argosy/new.deb"
 #: The context file that the first host writes.
 _CONTEXT = "/var/lib/argosy/context.toml"
-#: Seconds after which an address counts as unreachable.
-_CONNECT_S = 3.0
 #: Lines of the host's log that an error shows.
 _LOG_LINES = 5
 #: Where the kernel has AppArmor, Docker starts no container without its parser, which it only recommends.
@@ -58,6 +56,7 @@ test "$(id -u)" = 0 && say root
 sudo -n true 2>/dev/null && say sudo
 command -v apt-get >/dev/null && say apt
 { command -v dockerd >/dev/null || test -x /usr/sbin/dockerd || test -S /run/docker.sock; } && say docker
+grep -qs ^ENABLED=yes /etc/ufw/ufw.conf && say ufw
 test -d /run/systemd/system && say systemd
 case $(dpkg-query -Wf '${db:Status-Status}' argosy 2>/dev/null) in
 half-*|unpacked) ;;
@@ -255,17 +254,8 @@ def fetch_context(remote: Remote, path: Path, seconds: float) -> None:
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     tls.write_private(path, "".join(f"{line}\n" for line in _marked(output)).encode())
     context, public = Context.load(path), transport_address(remote.host_name())
-    if not _is_reachable(context.endpoints[0]) and _is_reachable(public):  # the machine is behind NAT
-        replace(context, endpoints=(public,)).save()
-
-
-def _is_reachable(address: str) -> bool:
-    """Whether ``HOST:PORT`` accepts a connection from this machine."""
-    try:
-        socket.create_connection(split_host_port(address), _CONNECT_S).close()
-    except OSError:
-        return False
-    return True
+    if not is_reachable(context.endpoints[0]) and is_reachable(public):  # the machine is behind NAT
+        replace(context, endpoints=(public,), reached_at={context.endpoints[0]: public}).save()
 
 
 def _marked(output: str) -> list[str]:

@@ -43,6 +43,7 @@ class Invitation:
     metadata: dict[str, str] = field(default_factory=dict)
     address: str = ""  # or interface, at which other hosts reach it; by default the one that leads to the members
     wireguard: str = ""  # its configuration for wg-quick(8)
+    public_address: str = ""  # that 1:1 NAT translates to ``address``
 
     def files(self) -> dict[str, str]:
         """The files of the new machine by path.  Only root may read them."""
@@ -64,6 +65,8 @@ class Invitation:
         settings |= {"join": self.members, "token": self.token} if self.members else {"bootstrap": True}
         if host := TUNNEL if self.wireguard else self.address:
             settings["transport"] = transport_address(host)
+        if self.public_address:
+            settings["public-address"] = self.public_address
         if self.metadata:
             settings["metadata"] = self.metadata
         return dump_toml(settings)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 import re
 
+from ..container.database_ports import BYPASS, exposed_database
 from ..container.networks import ALIAS
 from . import pods
 from .context import Context, Names, Unit
@@ -153,6 +154,9 @@ def _range(first: int, count: int) -> str:
 
 
 def _explain_address(unit: Unit, port: Port) -> None:
+    if database := exposed_database(port.host_ip, port.target):
+        remedy = "other services and 'argosy app forward' need no published port"
+        unit.text.warn("ports", f"{port.target} ({database}) is open to the network: {BYPASS}; {remedy}")
     try:
         address = ipaddress.ip_address(port.host_ip)
     except ValueError:  # there is none, or the check of the unit refuses it

@@ -114,6 +114,10 @@ class Proxy(Protocol):
     def directory(self) -> str:
         """Where its files are."""
 
+    def open_ports(self) -> list[int]:
+        """The ports on which it listens at all addresses of the machine."""
+        return []
+
     def is_set_up(self) -> bool:
         """Whether it has files, perhaps from an earlier host process."""
 

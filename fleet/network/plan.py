@@ -36,6 +36,7 @@ class Applied(Record, frozen=True):
     engine_problem: str = ""  # as in NetworkState; it is no fault of the network that an engine does not run
     repaired: tuple[str, ...] = ()  # the parts that something else had changed
     lost_tables: tuple[str, ...] = ()  # of other actors
+    engine_rules: str = ""  # a problem of the machine: what is wrong with the engine's own firewall rules
 
 
 class Survey(Record, frozen=True):

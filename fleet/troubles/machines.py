@@ -20,6 +20,8 @@ RESTART_HOST = "systemctl restart argosy"
 #: By the summary of a machine's problem: the remedy, and the command that root runs there.
 _REPAIRS = {
     "engine down": ("Start the container engine", "systemctl restart docker"),
+    "engine rules lost": ("Restart the engine, and with it its containers", "systemctl restart docker"),
+    "engine firewall unsupported": ("Change that setting, and restart the engine", "systemctl restart docker"),
     "store damaged": (
         "Let it fetch the store from the others; when it votes again, press Ctrl-C and start the service",
         "systemctl stop argosy && argosy start --config /etc/argosy/host.toml --resync",

@@ -38,6 +38,9 @@ class HaproxyPort(Proxy):
     def directory(self) -> str:
         return str(self._files.directory)
 
+    def open_ports(self) -> list[int]:
+        return [address.port for address in self._addresses if not address.host]
+
     def is_set_up(self) -> bool:
         return self._files.exist()
 

@@ -28,6 +28,7 @@ from ..containers.engine import EngineUnavailable
 from . import firewall
 from .check import PathCheck
 from .engine_network import EngineNetwork
+from .engine_rules import EngineRules
 from .founding import founding_mark
 from .links import (
     LAST_RESORT,
@@ -57,17 +58,24 @@ _LOCKS = Path("/run/argosy-network")
 class HostOverlay(Overlay):
     """``base`` is the data directory, and ``address`` the IP address at which other machines reach this one."""
 
-    def __init__(self, base: Path, machine: str, address: str, engine_url: str, tables: set[str]) -> None:
-        """``tables``: those that other actors have loaded; another thread adds to them."""
+    def __init__(
+        self, base: Path, machine: str, address: str, engine_url: str, tables: set[str], public_address: str = ""
+    ) -> None:
+        """``tables``: those that other actors have loaded; another thread adds to them.
+
+        ``public_address``: what NAT translates to ``address``; other machines then send to it instead.
+        """
         self._worker = Worker("argosy-overlay")
         self._checker = Worker("argosy-check", CHECKS_MAX)  # a check waits for lost packets; repairs must not
         self._checks = threading.Semaphore(CHECKS_MAX)
         self._founding = founding_mark(base)
         self._plan_file = base / "network" / "plan.json"
         self._address = address
+        self._public_address = public_address or address
         self._tables = tables
         self._wireguard = WireGuard(machine, base / "network" / "private-key")
         self._engine = EngineNetwork(engine_url, self._wireguard.name)
+        self._engine_rules = EngineRules(base / "network" / "engine-with-rules")
         self._table = firewall.Table()
         self._probe = Probe()
         self._lock: int | None = None
@@ -90,7 +98,7 @@ class HostOverlay(Overlay):
 
     def identity(self) -> PeerRecord:
         self._plan_file.parent.mkdir(mode=0o700, exist_ok=True)
-        return PeerRecord(self._address, self._wireguard.keys()[1])
+        return PeerRecord(self._public_address, self._wireguard.keys()[1])
 
     def survey(self, config: NetworkConfig) -> Survey:
         is_encrypted = config.mode is Mode.WIREGUARD
@@ -123,7 +131,7 @@ class HostOverlay(Overlay):
             "bridge": set_bridge(links.get(BRIDGE), plan.bridge_address, container_mtu(underlay.mtu)),
         }
         problems = [overlap] if overlap else []
-        driver, engine_problem, has_tunnel = "", "", False
+        driver, engine_problem, engine_rules, has_tunnel = "", "", "", False
         with _noted(problems):
             self._save(plan)
         with _noted(problems):
@@ -140,6 +148,7 @@ class HostOverlay(Overlay):
         try:
             changed["engine"] = self._engine.ensure(plan, underlay.name, container_mtu(underlay.mtu))
             changed["engine"] |= firewall.enable_forwarding()
+            engine_rules = self._engine_rules.problem(bool(plan.peers))
         except EngineUnavailable as error:
             engine_problem = str(error)
         except (NetworkError, OSError) as error:
@@ -149,7 +158,7 @@ class HostOverlay(Overlay):
         was_in_order = self._last is not None and self._last[0] == plan and not self._last[1].problem
         repaired = tuple(part for part, has_changed in changed.items() if has_changed and was_in_order)
         lost = tuple(sorted(firewall.lost_tables(loaded))) if loaded else ()
-        applied = Applied(driver, mtu, next(iter(problems), ""), engine_problem, repaired, lost)
+        applied = Applied(driver, mtu, next(iter(problems), ""), engine_problem, repaired, lost, engine_rules)
         self._last = plan, applied
         return applied
 

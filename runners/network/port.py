@@ -19,11 +19,11 @@ from .worker import Worker
 class HostNetwork(MachineNetwork):
     """``base`` is the data directory, and ``address`` the IP address at which other machines reach this one."""
 
-    def __init__(self, base: Path, machine: str, address: str, engine_url: str) -> None:
+    def __init__(self, base: Path, machine: str, address: str, engine_url: str, public_address: str = "") -> None:
         self.state = NetworkState()
         self._worker = Worker("argosy-network")
         self._tables: set[str] = set()
-        self._overlay = HostOverlay(base, machine, address, engine_url, self._tables)
+        self._overlay = HostOverlay(base, machine, address, engine_url, self._tables, public_address)
 
     @property
     def overlay(self) -> HostOverlay:

@@ -9,6 +9,7 @@ import pytest
 
 from actors.operator.command import Command
 from cli.context_renewal import refresh
+from cli.provision.addresses import public_address, with_machines
 from transport import ca, tls
 from transport.context import Context, ContextError
 
@@ -76,3 +77,33 @@ def test_a_context_lists_all_voters(
     link.symlink_to(context.path)
     refresh(voter, Context.load(link))  # type: ignore[arg-type]
     assert link.is_symlink() and Context.load(context.path).endpoints == tuple(f"{name}:7001" for name in kept)
+
+
+@pytest.mark.parametrize("reached_at", [{"a:7001": "A:7001"}, {}], ids=["current", "earlier version"])
+def test_a_context_keeps_the_public_address_of_each_voter(
+    tmp_path: Path, identity: tls.Identity, monkeypatch: pytest.MonkeyPatch, reached_at: dict[str, str]
+) -> None:
+    """Only the addresses in capitals can be reached, and d."""
+
+    def endpoints(voters: str) -> str:
+        refresh(Voter("a", *voters), Context.load(path))  # type: ignore[arg-type]
+        return "".join(address[0] for address in Context.load(path).endpoints)
+
+    monkeypatch.setattr("cli.reach.is_reachable", lambda address: address[0] in "ABCd")
+    context = Context(path := tmp_path / "context.toml", ("A:7001",), identity, reached_at)
+    with_machines(context, {"b:7001": "B", "c:7001": "C", "d:7001": "d"}, are_voters=True).save()
+    assert Context.load(path).identity == identity
+    assert [endpoints(voters) for voters in ("abcd", "a", "abcde", "ac")] == ["ABCd", "A", "ABCd", "AC"]
+
+
+def test_a_context_without_nat_is_left_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cli.reach.is_reachable", lambda _: True)
+    context = Context(tmp_path, ("a:7001",), None)
+    assert with_machines(context, {"a:7001": "a", "b:7001": "its-name"}, are_voters=True) is context
+
+
+def test_the_public_address_is_the_one_that_ssh_connects_to() -> None:
+    assert public_address("203.0.113.1", "10.0.0.1") == "203.0.113.1"
+    assert public_address("203.0.113.1", "203.0.113.1") == ""
+    with pytest.raises(ValueError, match="name its public IP address"):
+        public_address("127.0.0.1", "10.0.0.1")

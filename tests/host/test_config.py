@@ -42,6 +42,7 @@ FORMS: dict[str, tuple[tuple[str, Any], tuple[str, Any], tuple[Any, Any]]] = {
     "role": (('"agent"', "agent"), ("voter", "voter"), ("agent", "agent")),
     "insecure": (("true", True), ("1", True), (True, True)),
     "advertise": (('"a"', "a"), ("b", "b"), ("c", "c")),
+    "public-address": (('"192.0.2.1"', "192.0.2.1"), ("192.0.2.2", "192.0.2.2"), ("2001:db8:0::3", "2001:db8::3")),
     "resync": (("true", True), ("1", True), (True, True)),
     "slot-devices": (
         ('["/dev/a", "/dev/b"]', ["/dev/a", "/dev/b"]),
@@ -76,6 +77,7 @@ FORMS: dict[str, tuple[tuple[str, Any], tuple[str, Any], tuple[Any, Any]]] = {
 _STORE = {"store": "etcd://e:1", "store-ca": "/ca", "store-user": "u", "store-password": "/p"}
 #: Keys that only make sense together with others.
 WITH = {key: _STORE for key in FORMS if key.startswith("store")} | {
+    "public-address": {"transport": "10.0.0.1:7001"},
     "store-certificate": {**_STORE, "store-key": "/k"},
     "store-key": {**_STORE, "store-certificate": "/c"},
 }

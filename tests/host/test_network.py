@@ -10,10 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from fleet.cluster.user_data import Invitation
 from fleet.network.port import NetworkError
 from fleet.network.ranges import DEFAULT_RANGES
 from fleet.network.records import Mode, NetworkConfig
-from host.config import HostConfig
+from host.config import ConfigError, HostConfig, load
 from host.network import network_address
 from runners.network import programs
 from runners.network.overlay import HostOverlay
@@ -72,3 +73,15 @@ def test_an_engine_in_another_network_namespace_is_sent_nothing(tmp_path: Path) 
         assert "is not in this host's network" in done.stderr
         with engine.accept()[0] as connection:
             assert connection.recv(100) == b""
+
+
+def test_behind_nat_a_host_listens_on_one_address_and_advertises_the_other(tmp_path: Path) -> None:
+    invitation = Invitation((), "", "voter", address="10.0.0.1", public_address="203.0.113.1")
+    (path := tmp_path / "host.toml").write_text(invitation.settings())
+    config = load(str(path), {"name": "alpha"})
+    assert (config.transport, config.member[1]) == ("10.0.0.1:7001", "203.0.113.1:7001")
+    overlay = HostOverlay(tmp_path, "0" * 32, "10.0.0.1", f"unix://{tmp_path}/engine", set(), config.public_address)
+    assert overlay.identity().address == "203.0.113.1"
+    for wrong in ("203.0.113.1:7001", "example.com", "0.0.0.0"):
+        with pytest.raises(ConfigError, match="--public-address"):
+            load(str(path), {"name": "alpha", "public_address": wrong})

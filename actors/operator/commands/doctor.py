@@ -115,6 +115,7 @@ async def _check_units(call: Call, findings: Findings) -> None:
     findings.made(Check.CERTIFICATES, await losses.void_grants(call))
     services = await precautions.survey(call)
     findings.add(await precautions.without_memory_limit(call, services))
+    findings.made(Check.UNITS, services.open_databases)
     if services.unread_timers:
         for one in (Check.HEALTH_CHECKS, Check.BACKUPS):
             findings.skip(one, f"there was no time to read {services.unread_timers} timers")

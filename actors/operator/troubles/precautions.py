@@ -10,12 +10,13 @@ from itertools import chain
 
 from fleet.apps.backups import storage, tasks
 from fleet.apps.records import APPS
+from fleet.container.database_ports import exposed_database
 from fleet.ingress.claims import family
 from fleet.ingress.floating import FLOATING_UNIT
 from fleet.ingress.records import UNIT as INGRESS_UNIT
 from fleet.records import UNITS, VOLUMES, Desired, UnitRecord, VolumeCopy, key_of, name_in, names_in
 from fleet.storage.daemons import STORAGE_UNITS
-from fleet.troubles import advice, unsafe_backups
+from fleet.troubles import advice, firewalls, unsafe_backups
 from fleet.troubles.report import Problem
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
@@ -53,6 +54,7 @@ class Services:
     unread_timers: int = 0
     backups: list[str] = field(default_factory=list)  # by their names; also those that are not started
     unlimited: set[str] = field(default_factory=set)  # services and templates without a memory limit
+    open_databases: list[Problem] = field(default_factory=list)
 
 
 async def survey(call: Call) -> Services:
@@ -93,6 +95,9 @@ def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) ->
         spec = parser.load_shared(unit, record.content)
     except ValueError:  # a template of a timer, or a file that only another version can read
         return
+    published = spec.container.publish if spec.container is not None else []
+    if databases := {exposed_database(port.address, port.port) for port in published} - {""}:
+        found.open_databases.append(firewalls.open_database(family(unit), databases, app_of(fleet, unit)))
     if (
         spec.type != "oneshot"
         and unit not in (INGRESS_UNIT, FLOATING_UNIT, *STORAGE_UNITS)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec import Struct
+
 from ..arguments import Arguments
 from ..verb import Verb
 
@@ -54,6 +56,14 @@ class HoldingArguments(Arguments, frozen=True):
     revision: int = 0
 
 
+class Entrance(Struct, frozen=True):
+    """The ports on which a machine's HAProxy accepts visitors at any address."""
+
+    machine: str
+    transport: str  # the address of its host
+    ports: list[int]
+
+
 ENABLE = Verb("ingress.enable", EnableArguments)
 DISABLE = Verb("ingress.disable", DisableArguments)
 LIST = Verb("ingress.list", Arguments)
@@ -62,3 +72,5 @@ LOGS_HERE = Verb("host.requests", LogsArguments)
 CHECK_FLOATING_HERE = Verb("host.check-floating", ShareArguments)
 HOLDING_HERE = Verb("host.floating", HoldingArguments)
 COUNT_HERE = Verb("host.ingress", Arguments)
+ENTRANCES = Verb("ingress.entrances", Arguments)
+PORTS_HERE = Verb("host.ingress-ports", Arguments)

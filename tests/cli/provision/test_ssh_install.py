@@ -14,6 +14,7 @@ from cli.provision.ssh_install import AddError, Remote, RemoteFacts, install_eng
 from fleet.cluster.user_data import Invitation
 from fleet.version import VERSION
 from transport.client import UnreachableError
+from transport.context import Context
 
 ALL = frozenset({"root", "apt", "systemd"})
 FIT = RemoteFacts("m", ALL, "10.0.0.1", "arm64", 35, 9000, frozenset({22}))
@@ -100,3 +101,19 @@ def test_hosts_of_0_3_0_tell_their_version_under_another_key(monkeypatch: pytest
     session = Mock(context="any", call=Mock(return_value=[{"name": "a", "version": "0.3.0"}]))
     with pytest.raises(AddError, match="the cluster runs 0.3.0"):
         addition.add_machines(session, [], WANTED)
+
+
+def test_a_machine_behind_nat_and_ufw_gets_its_public_address_and_the_rules(capsys: pytest.CaptureFixture[str]) -> None:
+    remote = Mock(facts=lambda: replace(FIT, found=ALL | {"ufw"}), host_name=lambda: "203.0.113.1")
+    for public in (False, True):
+        (probed,) = addition._probe([remote], replace(WANTED, public=public))
+        assert ('public-address = "203.0.113.1"' in probed.addressed(WANTED.settings).settings()) == public
+    assert "ufw allow 7002/udp && ufw allow 80/tcp" in capsys.readouterr().err
+
+
+def test_the_context_is_saved_with_the_address_that_answers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cli.reach.is_reachable", lambda address: address == "public:7001")
+    Context(path := tmp_path / "context.toml", ("first:7001",), None).save()
+    session = Mock(call=lambda _: [{"name": "m", "address": "10.0.0.1:7001"}])
+    addition._remember_addresses(session, [addition.Target(Mock(host_name=lambda: "public"), FIT)], WANTED, path)
+    assert Context.load(path).endpoints == ("first:7001", "public:7001")

@@ -182,3 +182,9 @@ def test_what_cannot_work_is_refused_by_name(service: dict[str, Any], wanted: st
 def test_keys_without_effect_get_a_note() -> None:
     found = project({"web": {"develop": {"watch": [{}]}, "x-other": 1}}, networks={"default": {"ipam": {}}})
     assert notes(found) == "note: web: develop: has no effect: it is for 'docker compose watch'"
+
+
+@pytest.mark.parametrize(("address", "warns"), [("", True), ("0.0.0.0", False), ("127.0.0.1", False)])
+def test_a_published_database_is_named(address: str, warns: bool) -> None:
+    found = project({"web": {"ports": [{"target": 5432, "published": "15432", "host_ip": address}]}})
+    assert ("5432 (PostgreSQL) is open to the network" in notes(found)) == warns

@@ -227,6 +227,7 @@ def test_three_commands_lead_from_fresh_machines_to_a_service(
         laptop.ok("argosy", "unit", "submit", "/usr/share/doc/argosy/examples/hello@.service")
         assert laptop.ok("argosy", "unit", "start", "hello@{1..3}").count("running") == 3
         assert [row["name"] for row in json.loads(laptop.ok(*add, "--json"))] == ["first", "second"]
+        assert f"{second.address}:7001" in laptop.ok("cat", "/root/.config/argosy/context.toml")
         assert laptop.ok("stat", "--format=%a", "/root/.config/argosy/context.toml") == "600\n"
 
 

@@ -68,6 +68,9 @@ class SimProxy:
         self.announcer = SimAnnouncer()
         self.history: list[dict[str, int]] = []  # the number of servers by route, at each change
 
+    def open_ports(self) -> list[int]:
+        return []
+
     def is_set_up(self) -> bool:
         return self.wanted is not None
 

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from actors.agent import ingress_rights
 from actors.ingress.messages import INGRESS, AnnounceStop
+from cli.doctor.examination import Examination
 from fleet.ingress.floating import FLOATING, Holding
 from fleet.ingress.front import FRONT, Front
+from fleet.troubles.report import Check, Report
 from kernel.errors import BadRequest, Failed
 from kernel.sim import Faults, World
 
@@ -132,3 +135,22 @@ def test_logs_are_merged_by_time_and_name_a_machine_that_is_missing(edge: Edge) 
     assert edge.ask("ingress.logs")["problems"] == ["the requests of a1 are missing: HAProxy does not answer"]
     with pytest.raises(BadRequest, match="--status"):
         edge.ask("ingress.logs", status="5.*")
+
+
+def test_the_doctor_tries_the_ingress_from_the_client(edge: Edge, monkeypatch: pytest.MonkeyPatch) -> None:
+    def examine(*ports: int) -> Report:
+        monkeypatch.setattr("cli.reach.is_reachable", lambda address: address in [f"public:{port}" for port in ports])
+        return Examination(session, [Check.NETWORK]).run()
+
+    monkeypatch.setattr(edge.proxies["a1"], "open_ports", lambda: [80, 443])
+    (entrance,) = edge.ask("ingress.entrances")
+    session = Mock(identity=lambda: None, reached_at=lambda: {entrance["transport"]: "public:7001"})
+    session.try_call = lambda command: edge.ask(command.verb, **command.args)
+    assert examine(80, 443).checks == {Check.NETWORK: "ok"}
+    assert examine().checks == {Check.NETWORK: "unchecked"}
+    assert [(one.fix_on, one.fix) for one in examine(7001).problems] == [
+        ("a1", "ufw allow 80/tcp && ufw allow 443/tcp")
+    ]
+    assert [one.fix for one in examine(80).problems] == ["ufw allow 443/tcp"]
+    edge.ask("ingress.enable", trusted_proxies=["192.0.2.1"])
+    assert examine(7001).checks == {Check.NETWORK: "ok"}

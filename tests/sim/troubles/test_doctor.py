@@ -118,3 +118,15 @@ def test_backups_of_an_earlier_version_are_unsafe_and_those_that_never_ran_unche
     assert report(stage).checks[Check.BACKUPS] is Outcome.UNCHECKED
     stage.put(**{"backup-old": Backup("old", "/old", "/backups").unit()})
     assert ids(report(stage)) == ["unsafe-backup/backup-old.service"]
+
+
+def test_a_published_database_is_a_problem_unless_its_address_is_chosen(stage: Stage) -> None:
+    ports = {"db": "15432:5432", "meant": "0.0.0.0:6379:6379", "web": "8080:80"}
+    files = [
+        {"name": f"{name}.container", "content": f"[Container]\nImage=any\nPublishPort={port}\n"}
+        for name, port in ports.items()
+    ]
+    stage.fleet.do("unit.submit", files=files)
+    stage.fleet.do("unit.start", units=list(ports), no_block=True)
+    stage.world.run(1)
+    assert [one for one in ids(report(stage)) if one.startswith("open-")] == ["open-database/db.service"]

@@ -1,0 +1,23 @@
+"""The well-known ports of databases and brokers, which are rarely meant to be public."""
+
+from __future__ import annotations
+
+BYPASS = "Docker's published ports bypass the machine's firewall, including ufw"
+_PROGRAMS = {
+    1433: "SQL Server",
+    2379: "etcd",
+    3306: "MySQL",
+    5432: "PostgreSQL",
+    5672: "RabbitMQ",
+    5984: "CouchDB",
+    6379: "Redis",
+    9042: "Cassandra",
+    9200: "Elasticsearch",
+    11211: "Memcached",
+    27017: "MongoDB",
+}
+
+
+def exposed_database(address: str, container_port: int) -> str:
+    """The program behind a published port; empty if it is unknown, or if the user has chosen an address."""
+    return "" if address else _PROGRAMS.get(container_port, "")

@@ -1,0 +1,35 @@
+"""Ports that a firewall closes though they should be open, and ports that bypass it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from ..container.database_ports import BYPASS
+from .report import Check, Problem, some
+from .trouble import deploy_again
+
+
+def closed_ingress(machine: str, host: str, ports: Sequence[int]) -> Problem:
+    """The client reaches a machine at ``host``, but not these ports of its ingress."""
+    return Problem(
+        check=Check.NETWORK,
+        id=f"closed-ingress/{machine}",
+        machine=machine,
+        summary=f"the ingress of {machine} cannot be reached from here",
+        reason=f"HAProxy listens, and {host} answers, but not on port {' and '.join(map(str, ports))}",
+        remedy="Open that in the provider's firewall and in the machine's; for ufw",
+        fix=" && ".join(f"ufw allow {port}/tcp" for port in ports),
+        fix_on=machine,
+    )
+
+
+def open_database(unit: str, databases: Iterable[str], app: str) -> Problem:
+    """A container publishes the ports of these programs without naming an address."""
+    return Problem(
+        check=Check.UNITS,
+        id=f"open-database/{unit}",
+        summary=f"{unit} publishes the port of {some(databases)} on all addresses",
+        reason=BYPASS,
+        remedy="Remove it from ports: or PublishPort=, or name an address there; 0.0.0.0 confirms that it is public",
+        fix=deploy_again(app),
+    )
