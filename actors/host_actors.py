@@ -68,6 +68,7 @@ from .storage.messages import MOUNTER
 from .storage.mounter import Mounter
 from .storage.server import StorageServer
 from .storage.server_requests import SERVER
+from .storage.standby_images import StandbyImages
 from .storage.upkeep import VolumeUpkeep
 from .update.updater import Updater
 from .volume_worker import WORKER, VolumeWorker
@@ -172,6 +173,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     if (servers := ports.storage_servers) is not None:
         system.spawn(StorageKeeper, identity.id, servers, ports, raft, router, name="storage-keeper", limit=LIMIT)
     system.spawn(VolumeUpkeep, identity.id, ports, raft, router, name="volume-upkeep", limit=LIMIT)
+    system.spawn(StandbyImages, identity.id, ports, raft, router, name="standby-images", limit=LIMIT)
     system.spawn(Reboots, ports, raft, name="reboots", limit=LIMIT)
     system.spawn(FileCollector, ports, raft, name="files", limit=LIMIT)
     system.spawn(SubnetAllocator, ports, raft, name="subnets", limit=LIMIT)

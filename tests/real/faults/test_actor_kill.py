@@ -45,6 +45,7 @@ MORE_ACTORS = (
     "subnets",
     "volume-operations",
     "volume-upkeep",
+    "standby-images",
     "volumes",
 )
 
