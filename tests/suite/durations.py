@@ -10,7 +10,7 @@ from . import results
 
 TABLE = Path(__file__).with_suffix(".tsv")
 #: The table leaves out tests that stay below both.
-LISTED_WALL_S, LISTED_CPU_S = 10.0, 1.0
+LISTED_WALL_S, LISTED_CPU_S = 10.0, 0.5
 
 
 class Duration(NamedTuple):

@@ -15,7 +15,7 @@ from .promises import PROOFS
 #: Directories whose tests start real processes.
 REAL = ("tests/real/", "tests/conformance/", "tests/deploy/")
 #: A test that was measured at this much CPU time or more is ``thorough``.
-THOROUGH_CPU_S = 1.0
+THOROUGH_CPU_S = 0.5
 #: Tests that hold the whole source to a rule: every change must pass them, whatever they cost.
 RULES = (
     "tests/interface/",
