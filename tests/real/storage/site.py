@@ -12,6 +12,7 @@ from typing import Any
 
 from cli.demo.lab.cluster import missing_for_storage
 
+from ... import docker_compose
 from ...waiting import wait_until
 from ..apps import stock_images
 from ..network import site as network_site
@@ -64,6 +65,7 @@ def storage_site(folder: Path, agents: int = 0, engine: str | None = ENGINE, siz
     """Three voters with healthy storage."""
     try:
         with running_site(folder, 3, agents, engine) as site:
+            site.operator = (*site.operator, "env", f"ARGOSY_COMPOSE={docker_compose.program()}")
             site.ok("network", "enable")
             site.ok("storage", "enable", "--size", size)
             yield site
