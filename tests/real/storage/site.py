@@ -61,12 +61,14 @@ def remove_disks(folder: Path) -> None:
 
 
 @contextmanager
-def storage_site(folder: Path, agents: int = 0, engine: str | None = ENGINE, size: str = "4G") -> Iterator[Site]:
+def storage_site(
+    folder: Path, agents: int = 0, engine: str | None = ENGINE, size: str = "4G", network: str = "wireguard"
+) -> Iterator[Site]:
     """Three voters with healthy storage."""
     try:
         with running_site(folder, 3, agents, engine) as site:
             site.operator = (*site.operator, "env", f"ARGOSY_COMPOSE={docker_compose.program()}")
-            site.ok("network", "enable")
+            site.ok("network", "enable", "--mode", network)
             site.ok("storage", "enable", "--size", size)
             yield site
     finally:

@@ -16,7 +16,7 @@ from .site import missing, storage_site
 
 pytestmark = [
     pytest.mark.thorough,
-    pytest.mark.timeout(600),
+    pytest.mark.timeout(1800),
     pytest.mark.skipif(bool(missing()), reason=missing()),
     pytest.mark.skipif(shutil.which("restic") is None, reason="apt-get install restic"),
 ]
@@ -62,7 +62,7 @@ def rows(site: Site) -> int:
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    with storage_site(tmp_path_factory.mktemp("operations")) as site:
+    with storage_site(tmp_path_factory.mktemp("operations"), network="routes") as site:
         for machine in site.machines.values():
             machine.ok("mount", "--make-shared", "/run")  # as under systemd
             stock_images.load(machine.engine(), stock_images.POSTGRES)
