@@ -89,7 +89,8 @@ app-tools: $(INSTALLED)
 	@test "$$(id -u)" = 0 || { echo "the machines of this demo need root: sudo make demo APP=$(APP)" >&2; exit 1; }
 	@command -v dockerd >/dev/null || deploy/debian-packages docker.io apparmor || true
 	@command -v docker >/dev/null || deploy/debian-packages docker-cli || true
-	@deploy/debian-packages haproxy keepalived iproute2 iptables nftables conntrack procps wireguard-tools wireguard-go || true
+	@deploy/debian-packages haproxy keepalived iproute2 iptables nftables conntrack procps wireguard-tools wireguard-go \
+		$$($(BIN)/python -c 'from fleet.storage.packages import PACKAGES; print(*PACKAGES)') || true
 	@test -x $(CONDA_COMPOSE)/bin/docker-compose || $(HAS_COMPOSE) || \
 		if apt-cache show docker-compose 2>/dev/null | grep -q '^Version: [2-9]'; then deploy/debian-packages docker-compose; \
 		elif command -v micromamba >/dev/null; then micromamba create -qy -p $(CONDA_COMPOSE) -c conda-forge docker-compose=5.5; fi

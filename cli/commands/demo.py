@@ -24,7 +24,8 @@ def demo(folder: str, offset: int, once: bool, engine: str, store: str | None, a
     quorum, and no request fails.  Finally, the ingress serves a route over HTTPS.
 
     With --app wordpress, a Compose file is deployed on three machines that have their own networks and Docker engines.
-    The demo writes a post, updates the web servers under load, cuts the power of a machine, and reads the post back.
+    The demo writes a post, updates the web servers under load, and cuts the power of each machine in turn, the
+    database's first.  Each time it reads all posts back and writes another.
     """
     if sum(map(bool, (engine, store, app))) > 1:
         die("--engine, --store and --app exclude each other", USAGE)

@@ -80,7 +80,7 @@ def _check() -> None:
         raise DemoFailed("it needs root, for three machines with a Docker engine each: sudo make demo APP=wordpress")
     if not shutil.which("apt-get"):
         raise DemoFailed("its images are made from Debian's packages, and this machine has no apt-get")
-    if reason := lab.missing():
+    if reason := lab.missing() or lab.missing_for_storage():
         raise DemoFailed(reason)
     if not shutil.which("docker"):
         raise DemoFailed("the program docker is missing; as root: apt-get install docker-cli")
@@ -143,11 +143,11 @@ def _play(stage: Stage, steps: Steps, bases: dict[str, Path]) -> Post:
     steps.prepare(examples.folder() / "wordpress", bases)
     steps.found_cluster()
     with stage:
+        steps.enable_storage()
         steps.deploy()
         post = steps.write_post()
         steps.roll_out(post)
-        steps.cut_power()
-        steps.read_back(post)
+        steps.lose_each_machine(post)
     return post
 
 
@@ -161,4 +161,4 @@ def _stay(cluster: lab.Cluster, steps: Steps, post: Post, listener: socket.socke
     print(f"\nevery step held; open:\n  {site}{post.page}   the post ({authority} signs the certificate)")
     print(f"  {site}/wp-admin/   log in as {USER}, with the password {steps.password}")
     print(f"try, as root:  {shlex.quote(str(program))} app status blog\nCtrl-C stops everything", flush=True)
-    forward(listener, (cluster.machines[steps.alive[0]].address, 443))
+    forward(listener, (lab.FLOATING_ADDRESS, 443))

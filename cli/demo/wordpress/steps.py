@@ -21,8 +21,9 @@ from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import identity as identity_verbs
 from actors.operator.verbs import ingress as ingress_verbs
 from actors.operator.verbs import machine as machine_verbs
+from actors.operator.verbs import storage as storage_verbs
 
-from ..lab.cluster import NAMES, Cluster
+from ..lab.cluster import FLOATING_ADDRESS, NAMES, Cluster
 from ..stage import STEP_S, DemoFailed, Stage
 from .blog import HOST, Blog, Post
 from .readers import Readers
@@ -32,6 +33,8 @@ SERVICES = ("db", "wordpress", "web")
 WEB_SERVERS = 2
 #: Answers that each version of the web servers must give under load.
 ANSWERS_MIN = 50
+#: The size of each machine's file for the replicated storage.
+STORAGE_BYTES = 2 * 1024**3
 #: Seconds that one question to the cluster may take, while the demo polls.
 _POLL_S = 5.0
 
@@ -62,11 +65,18 @@ class Steps:
             token = self._session.call(identity_verbs.TOKEN(role="voter"))["token"]
             self._cluster.start_host(name, f"--join={self._cluster.transport(first)}", f"--token={token}")
         self._stage.await_("three voters", lambda: self._ready() == self.alive and self._tolerates_a_loss())
-        for row in self._session.call(ingress_verbs.ENABLE(within=STEP_S), STEP_S + 10):
+        enable = ingress_verbs.ENABLE(floating_addresses=[FLOATING_ADDRESS], within=STEP_S)
+        for row in self._session.call(enable, STEP_S + 10):
             if row["problem"]:
                 raise DemoFailed(f"the ingress does not start on {row['machine']}: {row['problem']}")
         self.authority = self._session.call(certificate_verbs.AUTHORITY())["certificate"]
-        self._stage.say(f"{', '.join(NAMES)} form a cluster, with a private network and an ingress")
+        self._stage.say(f"{', '.join(NAMES)} form a cluster, with an ingress at {FLOATING_ADDRESS}")
+
+    def enable_storage(self) -> None:
+        """From now on, new volumes are replicated."""
+        self._stage.say("$ argosy storage enable")
+        self._session.call(storage_verbs.ENABLE(size=STORAGE_BYTES, within=STEP_S), STEP_S + 10)
+        self._stage.say("new volumes now have a copy on each machine")
 
     def prepare(self, example: Path, bases: Mapping[str, Path]) -> None:
         """Copy the example, and let its builds start from the local base images."""
@@ -116,30 +126,59 @@ class Steps:
             raise DemoFailed(f"{len(readers.failures)} of {count} requests failed; the first: {readers.failures[0]}")
         self._stage.say(f"both web servers have version 2: {count} requests, 0 failed")
 
-    def cut_power(self) -> None:
-        """Switch off a machine that has no volume, if possible one with a web server."""
-        db, wordpress, web = (self._stage.await_(name, partial(self._machines_of, name)) for name in SERVICES)
-        victim = max((name for name in NAMES if name not in db + wordpress), key=web.count)
-        self._stage.say(f"cutting the power of {victim}, which has no data and {web.count(victim)} of the web servers")
+    def lose_each_machine(self, post: Post) -> None:
+        """Each machine loses power once, the database's first.  Meanwhile all posts are read, and one is added."""
+        posts, spared = [post], list(NAMES)
+        while spared:
+            database = self._stage.await_("the database", partial(self._machines_of, "db"))
+            victim = max(spared, key=database.count)
+            spared.remove(victim)
+            self.cut_power(victim)
+            for earlier in posts:
+                self.read_back(earlier)
+            posts.append(self._stage.await_("another post", lambda: self._visitor().write(self.password)))
+            self._stage.say(f"wrote another post without {victim}: {posts[-1].page}")
+            self.restore_power(victim)
+        self.read_back(posts[-1])
+
+    def cut_power(self, victim: str = "") -> None:
+        """Switch off a machine, by default that of the database, and wait until the others run all services."""
+        self._stage.await_("three current copies", self._is_whole)
+        places = {name: self._stage.await_(name, partial(self._machines_of, name)) for name in SERVICES}
+        victim = victim or places["db"][0]
+        hit = ", ".join(name for name in SERVICES if victim in places[name]) or "no service"
+        self._stage.say(f"cutting the power of {victim}, which runs {hit}")
+        begun = time.monotonic()
         self._cluster.cut_power(victim)
         self.alive.remove(victim)
-        begun = time.monotonic()
 
         def has_recovered() -> bool:
-            return self._ready() == self.alive and sum(map(self._machines_of("web").count, self.alive)) == WEB_SERVERS
+            counts = [sum(map(self._machines_of(name).count, self.alive)) for name in SERVICES]
+            return self._ready() == self.alive and counts == [1, 1, WEB_SERVERS]
 
-        self._stage.await_("two web servers", has_recovered)
-        self._stage.say(f"{victim} is lost; two web servers are healthy after {time.monotonic() - begun:.1f} s")
+        self._stage.await_("all services", has_recovered)
+        self._stage.say(f"{victim} is lost; all services are healthy after {time.monotonic() - begun:.1f} s")
+
+    def restore_power(self, name: str) -> None:
+        """Switch a machine on again, and wait until its copies are current."""
+        self._cluster.restore_power(name)
+        self.alive = sorted([*self.alive, name])
+        self._stage.await_(f"the return of {name}", self._is_whole)
+        self._stage.say(f"{name} is back, and its copies are current")
 
     def read_back(self, post: Post) -> None:
-        """Get the post from the database and the picture from the volume, through each machine that is left."""
+        """Get the post from the database and the picture from the volume."""
+        blog = self._visitor(_POLL_S * 4)
 
         def versions() -> set[str]:
-            pictures = {blog.read_picture(post, f"?{secrets.token_hex(4)}") for blog in self._blogs(_POLL_S * 4)}
-            return pictures | {blog.read_page(post) for blog in self._blogs(_POLL_S * 4)}
+            return {blog.read_picture(post, f"?{secrets.token_hex(4)}"), blog.read_page(post)}
 
         self._stage.await_("the post and its picture", lambda: versions() == {"2"})
-        self._stage.say(f"read the post and its picture back through {' and '.join(self.alive)}")
+        self._stage.say(f"read the post and its picture back: {post.page} at {FLOATING_ADDRESS}")
+
+    def _visitor(self, seconds: float = STEP_S) -> Blog:
+        """Somebody who knows only the floating address."""
+        return Blog(FLOATING_ADDRESS, ssl.create_default_context(cadata=self.authority), seconds)
 
     def _blogs(self, seconds: float = STEP_S) -> list[Blog]:
         trust = ssl.create_default_context(cadata=self.authority)
@@ -148,6 +187,10 @@ class Steps:
     def _ready(self) -> list[str]:
         rows = self._session.try_call(machine_verbs.LIST(), _POLL_S)
         return sorted(row["name"] for row in rows if row["state"] == "ready")
+
+    def _is_whole(self) -> bool:
+        is_current = self._session.try_call(storage_verbs.STATUS(), _POLL_S)["state"] == "healthy"
+        return is_current and self._ready() == self.alive and self._tolerates_a_loss()
 
     def _tolerates_a_loss(self) -> bool:
         return bool(self._session.try_call(cluster_verbs.STATUS(), _POLL_S)["quorum_margin"] > 0)

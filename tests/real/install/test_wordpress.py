@@ -15,7 +15,7 @@ import pytest
 from click.testing import CliRunner
 
 from cli.commands.demo import demo
-from cli.demo.lab.cluster import Cluster, missing
+from cli.demo.lab.cluster import NAMES, Cluster, missing, missing_for_storage
 from cli.demo.wordpress import play
 from cli.demo.wordpress.blog import HOST, TITLE
 
@@ -72,14 +72,16 @@ def follow_the_tutorial(folder: Path, port: int) -> None:
 @pytest.mark.thorough
 @pytest.mark.timeout(2 * DEMO_S)
 def test_the_demo_and_the_tutorial_work_and_leave_nothing_behind(tmp_path: Path) -> None:
-    if reason := missing():
+    if reason := missing() or missing_for_storage():
         pytest.skip(reason)
     said = (tmp_path / "said").read_text
     with port_offset(3) as offset, playing(tmp_path, offset) as process:
         wait_until("the demo's last step", lambda: process.poll() is not None or "Ctrl-C" in said(), DEMO_S)
         assert process.poll() is None, said()
         assert re.search(r"version 2: \d{3,} requests, 0 failed", said())
-        assert "read the post and its picture back" in said()
+        assert re.findall(r"cutting the power of \w+, which runs (\w+)", said())[0] == "db"
+        assert sorted(re.findall(r"wrote another post without (\w+)", said())) == list(NAMES)
+        assert len(set(re.findall(r"read the post and its picture back: (\S+)", said()))) == 1 + len(NAMES)
         spaces = list(Path("/run/netns").glob(f"argosy-{Cluster(tmp_path / play.FOLDER).tag}-*"))
         assert len(spaces) == 5
         follow_the_tutorial(tmp_path, play.PORT + offset)
