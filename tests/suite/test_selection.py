@@ -38,7 +38,7 @@ def test_make_test_runs_the_proof_of_every_promise() -> None:
 def test_a_test_is_slow_by_its_own_cpu_time_in_a_run_that_it_passed(tmp_path: Path) -> None:
     found = [
         Result("tests/test_again.py::computes", "passed", 9, 9),
-        Result("tests/test_again.py::waits", "passed", 60, 0.5),
+        Result("tests/test_again.py::waits", "passed", 60, 0.2),
         Result("tests/test_again.py::starts_the_cluster", "passed", 9, 9, shared_cpu_s=8.8),
         Result("tests/test_again.py::hangs", "timeout", 150, 9),
         Result("tests/test_tidy.py::reads_all_files", "passed", 9, 9),

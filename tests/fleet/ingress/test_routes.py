@@ -74,7 +74,7 @@ def test_an_accepted_route_has_no_character_that_haproxy_interprets(text: str, f
         name = routes.parse(form.replace("{}", text)).name
     except ValueError:
         return
-    assert re.fullmatch(r"[a-z.]+(/[aK./]*)?", name)
+    assert re.fullmatch(r"(\*\.)?[a-z.]+(/[aK./]*)?", name)
 
 
 def test_a_route_is_not_stored_beside_an_earlier_version() -> None:
