@@ -38,10 +38,11 @@ dpkg-query --show --showformat='argosy: version ${Version}\nargosy: build ${Argo
 echo "argosy: architecture $(dpkg --print-architecture)"
 echo "argosy: free $(df --block-size=1 --output=avail /opt | tail -n 1)"
 ls /opt/argosy/lib/*/site-packages/argosy__mypyc.*.so && echo "argosy: compiled"
-began=$(date +%s)
 # With the host's priority: under cgroup v2, a nice value counts only within the group of this ssh session.
-timeout 300 systemd-run --quiet --no-ask-password --scope --property=CPUWeight=1000 \
-    nice -n -10 /opt/argosy/bin/python3 -IBc 'import host.process'
+scope="systemd-run --quiet --no-ask-password --scope --property=CPUWeight=1000"
+$scope true || scope=
+began=$(date +%s)
+timeout 300 $scope nice -n -10 /opt/argosy/bin/python3 -IBc 'import host.process'
 echo "argosy: load $(($(date +%s) - began))"
 seen=$(cksum "$data/lease")
 for _ in $(seq 40); do

@@ -20,10 +20,15 @@ class InFolder(Remote):
         for folder in (self.data, *(root / name for name in ("etc/argosy", "etc/systemd/system", "opt", "bin"))):
             folder.mkdir(parents=True)
         (root / "etc/argosy/host.toml").write_text(f'#data-dir = "/old"\n{setting.format(self.data)}\n')
-        programs = dict.fromkeys(("systemctl", "sync", "dpkg-query", "ss"), "")
+        programs = dict.fromkeys(("systemctl", "systemd-run", "sync", "dpkg-query", "ss"), "")
         for name, text in (programs | {"sleep": f"echo >>'{self.data}/lease'", "sudo": 'shift; "$@"'}).items():
-            (root / "bin" / name).write_text(f"#!/bin/sh\n{text}\n")
-            (root / "bin" / name).chmod(0o755)
+            self.install(f"bin/{name}", text)
+
+    def install(self, name, text):
+        program = self._root / name
+        program.parent.mkdir(parents=True, exist_ok=True)
+        program.write_text(f"#!/bin/sh\n{text}\n")
+        program.chmod(0o755)
 
     def _run(self, text: str, data: bytes = b"") -> subprocess.CompletedProcess[str]:
         script = re.sub(r"(?<!\w)(?=/(opt|etc|var|run)\b)", str(self._root), text)
@@ -52,3 +57,13 @@ def test_a_refusal_names_the_directory_and_the_setting(tmp_path: Path) -> None:
     assert "joined" not in machine.facts().found
     with pytest.raises(AddError, match=r"/ssd belongs to no cluster.*data-dir"):
         Trial(machine).inspect()
+
+
+@pytest.mark.parametrize(("systemd_run", "seconds"), [('shift 4; WEIGHTED=7 "$@"', 7), ("exit 1", 30)])
+def test_loading_is_timed_with_the_hosts_weight_or_else_without(tmp_path, systemd_run, seconds):
+    machine = InFolder(tmp_path, "", "var/lib/argosy")
+    (machine.data / "host.json").write_text('{"machine": "abc"}')
+    machine.install("bin/systemd-run", systemd_run)
+    machine.install("bin/date", f"cat {tmp_path}/clock || echo 0")
+    machine.install("opt/argosy/bin/python3", f"echo ${{WEIGHTED:-30}} >{tmp_path}/clock")
+    assert Trial(machine).inspect().load_s == seconds
