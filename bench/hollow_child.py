@@ -40,7 +40,7 @@ from actors.ports import Ports
 from actors.replica.messages import LeaderChanged
 from actors.store_client import StoreClient
 from brain.store import Item
-from cli.output.terminal import log_to_stderr
+from cli.output.host_log import log_to_stderr
 from fleet.cluster.leases import KEEP_ALIVE_SHARE, LEASE_S
 from fleet.figures.board import interval_s
 from fleet.figures.port import Measurement, Target

@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-import math
 import threading
-import time
 from collections.abc import Callable, Sequence
-from concurrent.futures import FIRST_COMPLETED, Future, wait
-from functools import partial
 from typing import Generic, NamedTuple, TypeVar
 
 T = TypeVar("T")
@@ -31,52 +27,63 @@ def race(attempts: Sequence[Callable[[], Reached[T]]], close: Callable[[T], None
     Each attempt must end by itself.  ``seconds``: what the caller has in all; most of it is left for its request.
     Raises an ``ExceptionGroup`` if all fail.
     """
-    begun: list[Future[Reached[T]]] = []
-    chosen = None
+    begun, chosen = _Attempts(close), None
     try:
         for attempt in attempts:
-            begun.append(_begin(attempt))
-            if chosen := _first(begun, min(HEAD_START_S, seconds / 2 / len(attempts)), must_be_ready=True):
+            begun.add(attempt)
+            if chosen := begun.first(min(HEAD_START_S, seconds / 2 / len(attempts)), must_be_ready=True):
                 break
-        chosen = chosen or _first(begun, min(GRACE_S, seconds / 4), must_be_ready=True)
-        chosen = chosen or _first(begun, math.inf, must_be_ready=False)
+        chosen = chosen or begun.first(min(GRACE_S, seconds / 4), must_be_ready=True)
+        chosen = chosen or begun.first(None, must_be_ready=False)
         if chosen is None:
-            raise BaseExceptionGroup("no endpoint answered", [error for one in begun if (error := one.exception())])
-        return chosen.result().link
+            raise ExceptionGroup("no endpoint answered", [one for one in begun.outcomes if isinstance(one, Exception)])
+        return chosen.link
     finally:
-        for one in begun:
-            if one is not chosen:
-                one.add_done_callback(partial(_discard, close))
+        begun.close_all_but(chosen)
 
 
-def _begin(attempt: Callable[[], T]) -> Future[T]:
-    """Not in an executor, whose threads would delay the end of the program."""
-    outcome: Future[T] = Future()
+class _Attempts(Generic[T]):
+    """Not ``concurrent.futures``: its import delays the start of a command, and its threads delay the end."""
 
-    def run() -> None:
+    def __init__(self, close: Callable[[T], None]) -> None:
+        self.outcomes: list[Reached[T] | Exception | None] = []  # None while the attempt runs
+        self._close = close
+        self._changed = threading.Condition()
+        self._is_over = False
+
+    def add(self, attempt: Callable[[], Reached[T]]) -> None:
+        self.outcomes.append(None)
+        threading.Thread(target=self._run, args=(attempt, len(self.outcomes) - 1), name="connect", daemon=True).start()
+
+    def _run(self, attempt: Callable[[], Reached[T]], index: int) -> None:
+        outcome: Reached[T] | Exception
         try:
-            outcome.set_result(attempt())
+            outcome = attempt()
         except Exception as error:
-            outcome.set_exception(error)
+            outcome = error
+        with self._changed:
+            self.outcomes[index] = outcome
+            self._changed.notify()
+            if self._is_over and isinstance(outcome, Reached):
+                self._close(outcome.link)
 
-    threading.Thread(target=run, name="connect", daemon=True).start()
-    return outcome
+    def first(self, seconds: float | None, must_be_ready: bool) -> Reached[T] | None:
+        """Wait for a successful attempt; None once the time is over, or all have ended."""
 
+        def found() -> Reached[T] | None:
+            return next((one for one in self._reached() if one.is_ready or not must_be_ready), None)
 
-def _first(begun: list[Future[Reached[T]]], seconds: float, must_be_ready: bool) -> Future[Reached[T]] | None:
-    """Wait for a successful attempt; None once the time is over, or all have ended."""
-    deadline = time.monotonic() + seconds
-    while True:
-        running = [one for one in begun if not one.done()]
-        for one in begun:
-            if one.done() and one.exception() is None and (one.result().is_ready or not must_be_ready):
-                return one
-        left = deadline - time.monotonic()
-        if not running or left <= 0:
-            return None
-        wait(running, min(left, threading.TIMEOUT_MAX), FIRST_COMPLETED)
+        with self._changed:
+            self._changed.wait_for(lambda: found() or None not in self.outcomes, seconds)
+            return found()
 
+    def close_all_but(self, chosen: Reached[T] | None) -> None:
+        """Close the other links, and those that are reached later."""
+        with self._changed:
+            self._is_over = True
+            for one in self._reached():
+                if one is not chosen:
+                    self._close(one.link)
 
-def _discard(close: Callable[[T], None], attempt: Future[Reached[T]]) -> None:
-    if attempt.exception() is None:
-        close(attempt.result().link)
+    def _reached(self) -> list[Reached[T]]:
+        return [one for one in self.outcomes if isinstance(one, Reached)]

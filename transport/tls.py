@@ -6,12 +6,13 @@ A certificate names who it is for (common name: machine id or client) and in whi
 
 from __future__ import annotations
 
-import hashlib
+import os
 import ssl
-import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 from kernel.atomic_file import write_atomically
 
@@ -34,6 +35,8 @@ class Identity:
 
 def fingerprint(authorities: bytes) -> str:
     """SHA-256 of the authorities' certificates, in hexadecimal: what a join token pins."""
+    import hashlib  # most commands need neither it nor tempfile, which take a twentieth of their time
+
     texts = [text for text in authorities.decode().split(_PEM_END) if text.strip()]
     return hashlib.sha256(
         b"".join(ssl.PEM_cert_to_DER_cert(text.strip() + "\n" + _PEM_END) for text in texts)
@@ -90,11 +93,24 @@ def load_into(context: ssl.SSLContext, folder: Path) -> None:
 
 def use(context: ssl.SSLContext, identity: Identity) -> None:
     """Use an identity that is in no file of its own; OpenSSL reads a certificate and its key from files only."""
-    with tempfile.NamedTemporaryFile() as file:  # of mode 0600
+    with _private_file() as (file, path):
         file.write(identity.certificate + b"\n" + identity.key)
         file.flush()
-        context.load_cert_chain(file.name)
+        context.load_cert_chain(path)
     context.load_verify_locations(cadata=identity.authority.decode())
+
+
+@contextmanager
+def _private_file() -> Iterator[tuple[IO[bytes], str]]:
+    """A temporary file that only this user can read, and its path.  On Linux it is on no disk."""
+    if hasattr(os, "memfd_create") and os.access("/proc/self/fd", os.R_OK):
+        with open(os.memfd_create("identity"), "wb") as memory:
+            yield memory, f"/proc/self/fd/{memory.fileno()}"
+    else:
+        import tempfile
+
+        with tempfile.NamedTemporaryFile() as file:
+            yield file, file.name
 
 
 def server_context(folder: Path) -> ssl.SSLContext:

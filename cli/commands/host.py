@@ -34,7 +34,7 @@ def start(path: str | None, **flags: Any) -> None:
     from host.membership import HostError
     from host.process import run
 
-    from ..output.terminal import log_to_stderr
+    from ..output.host_log import log_to_stderr
 
     problems: list[str] = []
     flags["metadata"] = parse_metadata(flags["metadata"], problems)

@@ -10,7 +10,7 @@ from logging.handlers import RotatingFileHandler
 
 from host.membership import HostError
 
-from ..output.terminal import LOG_FORMAT, LogFormatter, log_to
+from ..output.host_log import LOG_FORMAT, LogFormatter, log_to
 from .values import Flag, Flags, Kind
 
 #: Rotated files that are kept.

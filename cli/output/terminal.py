@@ -9,14 +9,14 @@ they stay as they are.  Programs that run in a unit with this terminal as their 
 from __future__ import annotations
 
 import io
-import logging
 import sys
 from typing import TYPE_CHECKING, TextIO
+
+from kernel._aliases import keep_old_names
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer
 
-LOG_FORMAT = "%(asctime)s %(levelname).1s %(name)s: %(message)s"
 #: Characters that change the direction of text or end a line unseen, besides those of ECMA-48.
 _INVISIBLE = [0x061C, 0x200E, 0x200F, *range(0x2028, 0x202F), *range(0x2066, 0x206A)]
 _SHOWN = {
@@ -85,26 +85,4 @@ def terminal_of(stream: TextIO) -> TextIO | None:
     return shown.terminal if isinstance(shown, _Shown) else None
 
 
-class LogFormatter(logging.Formatter):
-    """Messages of one line each; only a traceback has more."""
-
-    def formatMessage(self, record: logging.LogRecord) -> str:
-        """The line of a record."""
-        return visible_line(super().formatMessage(record))
-
-    def format(self, record: logging.LogRecord) -> str:
-        """The line, and the traceback if there is one."""
-        return visible(super().format(record))
-
-
-def log_to_stderr(level: int = logging.INFO) -> None:
-    """Let a host log plain lines with time and level."""
-    handler = logging.StreamHandler(sys.stderr)
-    handler.setFormatter(LogFormatter(LOG_FORMAT))
-    log_to([handler], level)
-
-
-def log_to(handlers: list[logging.Handler], level: int) -> None:
-    """Let a host log to these handlers."""
-    logging.basicConfig(level=level, handlers=handlers)
-    logging.getLogger("pykka").setLevel(logging.WARNING)
+keep_old_names(globals())

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 import signal
 import sys
 import termios
@@ -65,6 +64,8 @@ def ending_cleanly() -> Iterator[None]:
 
 def terminal_size() -> tuple[int, int]:
     """Rows and columns."""
+    import shutil  # slow to import, and scripts need no terminal
+
     columns, rows = shutil.get_terminal_size()
     return rows, columns
 

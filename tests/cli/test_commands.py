@@ -96,7 +96,10 @@ def test_every_listing_takes_json_and_watch(name: str) -> None:
                 "gateway.server",
             ),
         ),
-        ("--endpoint 127.0.0.1:1 --timeout 0.1 app exec shop web true", ("http.client", "fleet.unitfile", "asyncio")),
+        (
+            "--endpoint 127.0.0.1:1 --timeout 0.1 app exec shop web true",
+            ("http.client", "fleet.unitfile", "asyncio", "logging", "tempfile", "hashlib"),
+        ),
         ("start --help", ("rich", "jinja2", "docker", "cryptography")),
     ],
 )

@@ -15,7 +15,8 @@ from typing import Any
 
 import pytest
 
-from cli.output.terminal import LogFormatter, visible, visible_line
+from cli.output.host_log import LogFormatter
+from cli.output.terminal import visible, visible_line
 
 #: A window's title, a cleared screen, a hidden line, the one-byte form of ESC [, and reversed text.
 HOSTILE = "a[bold]b\x1b]0;title\x07\x1b[2J\rc\x9b8m\u202ed\\"
