@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Generic, NamedTuple, TypeVar
 
 T = TypeVar("T")
@@ -65,7 +66,7 @@ class _Attempts(Generic[T]):
             self.outcomes[index] = outcome
             self._changed.notify()
             if self._is_over and isinstance(outcome, Reached):
-                self._close(outcome.link)
+                self._discard(outcome)
 
     def first(self, seconds: float | None, must_be_ready: bool) -> Reached[T] | None:
         """Wait for a successful attempt; None once the time is over, or all have ended."""
@@ -83,7 +84,11 @@ class _Attempts(Generic[T]):
             self._is_over = True
             for one in self._reached():
                 if one is not chosen:
-                    self._close(one.link)
+                    self._discard(one)
+
+    def _discard(self, loser: Reached[T]) -> None:
+        with suppress(OSError):
+            self._close(loser.link)
 
     def _reached(self) -> list[Reached[T]]:
         return [one for one in self.outcomes if isinstance(one, Reached)]

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import os
 import ssl
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Any
+from typing import Any
 
 from kernel.atomic_file import write_atomically
+
+_MEMORY = "/dev/shm"  # noqa: S108 - only for files without a name
 
 
 class IdentityError(Exception):
@@ -93,24 +94,26 @@ def load_into(context: ssl.SSLContext, folder: Path) -> None:
 
 def use(context: ssl.SSLContext, identity: Identity) -> None:
     """Use an identity that is in no file of its own; OpenSSL reads a certificate and its key from files only."""
-    with _private_file() as (file, path):
-        file.write(identity.certificate + b"\n" + identity.key)
-        file.flush()
-        context.load_cert_chain(path)
+    chain = identity.certificate + b"\n" + identity.key
+    if not _load_from_memory(context, chain):
+        import tempfile
+
+        with tempfile.NamedTemporaryFile() as file:  # of mode 0600
+            file.write(chain)
+            file.flush()
+            context.load_cert_chain(file.name)
     context.load_verify_locations(cadata=identity.authority.decode())
 
 
-@contextmanager
-def _private_file() -> Iterator[tuple[IO[bytes], str]]:
-    """A temporary file that only this user can read, and its path.  On Linux it is on no disk."""
-    if hasattr(os, "memfd_create") and os.access("/proc/self/fd", os.R_OK):
-        with open(os.memfd_create("identity"), "wb") as memory:
-            yield memory, f"/proc/self/fd/{memory.fileno()}"
-    else:
-        import tempfile
-
-        with tempfile.NamedTemporaryFile() as file:
-            yield file, file.name
+def _load_from_memory(context: ssl.SSLContext, chain: bytes) -> bool:
+    """Linux has files without a name or a disk.  Not ``memfd_create``, for which some sandboxes kill a process."""
+    if hasattr(os, "O_TMPFILE"):
+        with suppress(OSError), open(os.open(_MEMORY, os.O_TMPFILE | os.O_WRONLY, 0o600), "wb") as file:
+            file.write(chain)
+            file.flush()
+            context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
+            return True
+    return False
 
 
 def server_context(folder: Path) -> ssl.SSLContext:

@@ -40,7 +40,7 @@ echo "argosy: free $(df --block-size=1 --output=avail /opt | tail -n 1)"
 ls /opt/argosy/lib/*/site-packages/argosy__mypyc.*.so && echo "argosy: compiled"
 # With the host's priority: under cgroup v2, a nice value counts only within the group of this ssh session.
 scope="systemd-run --quiet --no-ask-password --scope --property=CPUWeight=1000"
-$scope true || scope=
+timeout 30 $scope true || scope=
 began=$(date +%s)
 timeout 300 $scope nice -n -10 /opt/argosy/bin/python3 -IBc 'import host.process'
 echo "argosy: load $(($(date +%s) - began))"

@@ -192,3 +192,15 @@ def test_the_fingerprint_is_of_the_certificate(cluster: Cluster, strangers: Clus
     assert tls.fingerprint(cluster.authority) != tls.fingerprint(strangers.authority)
     expected = x509.load_pem_x509_certificate(cluster.authority).fingerprint(hashes.SHA256())
     assert tls.fingerprint(cluster.authority) == expected.hex()
+
+
+@pytest.mark.parametrize("missing", ["transport.tls._MEMORY", "tempfile.tempdir"])
+def test_an_identity_is_loaded_through_memory_or_else_a_temporary_file(cluster, tmp_path, monkeypatch, missing):
+    tls.save(tmp_path, ca.issue(cluster.authority, cluster.key, "m1", "machine"))
+    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    client.check_hostname = False
+    with monkeypatch.context() as patched:
+        patched.setattr(missing, str(tmp_path / "missing"))
+        tls.use(client, ca.issue(cluster.authority, cluster.key, "alice", "client"))
+    server, _ = _handshake(tls.server_context(tmp_path), client)
+    assert (("commonName", "alice"),) in server.getpeercert()["subject"]
