@@ -22,6 +22,8 @@ SUBNET = "10.79.0"
 #: The address of the operator, and of the servers for DHCP, TFTP and HTTP.
 SERVER = f"{SUBNET}.254"
 _FIRMWARE = "/usr/share/ovmf/OVMF.fd"
+#: Emulated processes start faster without random addresses.
+_SYSCTL = "io.systemd.credential:sysctl.extra=kernel.randomize_va_space=0"
 
 
 class Rack:
@@ -101,7 +103,7 @@ class Machine:
     def start(self, *devices: str) -> None:
         """Power on. The machine boots from its disk if it can, else from ``devices`` (index 2), else from the network."""
         words = f"""
-            qemu-system-x86_64 -machine q35 {processor()} -m 2048 -bios {_FIRMWARE}
+            qemu-system-x86_64 -machine q35 {processor()} -m 2048 -bios {_FIRMWARE} -smbios type=11,value={_SYSCTL}
             -nodefaults -no-reboot -display none -serial stdio -device virtio-rng-pci
             -drive id=disk,file={self.disk},format=raw,if=none -device virtio-blk-pci,drive=disk,bootindex=1
             -netdev tap,id=net,ifname={self.name},script=no,downscript=no

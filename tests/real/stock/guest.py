@@ -60,7 +60,8 @@ class Guest(StockMachine):
         hardware = f"52:54:00:00:00:{int(self.address.rpartition('.')[2]):02x}"
         qemu = shlex.split(f"""
             setpriv --pdeathsig=KILL qemu-system-x86_64 {processor()} -m 2G -nodefaults -display none -serial stdio
-            -kernel '{kernel}' -initrd '{initrd}' -append 'root=/dev/vda rw console=ttyS0 net.ifnames=0 mitigations=off'
+            -kernel '{kernel}' -initrd '{initrd}'
+            -append 'root=/dev/vda rw console=ttyS0 net.ifnames=0 mitigations=off norandmaps'
             -drive 'file={self.disk}/image,format=raw,if=virtio,cache=unsafe' -device virtio-rng-pci
             -nic tap,ifname=tap0,script=no,downscript=no,model=virtio-net-pci,mac={hardware}
         """)
