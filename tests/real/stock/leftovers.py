@@ -5,7 +5,7 @@ from __future__ import annotations
 from .machine import StockMachine
 
 _LISTINGS = (
-    "ps -eo cgroup:200,args",
+    "ps -eo cgroup:200,args | grep -v '[[]kworker/[0-9u][0-9:]*-'",  # an idle worker is named after its last job
     "systemctl list-units --all --plain --full",
     "docker ps --all",
     "docker network ls",
