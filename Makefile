@@ -174,8 +174,9 @@ durations: $(INSTALLED_TEST)
 	$(BIN)/python -m tests.suite.durations build/test-thorough.jsonl build/test.jsonl
 
 # The system image is built, and machines in QEMU boot it: three update it, and two connect their containers.
+# Each test continues from the state that the one before has left.
 test-os: debian-qemu $(INSTALLED_TEST)
-	$(PYTEST) -o faulthandler_timeout=0 -m boots $(subst os/test_stock.py,real/stock,$(OS:%=tests/os/test_%.py))
+	$(PYTEST) -o faulthandler_timeout=0 --exitfirst -m boots $(subst os/test_stock.py,real/stock,$(OS:%=tests/os/test_%.py))
 
 # The other images: ISO, PXE, qcow2, the container image, and a second build that must be identical.
 test-images: debian-qemu $(INSTALLED_TEST)

@@ -13,8 +13,8 @@ from pathlib import Path
 from ..real.namespaces import HUB, Network
 from ..waiting import wait_until
 
-#: Seconds that anything may take on a machine that is emulated by software, on a busy host.
-PATIENCE_S = 900.0
+#: Seconds that anything may take on emulated machines.  The slowest step, hashing a whole system, needs a third.
+PATIENCE_S = 2700.0
 #: Seconds within which a machine prints something if KVM works here.
 FIRST_OUTPUT_S = 5.0
 DISK_BYTES = 8 * 1024**3
@@ -135,7 +135,7 @@ class Machine:
         return self._console.read_text(errors="replace")
 
     def expect(self, text: str) -> None:
-        wait_until(f"{self.name} prints {text!r}", lambda: text in self.output(), PATIENCE_S)
+        wait_until(f"{self.name} prints {text!r}", lambda: text in self.output(), PATIENCE_S, look_s=1.0)
 
     def type(self, line: str) -> None:
         """Type on its serial console."""

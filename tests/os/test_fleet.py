@@ -17,7 +17,7 @@ from . import systems
 from .fleet import Fleet
 from .machine import PATIENCE_S, Machine, Rack
 
-pytestmark = [pytest.mark.boots, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.boots, pytest.mark.timeout(4 * PATIENCE_S)]
 
 SLOT_OFFSETS = {"A": disk.SYSTEM_OFFSET, "B": disk.SYSTEM_OFFSET + disk.Sizes().system}
 
