@@ -36,7 +36,7 @@ class Identity:
 
 def fingerprint(authorities: bytes) -> str:
     """SHA-256 of the authorities' certificates, in hexadecimal: what a join token pins."""
-    import hashlib  # most commands need neither it nor tempfile, which take a twentieth of their time
+    import hashlib  # most commands need neither it nor tempfile, which are slow to import
 
     texts = [text for text in authorities.decode().split(_PEM_END) if text.strip()]
     return hashlib.sha256(

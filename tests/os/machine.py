@@ -13,7 +13,7 @@ from pathlib import Path
 from ..real.namespaces import HUB, Network
 from ..waiting import wait_until
 
-#: Seconds that anything may take on emulated machines.  The slowest step, hashing a whole system, needs a third.
+#: Seconds that anything may take on emulated machines.  Staging a whole system can take over 15 minutes.
 PATIENCE_S = 2700.0
 #: Seconds within which a machine prints something if KVM works here.
 FIRST_OUTPUT_S = 5.0
