@@ -30,6 +30,8 @@ logger = logging.getLogger("argosy.backup")
 LOCK_S = 3600.0
 #: Seconds between two calls of ``check``, and those that restic has to remove its lock when it is interrupted.
 _CHECK_S, _STOP_S = 0.2, 2.0
+#: Seconds to remove a lock that it has left.
+_UNLOCK_S = 20.0
 #: restic's exit status if it has left files out.
 _PARTIAL = 3
 
@@ -146,14 +148,23 @@ def _attempt(arguments: list[str], folder: str = "/", check: Check = lambda: Non
             try:
                 _serve(process, check, source)
             finally:
-                process.send_signal(signal.SIGINT)
-                with suppress(subprocess.TimeoutExpired):
-                    process.wait(_STOP_S)
-                process.kill()
+                if process.returncode is None or process.returncode < 0:
+                    _abort(process)
         output.seek(0)
         errors.seek(0)
         said = without_password(errors.read().decode(errors="replace")).strip()
         return _Result(process.returncode, output.read(), said)
+
+
+def _abort(process: subprocess.Popen[bytes]) -> None:
+    """End restic, and remove the lock that it may leave: only this machine can tell at once that it is stale."""
+    process.send_signal(signal.SIGINT)
+    with suppress(subprocess.TimeoutExpired):
+        process.wait(_STOP_S)
+    process.kill()
+    process.wait()
+    with suppress(OSError, subprocess.TimeoutExpired):
+        subprocess.run(["restic", "unlock"], input=b"", capture_output=True, timeout=_UNLOCK_S, check=False)
 
 
 def _serve(process: subprocess.Popen[bytes], check: Check, source: Source) -> None:

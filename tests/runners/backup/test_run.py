@@ -234,3 +234,18 @@ def test_a_dump_that_is_far_larger_than_its_volume_fails(machine: Machine, monke
         (machine.lib / "a/rows").write_bytes(b"x" * size)
         assert machine.back_up() == status
         assert [one.dump for one in repository.snapshots() if one.is_safe] == dumps
+
+
+def test_an_interrupted_restic_leaves_no_lock_for_other_machines_to_wait_for(machine, monkeypatch):
+    def locks():
+        return list(Path(machine.repository.address).glob("locks/" + "?" * 64))
+
+    def failing():
+        wait_until("restic has its lock", locks)
+        raise VolumeError("the dump has failed")
+
+    monkeypatch.setattr(repository, "_STOP_S", 0)
+    repository.ensure()
+    with pytest.raises(VolumeError, match="the dump has failed"):
+        repository.save_dump(failing, [])
+    assert locks() == []
