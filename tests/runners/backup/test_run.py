@@ -131,7 +131,8 @@ def test_unsafe_backups_are_made_and_do_not_displace_the_last_safe_one(machine: 
     assert (machine.restored(repository.snapshots()[-1]) / "large").stat().st_size == 12 * MIB
 
 
-def test_a_volume_that_does_not_change_is_safe_without_room(machine: Machine) -> None:
+def test_a_volume_that_does_not_change_is_safe_without_room(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(processes, "all_processes", set)  # writers of other tests map the same inode number
     (machine.lib / "a/large").write_bytes(b"x" * 12 * MIB)
     assert machine.back_up() == 0 and reasons() == [""]
 
