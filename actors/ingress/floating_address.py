@@ -19,7 +19,7 @@ from .messages import PrepareProxy, ReadHolding, ReleaseProxy
 LOOK_S = 1.0
 #: Seconds that a start waits for the store, and between two looks at it.
 READ_S, POLL_S = 2.0, 0.02
-#: Seconds after the loss of an ingress at which the holder repeats its command: when that of the lost one has most
+#: Seconds after the loss or arrival of an ingress at which the holder repeats its command: when the other's has most
 #: likely ended, and when it surely has.
 REPEAT_AFTER_S = (5.0, 40.0)
 
@@ -51,9 +51,9 @@ class FloatingAddress(StoreClient):
         front = Front.load(values[FRONT]) if FRONT in values else Front()
         return Share(Floating.load(values[FLOATING]), self._identity.id, self._identity.name, front.proxy_protocol)
 
-    def _on_serving(self, key: bytes, item: Item | None, _: Item | None) -> None:
-        """A machine that is cut off takes the address at the provider.  Only the side with the quorum sees its loss."""
-        if item is None:
+    def _on_serving(self, key: bytes, item: Item | None, before: Item | None) -> None:
+        """A machine that is cut off takes the address at the provider, at once or when its network returns."""
+        if item is None or before is None:
             for seconds in REPEAT_AFTER_S:
                 self.after(seconds, self._announcer.repeat_command)
 

@@ -106,7 +106,7 @@ class Setbacks:
 
 
 def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
-    """A live machine as the placement rules see it."""
+    """A machine as the placement rules see it."""
     about = MachineRecord.load(items(MACHINES)[key_of(MACHINES, machine)].value)
     order = orders(items(ORDERS).get(key_of(ORDERS, machine)))
     return Candidate(

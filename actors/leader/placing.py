@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from brain import commands
+from fleet.ingress.floating import INGRESS_UNITS
 from fleet.records import DONE, PlaceRecord, key_of
 from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements, matching
@@ -10,7 +11,7 @@ from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile.spec import UnitSpec
 
 from . import movable, replicated
-from .decisions import Pass
+from .decisions import Pass, place_value
 from .relations import has_lost_its_work
 from .view import View
 
@@ -43,8 +44,20 @@ def place_globals(turn: Pass, is_due: bool) -> None:
                     turn.place(unit, machine)
         if not turn.losses.braking:
             for machine in view.placed.get(unit, set()) - view.alive.keys():
-                if unit not in STORAGE_UNITS or machine not in view.lost:  # only its host may be away
+                if machine not in view.lost or not _outlasts_loss(view, spec, machine):
                     turn.delete_place(unit, machine)
+
+
+def _outlasts_loss(view: View, spec: UnitSpec, machine: str) -> bool:
+    """Whether a global unit stays placed on a lost machine, where it may be serving: a new placement restarts it."""
+    unit = spec.name.full
+    if unit not in INGRESS_UNITS:
+        return unit in STORAGE_UNITS
+    lost, item = view.candidate(machine), view.places[machine, unit]
+    if lost.draining or lost.shuts_down:
+        return False
+    is_current = item.value == place_value(view, unit, machine, item)
+    return is_current and not placement.lasting_refusal(spec, lost, view.placements.volumes)
 
 
 def place_missing(turn: Pass, stuck: int = 0) -> None:

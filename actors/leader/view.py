@@ -13,6 +13,7 @@ from itertools import chain, islice
 from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item
+from fleet.ingress.floating import INGRESS_UNITS
 from fleet.records import (
     ALIVE,
     DONE,
@@ -41,9 +42,11 @@ from fleet.scheduling.availability import Availability
 from fleet.scheduling.dependencies import Graph, started_after
 from fleet.scheduling.host_ports import fixed_ports
 from fleet.scheduling.members import Members, keep
+from fleet.scheduling.placement import Candidate
 from fleet.scheduling.specs import Specs
 from fleet.scheduling.start_order import Instance
 from fleet.storage.cluster import CLUSTER
+from fleet.storage.daemons import STORAGE_UNITS
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
@@ -408,7 +411,7 @@ class View:
             if not was_alive or self.alive[machine].lease != item.lease:
                 self._arrived.add(machine)
             self.alive[machine] = item
-            self.placements.set_machine(candidate(self._items, machine, machine in self._flapping))
+            self.placements.set_machine(self.candidate(machine))
             if self.placements.machines[machine].draining:
                 self.draining.add(machine)
             if self.placements.machines[machine].shuts_down:
@@ -556,6 +559,10 @@ class View:
         """The orders for a machine."""
         return orders(self._items(ORDERS).get(key_of(ORDERS, machine)))
 
+    def candidate(self, machine: str) -> Candidate:
+        """What the rules of placement need to know about a machine of the cluster, alive or not."""
+        return candidate(self._items, machine, machine in self._flapping)
+
     def is_known(self, machine: str) -> bool:
         """Whether a machine belongs to the cluster, alive or not."""
         return key_of(MACHINES, machine) in self._items(MACHINES)
@@ -578,8 +585,9 @@ class View:
         return [(machine, unit, self.places[machine, unit]) for machine, unit in pairs]
 
     def has_place(self, machine: str) -> bool:
-        """Whether any unit is placed on a machine."""
-        return any((machine, unit) in self.places for unit in self.by_machine.get(machine, ()))
+        """Whether any unit is placed on a machine, apart from those that stay when it is lost."""
+        units = self.by_machine.get(machine, ())
+        return any((machine, unit) in self.places for unit in units if unit not in (*INGRESS_UNITS, *STORAGE_UNITS))
 
     def changed_before(self, unit: str, machine: str) -> Iterator[str]:
         """Units on a machine whose records are older than this unit's: they were there first."""

@@ -13,6 +13,7 @@ from fleet.apps.records import APPS, RELEASES
 from fleet.cluster.leases import LEASE_S
 from fleet.deploy.restart import RESTARTS
 from fleet.figures.board import Board
+from fleet.ingress.floating import INGRESS_UNITS
 from fleet.records import (
     ALIVE,
     DONE,
@@ -352,8 +353,11 @@ class FleetMirror:
         return list(self._indexed.by_unit[PLACES].machines(unit))
 
     def placements_of(self, unit: str, on: str = "") -> dict[str, PlaceRecord]:
-        """The placements of one unit, by machine; ``on``: only on that machine."""
-        return self._records_of(PlaceRecord, PLACES, unit, on)
+        """The placements of one unit, by machine; ``on``: only on that machine.  A lost ingress does not count."""
+        found = self._records_of(PlaceRecord, PLACES, unit, on)
+        if unit in INGRESS_UNITS:
+            return {machine: place for machine, place in found.items() if self.is_alive(machine)}
+        return found
 
     def homes_of(self, unit: str) -> list[str]:
         """The machines on which a unit is placed, or is still stopping."""

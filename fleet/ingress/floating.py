@@ -13,10 +13,12 @@ from kernel.host_port import split_host_port
 
 from ..records import MachineRecord, Record
 from .proxy import Done
-from .records import INGRESS
+from .records import INGRESS, UNIT
 
 #: The global unit that runs keepalived beside each HAProxy.
 FLOATING_UNIT = "argosy-floating-address.service"
+#: Both units of an ingress.  They stay placed on a lost machine, which may be serving.
+INGRESS_UNITS = (UNIT, FLOATING_UNIT)
 #: :class:`Floating`, while there is an address or a command.
 FLOATING = INGRESS + b"floating"
 #: The most addresses, machines that may hold them, and characters of the command.

@@ -12,8 +12,7 @@ from fleet.apps.backups import storage, tasks
 from fleet.apps.records import APPS
 from fleet.container.database_ports import exposed_database
 from fleet.ingress.claims import family
-from fleet.ingress.floating import FLOATING_UNIT
-from fleet.ingress.records import UNIT as INGRESS_UNIT
+from fleet.ingress.floating import INGRESS_UNITS
 from fleet.records import UNITS, VOLUMES, Desired, UnitRecord, VolumeCopy, key_of, name_in, names_in
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.troubles import advice, firewalls, unsafe_backups
@@ -98,17 +97,13 @@ def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) ->
     published = spec.container.publish if spec.container is not None else []
     if databases := {exposed_database(port.address, port.port) for port in published} - {""}:
         found.open_databases.append(firewalls.open_database(family(unit), databases, app_of(fleet, unit)))
-    if (
-        spec.type != "oneshot"
-        and unit not in (INGRESS_UNIT, FLOATING_UNIT, *STORAGE_UNITS)
-        and not _is_limited(spec, record)
-    ):
+    if spec.type != "oneshot" and unit not in (*INGRESS_UNITS, *STORAGE_UNITS) and not _is_limited(spec, record):
         found.unlimited.add(family(unit))
     if (
         spec.type == "oneshot"
         or spec.is_checked
         or spec.watchdog_sec
-        or unit in (INGRESS_UNIT, FLOATING_UNIT, *STORAGE_UNITS)
+        or unit in (*INGRESS_UNITS, *STORAGE_UNITS)
         or unit in found.timed
     ):
         return
@@ -151,7 +146,7 @@ async def without_backup(call: Call, services: Services) -> tuple[list[Problem],
     apps: dict[str, str] = {}  # by volume
     for key, item in list(fleet.items(VOLUMES).items()):
         volume, copy = names_in(VOLUMES, key)[1], VolumeCopy.load(item.value)
-        is_used = any(unit not in (INGRESS_UNIT, FLOATING_UNIT) and fleet.unit(unit) is not None for unit in copy.units)
+        is_used = any(unit not in INGRESS_UNITS and fleet.unit(unit) is not None for unit in copy.units)
         if is_used and covered.isdisjoint(_with_parents(volume)):
             homes.setdefault(volume, []).append(copy.machine)
             apps[volume] = _app_using(fleet, volume, copy)

@@ -54,6 +54,10 @@ def holders(site: Site) -> list[int]:
     return [n for n, machine in site.machines.items() if machine.is_on and ADDRESS in machine.ok("ip", "address")]
 
 
+def ingress_processes(site: Site) -> list[str]:
+    return [row["pid_or_container"] for row in site.json("unit", "list") if row["unit"].startswith("argosy-")]
+
+
 def serving_holder(site: Site) -> int:
     return wait_until("one holder", lambda: len(found := holders(site)) == 1 and status(site) == 200 and found[0], 40)
 
@@ -98,6 +102,7 @@ def test_the_command_gets_its_secret_and_takes_the_address_back_from_a_machine_t
     moved, other = f"h{holder} {ADDRESS} token\n", "h3" if holder == 2 else "h2"
     assert record.read_text().endswith(moved)
     record.write_text("")
+    before = ingress_processes(site)
     site.network.cut(other)
     try:
         wait_until("its return", lambda: other in (text := record.read_text()) and text.endswith(moved), 60)
@@ -105,6 +110,7 @@ def test_the_command_gets_its_secret_and_takes_the_address_back_from_a_machine_t
         site.network.heal(other)
     wait_until("all machines", lambda: len(site.ready()) == 3)
     site.ok("ingress", "enable")
+    assert ingress_processes(site) == before and len(before) == 6
 
 
 def test_the_address_moves_without_a_quorum(site: Site) -> None:

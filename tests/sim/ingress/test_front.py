@@ -10,14 +10,16 @@ import pytest
 
 from actors.agent import ingress_rights
 from actors.ingress.messages import INGRESS, AnnounceStop
+from actors.operator.commands import ingress
 from cli.doctor.examination import Examination
 from fleet.ingress.floating import FLOATING, Holding
 from fleet.ingress.front import FRONT, Front
+from fleet.records import PLACES, key_of
 from fleet.troubles.report import Check, Report
 from kernel.errors import BadRequest, Failed
 from kernel.sim import Faults, World
 
-from .edge import Edge
+from .edge import Edge, file
 
 
 @pytest.fixture
@@ -121,11 +123,84 @@ def test_the_doctor_reports_no_holder_and_two(edge: Edge) -> None:
 def test_a_lost_machine_stays_a_peer_until_it_is_removed(edge: Edge) -> None:
     voter: Any = edge.proxies["m1"].announcer
     edge.ask("ingress.enable", floating_command="true")
+    edge.world.run(60)
+    voter.repeats = 0
     edge.machine("a1").crash(power=True)
     edge.wait(lambda: voter.repeats)
     assert voter.share.floating.peers.keys() == {"m1", "a1"}
     edge.ask("machine.remove", machine="a1")
     edge.wait(lambda: voter.share.floating.peers.keys() == {"m1"})
+
+
+def lose_agent(edge: Edge) -> None:
+    """Its host is away for longer than its lease, while HAProxy and keepalived serve."""
+    edge.ask("ingress.enable", floating_command="true")
+    edge.machine("a1").crash(power=False)
+    edge.wait(lambda: edge.state("a1") == "lost")
+    edge.world.run(60)
+
+
+def test_a_lost_machine_returns_without_a_restart_of_its_ingress(edge: Edge) -> None:
+    lose_agent(edge)
+    before = edge.log()
+    assert [row["machine"] for row in edge.ask("ingress.enable")] == ["m1"]
+    edge.machine("a1").start()
+    edge.world.run(60)
+    assert [row["state"] for row in edge.ask("ingress.enable")] == ["serving", "serving"]
+    assert edge.log() == before
+
+
+def test_the_command_is_repeated_when_a_lost_machine_returns(edge: Edge) -> None:
+    lose_agent(edge)
+    voter = edge.proxies["m1"].announcer
+    voter.repeats = 0
+    edge.machine("a1").start()
+    edge.wait(lambda: voter.repeats == 2, 60)
+
+
+def test_the_ingress_of_a_lost_machine_is_not_listed_and_holds_up_no_rollout(edge: Edge) -> None:
+    lose_agent(edge)
+    changed = ingress.unit_file([]).replace("RestartSec=100ms", "RestartSec=200ms")
+    edge.ask("unit.update", files=[{"name": ingress.UNIT, "content": changed}])
+    edge.wait(lambda: edge.ask("unit.rollout", unit=ingress.UNIT)["phase"] == "done", 120)
+    assert [(row["machine"], row["active"]) for row in edge.ask("unit.list")] == [("m1", "active")] * 2
+
+
+def test_ingresses_that_were_lost_long_ago_do_not_brake_the_next_leader(monkeypatch: pytest.MonkeyPatch) -> None:
+    with World(1, Faults()) as world:
+        edge = Edge(world, monkeypatch, size=3, agents=3)
+        edge.ask("ingress.enable")
+        for name in ("a1", "a2", "a3"):
+            edge.machine(name).crash(power=True)
+            world.run(60)
+        units, leader = ("web@1", "web@2", "web@3"), edge.fleet.leader()
+        edge.ask("unit.submit", files=[file("web@", "")])
+        edge.do("unit.start", *units)
+        (unit,) = (unit for unit in units if edge.where(unit) == leader.name)
+        leader.crash(power=True)
+        edge.wait(lambda: edge.where(unit) not in ("", leader.name))
+
+
+@pytest.mark.parametrize(
+    ("verb", "arguments"),
+    [
+        ("machine.drain", {"machine": "a1"}),
+        ("machine.remove", {"machine": "a1"}),
+        ("machine.metadata", {"machine": "a1", "metadata": {"edge": ""}}),
+        ("ingress.enable", {"machine_metadata": []}),
+        ("ingress.disable", {}),
+        ("unit.stop", {"units": ["argosy-ingress", "argosy-floating-address"]}),
+    ],
+)
+def test_a_lost_machine_keeps_no_ingress_that_it_would_have_to_stop(edge: Edge, verb: str, arguments: dict) -> None:
+    """The placement gives an agent the right to read the certificates' keys."""
+    for name in edge.proxies:
+        edge.ask("machine.metadata", machine=name, metadata={"edge": "yes"})
+    edge.ask("ingress.enable", machine_metadata=["edge=yes"])
+    lose_agent(edge)
+    assert len(edge.stored(key_of(PLACES, "a1"))) == 2
+    edge.ask(verb, **arguments)
+    edge.wait(lambda: not edge.stored(key_of(PLACES, "a1")))
 
 
 def test_logs_are_merged_by_time_and_name_a_machine_that_is_missing(edge: Edge) -> None:
