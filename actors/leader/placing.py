@@ -11,8 +11,8 @@ from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile.spec import UnitSpec
 
 from . import movable, replicated
-from .decisions import Pass, place_value
-from .relations import has_lost_its_work
+from .decisions import Pass
+from .relations import has_lost_its_work, place_value
 from .view import View
 
 
