@@ -586,8 +586,10 @@ class View:
 
     def has_place(self, machine: str) -> bool:
         """Whether any unit is placed on a machine, apart from those that stay when it is lost."""
-        units = self.by_machine.get(machine, ())
-        return any((machine, unit) in self.places for unit in units if unit not in (*INGRESS_UNITS, *STORAGE_UNITS))
+        return any(
+            (machine, unit) in self.places and unit not in INGRESS_UNITS and unit not in STORAGE_UNITS
+            for unit in self.by_machine.get(machine, ())
+        )
 
     def changed_before(self, unit: str, machine: str) -> Iterator[str]:
         """Units on a machine whose records are older than this unit's: they were there first."""
