@@ -10,6 +10,10 @@ import sys
 from enum import Enum
 from importlib import import_module
 from pathlib import Path
+from unittest.mock import MagicMock
+
+#: Ceph's bindings, which only the system's Python has.
+FOREIGN = ("cephfs", "rados", "rbd")
 
 
 def assigned(body):
@@ -59,4 +63,5 @@ def offered(packages):
 
 if __name__ == "__main__":
     sys.path[0] = str(Path.cwd())
+    sys.modules.update(dict.fromkeys(FOREIGN, MagicMock()))
     json.dump(dict(offered(sys.argv[1:])), sys.stdout)

@@ -12,13 +12,14 @@ from importlib import import_module
 from operator import attrgetter
 from pathlib import Path
 from pkgutil import resolve_name
+from unittest.mock import MagicMock
 
 import pytest
 
 from kernel import _alias_table
 from kernel._old_members import OldMember
 
-from ..previous import FORMAT_0_2, unpack_previous
+from ..previous import FORMAT_0_2, FORMAT_0_3, PREVIOUS, unpack_previous
 from ..test_tidy import ROOT
 from . import inventory, members
 from .python_api import is_importable
@@ -85,11 +86,19 @@ def broken(name: str, old: str) -> str:
     return "" if is_kept else f"{name}{old} became {new or 'a value'}"
 
 
-def test_every_member_and_parameter_of_the_previous_release_is_kept(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    "commit", [PREVIOUS, pytest.param(FORMAT_0_3, marks=pytest.mark.thorough)], ids=["previous", "0.3.0"]
+)
+def test_every_member_and_parameter_of_a_release_is_kept(
+    tmp_path: Path, commit: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for module in members.FOREIGN:
+        monkeypatch.setitem(sys.modules, module, MagicMock())
     command = [sys.executable, members.__file__, *PACKAGES]
-    released = json.loads(subprocess.check_output(command, cwd=unpack_previous(tmp_path)))
+    released = json.loads(subprocess.check_output(command, cwd=unpack_previous(tmp_path, commit)))
     assert released["fleet.volumes.usage:Volumes.home"] == "(self, volume, unit)"
-    assert "fleet.version:HAS_INGRESS" in released and "fleet.version:GUARDS_DATA" not in released
+    assert "fleet.version:HAS_INGRESS" in released
+    assert ("fleet.version:GUARDS_DATA" in released) == (commit != FORMAT_0_3)
     found = [problem for name, old in sorted(released.items()) if (problem := broken(name, old))]
     assert not found, "\n".join(found)
 

@@ -18,7 +18,7 @@ from fleet.unitfile import parser, readings
 from fleet.unitfile.dialect import marked
 from fleet.unitfile.syntax import UnitFileError
 
-from ...previous import install_previous
+from ...previous import FORMAT_0_3, install_previous
 from .test_routes import HEAD, spec
 
 
@@ -108,7 +108,7 @@ print(version.VERSION, endpoints.is_valid(endpoint), sum(map(len, table.servers(
 
 @pytest.mark.thorough
 def test_the_previous_release_finds_no_server_in_a_protected_instance(tmp_path: Path) -> None:
-    source = install_previous(tmp_path)
+    source = install_previous(tmp_path, FORMAT_0_3)
     for option, servers in (("", 3), (",allow=::1", 0)):
         routes = f"a.test a.test/b,port=80 a.test/admin,port=http{option}"
         place = endpoints.Place("m1", "192.0.2.1", 1, {"http": 4000}, "10.128.0.3")

@@ -12,7 +12,7 @@ from cli.provision.local_cluster import INGRESS_HTTPS
 from cli.session import ClientSession
 from runners.machine.interfaces import unused_port
 
-from ...previous import PREVIOUS
+from ...previous import FORMAT_0_3
 from ...waiting import wait_until
 from ..pebble import INSTALLED, pebble
 from ..updates.test_upgrade import AGENT, MixedCluster, mixed
@@ -25,7 +25,7 @@ needs_lego = pytest.mark.skipif(not shutil.which("lego"), reason="apt-get instal
 pytestmark = [needs_haproxy, needs_lego, pytest.mark.thorough]
 
 
-@pytest.mark.parametrize("mixed", [PREVIOUS], ids=["0.3.0"], indirect=True)
+@pytest.mark.parametrize("mixed", [FORMAT_0_3], ids=["0.3.0"], indirect=True)
 def test_a_machine_that_rolls_back_serves_nothing_without_its_protection(mixed: MixedCluster, tmp_path: Path) -> None:
     def run(*words: str) -> str:
         done = argosy(mixed, *words)

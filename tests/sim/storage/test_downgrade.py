@@ -15,7 +15,7 @@ from actors.leader import relations
 from fleet.records import PLACES, VOLUMES, PlaceRecord
 from kernel.sim import Faults, World
 
-from ...previous import install_previous
+from ...previous import FORMAT_0_3, install_previous
 from ..troubles.test_doctor import report
 from .volume_site import DATA, VolumeSite, unit
 
@@ -59,7 +59,7 @@ def placement(site: VolumeSite) -> tuple[bytes, bytes]:
 @pytest.mark.thorough
 def test_an_earlier_host_refuses_the_placement(site: VolumeSite, tmp_path: Path) -> None:
     said = subprocess.check_output(
-        [sys.executable, "-c", READ], input=placement(site)[1], cwd=install_previous(tmp_path)
+        [sys.executable, "-c", READ], input=placement(site)[1], cwd=install_previous(tmp_path, FORMAT_0_3)
     )
     assert b"ReplicatedVolumesNeedAnUpgrade" in said
 
@@ -80,7 +80,7 @@ def test_an_earlier_leader_runs_the_units_only_once_their_volume_is_local(site: 
         stored = json.dumps({key.decode(): item.value.decode(errors="replace") for key, item in site.live.items()})
         return subprocess.check_output([sys.executable, "-c", SCHEDULE], input=stored, cwd=earlier, text=True).split()
 
-    earlier = install_previous(tmp_path)
+    earlier = install_previous(tmp_path, FORMAT_0_3)
     site.run(web="")
     assert placed() == ["web.service"]
     site.fleet.do("machine.drain", machine=(first := site.where("worker")), no_block=True)
