@@ -28,9 +28,9 @@ UNTYPED = "abdd20a91024603fafe6fd4ca586f93ad9ea32d4"
 BEFORE_SETS = "286e3dcafefab5a7b1c22a6814e6dc49219c7940"
 
 
-def unpack_previous(folder: Path, commit: str = PREVIOUS) -> Path:
-    """Its source below ``folder``; a checkout without history skips the test."""
-    done = subprocess.run(["git", "-C", str(ROOT), "archive", commit], capture_output=True, check=False)
+def unpack_previous(folder: Path, commit: str = PREVIOUS, *paths: str) -> Path:
+    """Its source, or some paths of it, below ``folder``; a checkout without history skips the test."""
+    done = subprocess.run(["git", "-C", str(ROOT), "archive", commit, *paths], capture_output=True, check=False)
     if done.returncode:
         pytest.skip(f"the previous version needs the history (git fetch --unshallow): {done.stderr.decode().strip()}")
     folder.mkdir(parents=True, exist_ok=True)

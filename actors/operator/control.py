@@ -30,6 +30,7 @@ from .audit import AuditLog
 from .call import Authority, Call, Definition, HostInfo, plain
 from .command import Command
 from .fleet_mirror import MIRRORED, FleetMirror
+from .verb import unknown_verb
 from .verbs import blob
 
 Commands: TypeAlias = Mapping[str, Definition[Any]]
@@ -186,8 +187,8 @@ class Control(StoreClient):
 
     def _read(self, command: Command) -> tuple[Definition[Any], Arguments]:
         definition = self._commands.get(command.verb)
-        if definition is None:  # clients match this text to detect a host that is too old for a verb
-            raise BadRequest(f"no command is called {command.verb!r}; this host has version {self.host.version}")
+        if definition is None:
+            raise unknown_verb(command.verb, self.host.version)
         return definition, definition.read(command)
 
     async def _run(self, call: Call, definition: Definition[Any], arguments: Arguments) -> Any:

@@ -47,7 +47,7 @@ from fleet.storage.status import STATUS
 from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE
 from fleet.unitfile import names
 from fleet.updates.rounds import ROUND
-from fleet.version import Feature, is_older, lacking, require
+from fleet.version import VERSION, Feature, is_older, lacking, require
 from kernel.errors import BadRequest, Missing
 from kernel.mailbox import Promise
 from kernel.ports import Clock
@@ -405,6 +405,10 @@ class FleetMirror:
     def older_machines(self, than: str) -> list[str]:
         """The names of the machines that have an earlier version, including agents and those that are off."""
         return sorted(machine.name for machine in self.machines().values() if is_older(machine.argosy, than))
+
+    def outdated_machines(self) -> list[MachineRecord]:
+        """The machines that have an earlier version than this host."""
+        return [machine for machine in self.machines().values() if is_older(machine.argosy, VERSION)]
 
     def machine_name(self, machine: str) -> str:
         """The name of a machine, or its id if it has none."""

@@ -7,11 +7,25 @@ from typing import Generic, ParamSpec, TypeVar, cast
 
 import msgspec
 
+from kernel.errors import BadRequest
+
 from .arguments import Arguments
 from .command import Command
 
 P = ParamSpec("P")
 A = TypeVar("A", bound=Arguments)
+#: Every release begins the error for an unknown verb with this text, and clients of every release look for it.
+_UNKNOWN = "no command is called"
+
+
+def unknown_verb(name: str, version: str) -> BadRequest:
+    """The error with which a host of this version answers a verb that it does not have."""
+    return BadRequest(f"{_UNKNOWN} {name!r}; this host has version {version}")
+
+
+def is_unknown_verb(error: BaseException) -> bool:
+    """Whether a command has failed because the host is too old for it."""
+    return str(error).startswith(_UNKNOWN)
 
 
 class Verb(Generic[P, A]):

@@ -9,6 +9,7 @@ import click
 import msgspec
 
 from actors.operator.arguments import UnitFile
+from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import backup as backup_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs import volume as volume_verbs
@@ -375,7 +376,7 @@ def _initialize(session: ClientSession, name: str, repository: str) -> None:
     try:
         session.try_call(volume_verbs.INIT_REPOSITORY(volume=name, repository=repository), REPOSITORY_S)
     except RemoteError as error:
-        if not str(error).startswith("no command is called"):  # the wording of 0.2.0
+        if not is_unknown_verb(error):
             die(str(error), outcome_of(error).exit)
     except (ClientTimeout, UnreachableError) as error:
         die(f"the repository could not be checked: {error}", UNREACHABLE)

@@ -11,6 +11,7 @@ from queue import SimpleQueue
 import msgspec
 
 from actors.operator.command import Command
+from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import access as access_verbs
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs.access import Caller
@@ -56,7 +57,7 @@ class Calls:
         try:
             caller = msgspec.convert(self._links.view(access_verbs.WHOAMI(verbs)), Caller)
         except ArgosyError as error:
-            if not _is_unknown_verb(error):
+            if not is_unknown_verb(error):
                 raise
             caller = Caller("", "", [], [], verbs)
         name = msgspec.convert(self._links.view(cluster_verbs.STATUS()), _Status).name
@@ -67,7 +68,7 @@ class Calls:
         try:
             return self._links.view(command) if command.verb in allowed.VIEWS else self._links.act(command)
         except ArgosyError as error:
-            if _is_unknown_verb(error):
+            if is_unknown_verb(error):
                 raise CodedError("too_old", f"this needs Argosy {VERSION} on the voters: {error}") from None
             raise
 
@@ -106,7 +107,3 @@ def _reply_of(work: Callable[[], object]) -> Reply:
         if not isinstance(error, ArgosyError):
             logger.exception("a call of the page has failed")
         return page_calls.failure(error)
-
-
-def _is_unknown_verb(error: ArgosyError) -> bool:
-    return str(error).startswith("no command is called")

@@ -10,6 +10,7 @@ from contextlib import suppress
 import msgspec
 from msgspec.structs import replace
 
+from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import network as network_verbs
 from actors.operator.verbs import notify as notify_verbs
@@ -160,7 +161,7 @@ class Examination:
 
 
 def _is_too_old(error: Exception) -> bool:
-    return isinstance(error, RemoteError) and "no command is called" in str(error)
+    return isinstance(error, RemoteError) and is_unknown_verb(error)
 
 
 def _unreachable(endpoints: list[str], error: Exception) -> Problem:

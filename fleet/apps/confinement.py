@@ -10,8 +10,9 @@ import re
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 
-from ..container.powers import Writer, written_by
+from ..container.powers import written_by
 from ..container.section import ContainerSpec
+from ..container.writer import Writer
 from ..files.layout import synced_versions
 from ..images.names import may_be_id
 from ..scheduling.dependencies import RELATIONS, SERVICE_RELATIONS

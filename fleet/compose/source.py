@@ -71,7 +71,7 @@ class Source:
     variables: Mapping[str, str] = field(default_factory=dict)
     inactive_profiles: Sequence[str] = ()
     warnings: Sequence[str] = ()
-    #: whether all machines can read the keys of ``additions.SINCE_0_4``
+    #: whether all machines can read the keys that 0.4.0 has added
     is_upgraded: bool = True
     #: ``x-argosy`` by volume, and by service and target of a mount
     volume_extensions: Mapping[str, object] = field(default_factory=dict)

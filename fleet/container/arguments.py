@@ -66,8 +66,8 @@ def create_arguments(
         "AttachStdin": False,
         "AttachStdout": False,
         "AttachStderr": False,
-        "Tty": spec.has_tty,
-        "OpenStdin": spec.opens_stdin,
+        "Tty": False,
+        "OpenStdin": False,
         "HostConfig": _host_config(spec, ports),
     }
     optional: dict[str, Any] = {
@@ -76,7 +76,7 @@ def create_arguments(
         "User": f"{spec.user}:{spec.group}" if spec.group else spec.user,
         "WorkingDir": spec.working_dir,
         "Hostname": spec.hostname,
-        "Domainname": spec.domain_name,
+        **engine_keys.fields(spec),
         "StopSignal": spec.stop_signal,
         "ExposedPorts": {port: {} for port in exposed},
         "Volumes": {target: {} for target in spec.anonymous_volumes},
@@ -146,8 +146,7 @@ def _host_config(spec: ContainerSpec, ports: dict[str, int]) -> dict[str, Any]:
         "IpcMode": "shareable" if spec.is_pod else "",
         "UsernsMode": "host" if spec.shares_users else "",
         "Privileged": spec.is_privileged,
-        "Runtime": spec.runtime,
-        "CpusetCpus": spec.cpu_set,
+        **engine_keys.fields(spec, "HostConfig"),
         "DeviceCgroupRules": spec.device_rules,
         **{engine_keys.NAMESPACES[kind]: "host" for kind in spec.host_namespaces},
     }

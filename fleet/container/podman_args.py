@@ -66,6 +66,8 @@ _SWITCHES |= {
     "--interactive": "OpenStdin",
     "-i": "OpenStdin",
 }
+#: All accepted options.
+FLAGS = (*_WITH_VALUE, *_SWITCHES)
 _HINTS = {"--cpus": "CPUQuota= in [Service]", "--cpu-shares": "CPUWeight= in [Service]"}
 _HINTS |= dict.fromkeys(("--pid", "--ipc", "--uts", "--cgroupns"), "HostNamespace=")
 

@@ -5,22 +5,12 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Callable, Iterator
-from enum import Enum, auto
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
+from . import engine_keys
 from .section import ContainerSpec
-
-
-class Writer(Enum):
-    """Who writes a key."""
-
-    #: an application's operator; ``fleet/apps/confinement.py`` checks the names in its value
-    OPERATOR = auto()
-    #: an administrator, and the container is still confined
-    KEPT = auto()
-    #: an administrator; an operator then changes only what the container runs
-    ADMINISTRATOR = auto()
+from .writer import Writer
 
 
 class Power(NamedTuple):
@@ -111,8 +101,8 @@ KEYS: dict[str, Power] = {
     **_all(
         Writer.OPERATOR,
         """
-        Image Pull Retry RetryDelay Exec Entrypoint Environment User Group GroupAdd WorkingDir HostName DomainName
-        ContainerName Label RunInit Tty OpenStdin ReadOnly ReadOnlyTmpfs Tmpfs ShmSize Memory PidsLimit CpuSet
+        Image Pull Retry RetryDelay Exec Entrypoint Environment User Group GroupAdd WorkingDir HostName
+        ContainerName Label RunInit ReadOnly ReadOnlyTmpfs Tmpfs ShmSize Memory PidsLimit
         DropCapability NoNewPrivileges NetworkAlias ExposeHostPort PublishPort AddHost Secret HealthCmd HealthInterval
         HealthTimeout HealthRetries HealthStartPeriod HealthOnFailure Notify StopSignal StopTimeout ReloadCmd
         ReloadSignal
@@ -123,11 +113,12 @@ KEYS: dict[str, Power] = {
         Writer.ADMINISTRATOR,
         """
         Annotation AutoUpdate CgroupsMode EnvironmentFile EnvironmentHost HealthLogDestination HealthMaxLogCount
-        HealthMaxLogSize HttpProxy Mask PodmanArgs Runtime SecurityLabelDisable SecurityLabelFileType
+        HealthMaxLogSize HttpProxy Mask PodmanArgs SecurityLabelDisable SecurityLabelFileType
         SecurityLabelLevel SecurityLabelNested SecurityLabelType ServiceName StartWithPod Sysctl UserNS VolatileTmp
         AppArmor
         """,
     ),
+    **{key: Power(row.writer) for key, row in engine_keys.ROWS.items()},
     "Privileged": _guarded(lambda spec: spec.is_privileged),
     "HostNamespace": _guarded(lambda spec: spec.host_namespaces),
     "DeviceRule": _guarded(lambda spec: spec.device_rules),

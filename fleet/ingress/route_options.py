@@ -8,11 +8,20 @@ from ipaddress import ip_network
 
 from ..records import Record
 from ..unitfile.secrets import check_name
+from ..unitfile.since import since
 
 #: Options without a value, those that may be repeated, and all of them.
-SWITCHES = ("hsts", "sticky", "strip-prefix")
-LISTS = ("allow", "header")
-KEYS = (*SWITCHES, *LISTS, "password-secret", "protocol", "rate", "redirect", "timeout")
+SWITCHES: tuple[str, ...] = (since("0.4.0", "hsts"), since("0.4.0", "sticky"), since("0.4.0", "strip-prefix"))
+LISTS: tuple[str, ...] = (since("0.4.0", "allow"), since("0.4.0", "header"))
+KEYS = (
+    *SWITCHES,
+    *LISTS,
+    since("0.4.0", "password-secret"),
+    since("0.4.0", "protocol"),
+    since("0.4.0", "rate"),
+    since("0.4.0", "redirect"),
+    since("0.4.0", "timeout"),
+)
 #: Those of a TCP route.
 TCP_KEYS = ("allow", "protocol", "rate", "timeout")
 #: The fields of :class:`RouteOptions` that keep visitors out.

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from kernel.host_port import PORT_MAX
 
+from ..unitfile.since import since
 from . import route_options
 from .records import Tls
 from .route_options import NO_OPTIONS, RouteOptions
@@ -23,6 +24,8 @@ HOST_CHARS_MAX, PATH_CHARS_MAX = 253, 200
 CHALLENGES = "/.well-known/acme-challenge"
 #: What the names of TCP routes begin with, and those that stand for any one label.
 TCP, WILDCARD = "tcp:", "*."
+#: The options that are read here, and the empty name, which stands for the host and path.
+NAMES = ("port", "tls", since("0.4.0", "", when=lambda location: location.startswith((TCP, "*"))))
 _FORM = "HOST[/PATH][,OPTION...]"
 #: A comma in the value of an option is doubled.
 _OPTION = re.compile(r",((?:[^,]|,,)*)")
@@ -68,13 +71,24 @@ def joined(words: Iterable[str]) -> str:
     return ",".join(word.replace(",", ",,") for word in words)
 
 
+def parts_of(text: str) -> list[tuple[str, str]]:
+    """The location of a route under the empty name, then the name and value of each option.  Nothing is checked."""
+    return [("", text.partition(",")[0]), *(word.partition("=")[::2] for word in _words(text))]
+
+
+def _words(text: str) -> list[str]:
+    return [word.replace(",,", ",") for word in _OPTION.findall(text)]
+
+
 def parse(text: str) -> Route:
     """Read one route; raises ``ValueError``."""
-    location, words = text.partition(",")[0], [word.replace(",,", ",") for word in _OPTION.findall(text)]
+    location, words = text.partition(",")[0], _words(text)
     if "://" in location:
         raise ValueError(f"{_shown(location)} is a URL: write {_FORM}, without a scheme")
     is_tcp = location.startswith(TCP)
-    given = _options(words, ("port", *route_options.TCP_KEYS) if is_tcp else ("port", "tls", *route_options.KEYS))
+    given = _options(
+        words, ("port", *route_options.TCP_KEYS) if is_tcp else (*filter(None, NAMES), *route_options.KEYS)
+    )
     port, options = _port(given["port"][0]) if "port" in given else "", route_options.read(given, is_tcp)
     if is_tcp:
         return Route(_tcp(location), "", port, Tls.NONE, options)

@@ -1,4 +1,4 @@
-"""The keys and value forms that earlier versions refuse; unless it says otherwise, a table is about 0.2.0.
+"""The keys and value forms that 0.2.0 refuses; later additions are declared with ``since.py``.
 
 The parser takes them in either dialect.  A file that has one must not be stored while a machine runs that version.
 """
@@ -8,20 +8,15 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from . import files, ignored, native, quoting, syntax, values
+from . import first_versions, ignored, native, syntax, values
+from .keys import KEYS
+from .since import Name
 from .syntax import Setting
 
-#: The keys that 0.3.0 refuses, too.  They count in any section, also in those of companion files and instances.
+#: The keys that 0.4.0 has added.  Use ``first_versions.py``, which also knows values and later versions.
 SINCE_0_4: frozenset[str] = frozenset(
-    """
-    RestartWith StartAfter StartRequires
-    DumpCommand DumpOf
-    OneOff
-    MovableVolumes OnVolumeLoss VolumeStorage
-    """.split()
+    key for key in KEYS["X-Argosy"] if isinstance(key, Name) and ("0.4.0", None) in key.additions
 )
-#: What 0.3.0 refuses in ``Route=``: a wildcard, a TCP port, or an option other than its two.
-_NEW_IN_ROUTE = re.compile(r"^(\*|tcp:)|,(?!port=|tls=)")
 #: The sections that it reads.
 _SECTIONS = ("Unit", "Service", "Timer", "Container", "Install", "X-Fleet", "X-Argosy")
 #: Keys whose values no version reads.
@@ -105,19 +100,7 @@ def first(unit: str, settings: Sequence[Setting]) -> Setting | None:
 
 def first_since_0_4(settings: Sequence[Setting]) -> Setting | None:
     """The first assignment of a valid file that 0.3.0 refuses, if there is one."""
-    return next(
-        (setting for setting in settings if setting.key in SINCE_0_4 or _has_new_route(setting) or _has_mount(setting)),
-        None,
-    )
-
-
-def _has_mount(setting: Setting) -> bool:
-    return (setting.section, setting.key) == ("X-Argosy", "File") and bool(files.mount_of(setting.value))
-
-
-def _has_new_route(setting: Setting) -> bool:
-    is_route = (setting.section, setting.key) == ("X-Argosy", "Route")
-    return is_route and any(map(_NEW_IN_ROUTE.search, quoting.split(setting.value, quoting.Backslash.ESCAPE)))
+    return next((setting for _, setting in first_versions.needs(settings)), None)
 
 
 def _is_new(setting: Setting, is_timer: bool) -> bool:

@@ -10,10 +10,11 @@ from typing import Any
 from .. import unit_identity
 from ..deploy import rollout
 from ..scheduling import constraints
-from ..scheduling.dependencies import RELATIONS, SERVICE_RELATIONS
+from ..scheduling.dependencies import RELATIONS, RESTART_WITH, SERVICE_RELATIONS, START_AFTER, START_REQUIRES
 from . import command_lines, conditions, files, ignored, names, quoting, routes, secrets, syntax, values, volume_storage
 from .draft import Draft
 from .quoting import Backslash
+from .since import since
 from .spec import DIRECTORY_ROOTS, UnitSpec
 from .values import LIMITS, integer
 
@@ -386,6 +387,13 @@ def _timeout_both(draft: Draft[UnitSpec], value: str) -> None:
     draft.spec.timeout_stop_sec = draft.spec.timeout_start_sec
 
 
+def _dump_command(draft: Draft[UnitSpec], value: str) -> None:
+    draft.spec.dump_command = tuple(draft.words(value))
+
+
+_volume_storage = _list("volume_storage", lambda draft, value: [volume_storage.parse(draft.words(value))])
+
+
 def _pid_file(value: str) -> str:
     return value if value.startswith("/") or not value else f"/run/{value}"
 
@@ -396,7 +404,7 @@ START_LIMITS: dict[str, Handler] = {
     "StartLimitBurst": _number("start_limit_burst", 0, 1_000_000),
 }
 
-#: The accepted keys of each section, with their handlers.
+#: The accepted keys of each section, with their handlers.  A new key or value names its first version with ``since``.
 KEYS: dict[str, dict[str, Handler]] = {
     "Unit": {
         "Description": _text("description"),
@@ -489,7 +497,7 @@ KEYS: dict[str, dict[str, Handler]] = {
         "Announce": _parsed("announce", _announce),
         "Service": _service,
         "Application": lambda draft, value: setattr(draft.spec, "application", values.dns_label(value)),
-        **{key: _relation(key) for key in SERVICE_RELATIONS},
+        **{since("0.4.0", key): _relation(key) for key in (START_AFTER, START_REQUIRES, RESTART_WITH)},
         "Route": routes.take,
         "WithdrawDelay": _parsed("withdraw_delay", values.withdraw_delay),
         "Reachable": _choice("reachable", ("healthy", "running")),
@@ -511,19 +519,23 @@ KEYS: dict[str, dict[str, Handler]] = {
         "Replicas": _number("replicas", 0, 10_000),
         "MaxUnavailable": _number("max_unavailable", 1, 10_000),
         "Update": _parsed("update", rollout.policy),
-        "OneOff": _choice("one_off", ("attached", "detached")),
+        since("0.4.0", "OneOff"): _choice("one_off", ("attached", "detached")),
         "RemoveAfter": _duration("remove_after"),
         "Secret": _list("secrets", _secret),
         "SecretVersion": _version("secret_versions", files.parse_secret_version),
-        "File": _file,
+        since("0.4.0", "File", when=files.mount_of): _file,
         "FileVersion": _version("file_versions", files.parse_file_version),
         "Keys": _list("keys", _keys),
-        "MovableVolumes": _words("movable_volumes"),
-        "OnVolumeLoss": _choice("on_volume_loss", ("wait", "start-empty")),
+        since("0.4.0", "MovableVolumes"): _words("movable_volumes"),
+        since("0.4.0", "OnVolumeLoss"): _choice("on_volume_loss", ("wait", "start-empty")),
         "SharedVolumes": _words("shared_volumes"),
-        "DumpCommand": lambda draft, value: setattr(draft.spec, "dump_command", tuple(draft.words(value))),
-        "DumpOf": _text("dump_of"),
-        "VolumeStorage": _list("volume_storage", lambda draft, value: [volume_storage.parse(draft.words(value))]),
+        since("0.4.0", "DumpCommand"): lambda draft, value: setattr(
+            draft.spec, "dump_command", tuple(draft.words(value))
+        ),
+        since("0.4.0", "DumpOf"): _text("dump_of"),
+        since("0.4.0", "VolumeStorage"): _list(
+            "volume_storage", lambda draft, value: [volume_storage.parse(draft.words(value))]
+        ),
         "WithVolumes": _words("with_volumes"),
     },
 }

@@ -9,7 +9,7 @@ from dataclasses import fields, is_dataclass
 
 import msgspec
 
-from . import additions, instances, parser, syntax
+from . import additions, first_versions, instances, parser, syntax
 from .dialect import Dialect, dialect_of, marked, unmarked
 from .spec import ExecCommand, UnitSpec
 from .syntax import Problem, UnitFileError
@@ -68,11 +68,13 @@ def to_store(unit: str, text: str, older: Sequence[str] = (), stored: str = "") 
 
 
 def refuse_new_keys(unit: str, text: str, older: Sequence[str]) -> None:
-    """Raise :class:`UnitFileError` if these machines, which are older than 0.4.0, could not read a valid file."""
-    for whole in (unmarked(text), *instances.own_texts(unmarked(text)).values()) if older else ():
-        if new := additions.first_since_0_4(syntax.read(unit, whole).settings):
-            reason = f"{_name_machines(older)} cannot read this key, which needs Argosy 0.4.0; finish the upgrade first"
-            raise UnitFileError([Problem(unit, 0, new.key, reason)])
+    """Raise :class:`UnitFileError` if these machines, which are older than 0.4.0, could not read a valid file.
+
+    Commands use :func:`first_versions.require`, which compares the version of each machine.
+    """
+    for version, new in first_versions.needs_of_file(unit, text) if older else ():
+        reason = f"{_name_machines(older)} cannot read this key, which needs Argosy {version}; finish the upgrade first"
+        raise UnitFileError([Problem(unit, 0, new.key, reason)])
 
 
 def candidates(unit: str, text: str) -> list[str]:

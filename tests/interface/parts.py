@@ -26,6 +26,7 @@ PARTS = {
     "python": Part(("module", "python"), lambda: python_api.collect(recorded("python"))),
     "routes": Part(("grpc", "route"), routes.collect),
     "unit-keys": Part(("unit-key",), tables.unit_keys),
+    "unit-options": Part(("podman-option", "route-option"), tables.unit_options),
     "verbs": Part(("answer", "argument", "verb"), verbs.collect),
 }
 

@@ -7,8 +7,9 @@ import tomllib
 from collections.abc import Iterator
 from pkgutil import resolve_name
 
-from fleet.container import companion_keys, pods
+from fleet.container import companion_keys, podman_args, pods
 from fleet.container import keys as container_keys
+from fleet.ingress import route_options, routes
 from fleet.unitfile import keys, native, timer
 from host import config
 from kernel.errors import OUTCOMES, Exit
@@ -57,6 +58,13 @@ def unit_keys() -> Iterator[str]:
     for suffix, of_suffix in tables.items():
         for table in of_suffix:
             yield from (f"unit-key {suffix} [{section}] {key}" for section in table for key in table[section])
+
+
+def unit_options() -> Iterator[str]:
+    yield from (
+        f"route-option {name}" for name in (*routes.NAMES, *route_options.KEYS, *route_options.TCP_KEYS) if name
+    )
+    yield from (f"podman-option {flag}" for flag in podman_args.FLAGS)
 
 
 def metrics() -> Iterator[str]:

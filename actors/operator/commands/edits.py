@@ -11,11 +11,11 @@ from brain.commands import Compare, Operation
 from fleet.records import DONE, UNITS, Desired, JobEnd, UnitRecord
 from fleet.scheduling import dependencies
 from fleet.scheduling.dependencies import Graph
-from fleet.unitfile import limits, names, parser, readings, syntax
+from fleet.unitfile import first_versions, limits, names, parser, readings, syntax
 from fleet.unitfile.dialect import Dialect, dialect_of
 from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.timer import TimerSpec
-from fleet.version import KNOWS_DIALECTS, KNOWS_NEW_KEYS
+from fleet.version import KNOWS_DIALECTS
 from fleet.volumes import usage
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -154,7 +154,7 @@ async def check_files(call: Call, args: FilesArguments, is_plan: bool = False, i
     await refuse_storage_units(call, [file.name for file in args.files])
     fleet, pace = call.fleet, Pace(call.actor)
     has_systemd, older = fleet.has_systemd(), fleet.lacking(KNOWS_DIALECTS)
-    before_new_keys = fleet.lacking(KNOWS_NEW_KEYS)
+    outdated = fleet.outdated_machines()
     problems: list[syntax.Problem] = []
     checked = CheckedFiles({}, {}, {}, [])
     for file in await pin_pushed(call, args.files, checked.warnings):
@@ -163,7 +163,7 @@ async def check_files(call: Call, args: FilesArguments, is_plan: bool = False, i
             content, origins = file.merged()
             checked.warnings.extend(parser.check(unit, content, file.path, origins, has_systemd))
             await pace.spend(len(content))
-            readings.refuse_new_keys(unit, content, before_new_keys)
+            first_versions.require(unit, content, outdated)
             stored = fleet.unit(unit)
             content, about_dialect = readings.to_store(unit, content, older, stored.content if stored else "")
             checked.warnings.extend(about_dialect)
