@@ -6,15 +6,12 @@ It also sets the application's secrets and pushes its images, except for those t
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
-from fnmatch import fnmatchcase
+from collections.abc import Callable, Collection, Mapping
 
-from fleet.apps import confinement
-from fleet.apps.project import scoped
-from fleet.apps.records import APPS, Contents
-from fleet.container.section import named_volumes
+from fleet.apps import confinement, one_off, replicas
+from fleet.apps.confinement import Storage
+from fleet.apps.records import APPS, AppRecord, Contents, owner_of
 from fleet.images import names as image_names
-from fleet.ingress.claims import MARK, Claim, claims_of, family, unprotected
 from fleet.records import UNITS, key_of, name_in
 from fleet.unitfile import names, parser
 from fleet.unitfile.dialect import marked
@@ -27,17 +24,26 @@ from . import rights
 from .access import Forbidden
 from .arguments import UnitFile
 from .call import Call
+from .commands.app_records import contents
+from .route_rights import check_protections
 
 
 async def check_release(call: Call, application: str, new: Contents, changed: list[str]) -> None:
+    """Raise what ``write_rights.py`` would for a release, so that its plan is refused, too."""
+    await check_protections(call, {unit: part.content for unit, part in new.parts.items()}, [application])
+    await check_parts(call, application, new, changed)
+
+
+async def check_parts(call: Call, application: str, new: Contents, changed: list[str]) -> None:
     """Raise :class:`Forbidden` unless an operator may give these units their files, and start their instances."""
     fleet, pace = call.fleet, Pace(call.actor)
     own = {unit for name, part in new.parts.items() for unit in (name, *_units(name, part.replicas))}
-    trusted = await _volumes_of_root(call, application)
-    await _check_protections(call, application, new)
+    written: dict[str, set[Storage]] = {}
     for name in changed:
         part, known = new.parts[name], fleet.stored_units()
         stored = known[name].record.content if name in known else ""
+        if not name.startswith(f"{application}-") or (stored and not rights.belongs_to(application, name, known)):
+            raise Forbidden(f"{name} does not belong to {application}")
         if not stored and (other := _longer_owner(call, application, name)):
             raise Forbidden(f"{name} has a name of the application {other}: an administrator deploys it")
         template = names.parse(name).template
@@ -50,23 +56,72 @@ async def check_release(call: Call, application: str, new: Contents, changed: li
                 rights.check_file(UnitFile(name, part.content), known)
             except Forbidden as refusal:
                 raise Forbidden(f"{name}: {problem} ({str(refusal).removeprefix(name).lstrip(': ')})") from None
-        if trusted:
-            _check_volumes(name, part.content, stored, trusted)
+        if stored != part.content:
+            written[name] = _newly_written(name, part.content, stored)
         rights.check_scale(name, part.replicas or 0, known)
         await pace.spend(8 * len(part.content))
+        for unit in (unit for unit in _units(name, part.replicas) if unit != name and unit not in known):
+            _check_chosen_names(call, application, unit, part.content)
+            await pace.spend(len(part.content))
+    await _check_storage(call, application, written)
 
 
-async def _check_protections(call: Call, application: str, new: Contents) -> None:
-    """An operator writes no route, but leaving one out would hand its requests to a shorter one."""
-    before, after, pace = list[Claim](), list[Claim](), Pace(call.actor)
-    for unit, spec in await _specs(call, lambda text: MARK in text and application in text):
-        if spec.application == application and (stored := call.fleet.unit(unit)) is not None:
-            part = new.parts.get(unit) or new.parts.get(family(unit))
-            before += claims_of(unit, stored.content)
-            after += claims_of(unit, part.content) if part is not None else []
-            await pace.spend(2 * len(stored.content))
-    if lost := unprotected(before, after):
-        raise Forbidden(f"{lost.unit}: only administrators change or remove the protection of Route={lost.route}")
+async def check_text(call: Call, unit: str, text: str, stored: str, was_stored: bool) -> None:
+    """Raise :class:`Forbidden` unless an operator may replace a file outside a release.
+
+    ``was_stored``: the unit has had this text before, so root may run its commands.
+    """
+    known = call.fleet.stored_units()
+    rights.check_change(unit, stored, text)
+    if not was_stored:
+        rights.check_file(UnitFile(unit, text), known)
+    if application := _application_of(call, unit):
+        await _check_storage(call, application, {unit: _newly_written(unit, text, stored)})
+
+
+async def check_copy(call: Call, application: str, unit: str, text: str) -> None:
+    """Raise :class:`Forbidden` unless a new unit gets no more than the service that it was made from.
+
+    Outside a release, an operator creates only one-off containers and the extra templates of ``app scale``.
+    """
+    record = call.fleet.find(AppRecord, APPS, application)
+    parts = contents(call.fleet, application, record.current if record is not None else 0).parts
+    part = next((one for one in parts if unit in (*replicas.extra_templates([one]), *one_off.unit_names(one))), "")
+    if not part:
+        raise Forbidden(f"{unit} is new: an administrator submits its first file")
+    if names.parse(unit).is_template:
+        check_confined(call, part, "add replicas to")
+    stored = call.fleet.unit(part)
+    texts = {parts[part].content, stored.content if stored is not None else parts[part].content}
+    originals = [replicas.instance_spec(part, one) for one in texts]
+    for spec in (*originals, parser.load_shared(confinement.sample_of(unit), text)):
+        if problem := rights.root_problem(spec):
+            raise Forbidden(f"{unit} {problem}")
+    if problem := confinement.problem_of_copy(application, unit, text, originals):
+        raise Forbidden(f"{unit}: {problem}")
+    had = {one for spec in originals for one in confinement.written_storage(spec)}
+    await _check_storage(call, application, {unit: confinement.written_by_file(unit, text)}, had)
+
+
+def check_instance(call: Call, unit: str, text: str) -> None:
+    """Raise :class:`Forbidden` if an operator would gain anything by the name of a template's new instance."""
+    if "%" in text or "@" in text or "$" in text:
+        rights.check_new_instance(unit, call.fleet.stored_units())
+        _check_chosen_names(call, _application_of(call, unit), unit, text)
+
+
+def _check_chosen_names(call: Call, application: str, unit: str, text: str) -> None:
+    """As with ``Volume=shop%i.data``.  Outside applications, a dot in a name need not mean one."""
+    for other, what in confinement.chosen_applications(unit, text):
+        if other != application and (application or key_of(APPS, other) in call.fleet.items(APPS)):
+            raise Forbidden(
+                f"{unit}: {what} does not belong to {application or 'it'}: an administrator starts it first"
+            )
+
+
+def _application_of(call: Call, unit: str) -> str:
+    records = (call.fleet.unit(name) for name in (names.parse(unit).template, unit) if name)
+    return next((owner_of(record) for record in records if record is not None), "")
 
 
 def check_confined(call: Call, unit: str, action: str) -> None:
@@ -92,7 +147,7 @@ async def check_one_off(call: Call, application: str, unit: str, text: str, basi
     if text != basic:
         if problem := confinement.problem(application, unit, _without_own_keys(text), basic, ()):
             raise Forbidden(f"{unit}: {problem}")
-        _check_volumes(unit, text, basic, await _volumes_of_root(call, application))
+        await _check_storage(call, application, {unit: _newly_written(unit, text, basic)})
 
 
 def _without_own_keys(text: str) -> str:
@@ -100,25 +155,25 @@ def _without_own_keys(text: str) -> str:
     return marked(re.sub(r"(?m)^OneOff=\w+\n(RemoveAfter=\w+\n)?", "", text)) if "\nOneOff=" in text else text
 
 
-async def _volumes_of_root(call: Call, application: str) -> dict[str, str]:
-    """The volumes of the containers that have root's rights on their machines, each with one of those units."""
-    return {
-        volume: unit
-        for unit, spec in await _specs(call, lambda text: scoped(application, "") in text)
-        if spec.container is not None and rights.root_problem(spec)
-        for volume in named_volumes(spec.container)
-    }
+def _newly_written(unit: str, text: str, stored: str) -> set[Storage]:
+    """What a unit could change with this file, and not with the stored one."""
+    edits = confinement.synced_volumes(unit, text) - confinement.synced_volumes(unit, stored)
+    edited = {Storage(confinement.VOLUME, volume) for volume, _ in edits}
+    return (confinement.written_by_file(unit, text) | edited) - confinement.written_by_file(unit, stored)
 
 
-def _check_volumes(unit: str, text: str, stored: str, trusted: Mapping[str, str]) -> None:
-    edited = {volume for volume, _ in confinement.synced_volumes(unit, text) - confinement.synced_volumes(unit, stored)}
-    written = confinement.written_volumes(unit, text) | edited
-    for pattern in sorted(written - confinement.written_volumes(unit, stored)):
-        for volume in (volume for volume in trusted if fnmatchcase(volume, pattern)):
-            raise Forbidden(
-                f"{unit}: only administrators let it change the volume {volume}: {trusted[volume]} uses it, and has "
-                "root's rights on its machine"
-            )
+async def _check_storage(
+    call: Call, application: str, written: Mapping[str, set[Storage]], allowed: Collection[Storage] = ()
+) -> None:
+    """Raise :class:`Forbidden` if a unit would change what a container with root's rights has mounted."""
+    for user, spec in await _specs(call, lambda text: application in text) if any(written.values()) else ():
+        is_root = spec.container is not None and rights.root_problem(spec)
+        for storage in sorted(confinement.used_storage(spec).difference(allowed)) if is_root else ():
+            for unit in (unit for unit, own in written.items() if any(one.includes(storage) for one in own)):
+                raise Forbidden(
+                    f"{unit}: only administrators let it change the {storage.kind} {storage.name}: {user} uses it, "
+                    "and has root's rights on its machine"
+                )
 
 
 async def check_secret(call: Call, application: str, name: str) -> None:

@@ -11,7 +11,7 @@ It may run on any host; ``actors/operator/table.py`` lists all of them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any, Generic, Protocol, TypeVar
@@ -30,7 +30,7 @@ from transport.router import Router
 from ..ports import Ports
 from ..replica.messages import TIMED_OUT, Propose, Query, ReplicaError, ReplicaStatus, Status
 from ..store_client import StoreClient
-from .access import ADMINISTRATOR, Principal
+from .access import ADMINISTRATOR, Forbidden, Principal
 from .arguments import Arguments
 from .audit import Logged
 from .command import Command
@@ -90,12 +90,14 @@ class Call:
         fleet: FleetMirror,
         who: Principal | None = None,
         logged: Logged | None = None,
+        authorize: Callable[[Call, commands.Command], Awaitable[commands.Command]] | None = None,
     ) -> None:
         self.actor = actor  # runs the command, and provides its timers and messages
         self.host = host
         self.fleet = fleet
         self._who = who  # None: another host
         self.logged = logged  # None: the command is not logged, or is a part of one that is
+        self._authorize = authorize  # without it, only administrators and hosts change the store
 
     @property
     def keeps_rights(self) -> bool:
@@ -156,7 +158,14 @@ class Call:
         return value
 
     async def change(self, command: list[Any]) -> Any:
-        """Commit a store command and return its result; the audit entry is written in the same transaction."""
+        """Commit a store command and return its result; the audit entry is written in the same transaction.
+
+        Handlers change the store only through this method, which authorizes what they write.
+        """
+        if self.keeps_rights:
+            if self._authorize is None:
+                raise Forbidden("only administrators change the store")
+            command = await self._authorize(self, commands.Command(command))
         logged = self.logged if self.logged is not None and not self.logged.is_stored else None
         joined = logged.joined(command) if logged is not None else None
         result = await self.ask(self.actor.raft_ref, Propose(joined or command))

@@ -32,6 +32,7 @@ from .command import Command
 from .fleet_mirror import MIRRORED, FleetMirror
 from .verb import unknown_verb
 from .verbs import blob
+from .write_rights import authorize
 
 Commands: TypeAlias = Mapping[str, Definition[Any]]
 #: The verbs that an agent may send to the control actor of another machine.
@@ -164,10 +165,10 @@ class Control(StoreClient):
         with _names_checked():
             rights.check(who.access, command.verb, right, arguments, self.fleet.stored_units, self.fleet.states_of)
         if not definition.logs(arguments) or self._audit.covers(who, command, self.fleet.wall()):
-            return await self._run(Call(self, self.host, self.fleet, who), definition, arguments)
+            return await self._run(Call(self, self.host, self.fleet, who, None, authorize), definition, arguments)
         logged = self._audit.begin(who, command, self._name(), self.fleet.wall())
         try:
-            answer = await self._run(Call(self, self.host, self.fleet, who, logged), definition, arguments)
+            answer = await self._run(Call(self, self.host, self.fleet, who, logged, authorize), definition, arguments)
         except Exception as error:
             self._audit.refused(logged, error)
             raise

@@ -27,7 +27,18 @@ from .commands.edits import UNITS_MAX, numbered, refuse_many_units
 from .named_identity import named_identity
 from .verbs.deploy import ScaleArguments
 
-__all__ = ["Forbidden", "belongs_to", "check", "check_change", "check_file", "check_scale", "matches", "root_problem"]
+__all__ = [
+    "Forbidden",
+    "belongs_to",
+    "check",
+    "check_change",
+    "check_file",
+    "check_new_instance",
+    "check_scale",
+    "is_own",
+    "matches",
+    "root_problem",
+]
 
 #: What an operator may change in the file of a unit that runs as a process, and in that of a container.
 _PROCESS_KEYS = frozenset(
@@ -78,7 +89,7 @@ def check(
     if not units:
         raise Forbidden(f"{verb}: an operator names the units; yours are {yours}")
     for unit in units:
-        if not _is_own(access, unit, known):
+        if not is_own(access, unit, known):
             raise Forbidden(f"{unit} is not one of your units, which are {yours}")
         if "\\" in unit and unit not in known:  # %I in a command is the text itself, which a shell may run
             raise Forbidden(f"{unit} is new and has escaped characters: an administrator starts it first")
@@ -87,7 +98,7 @@ def check(
                 f"{unit} is new, and in a path it names another directory: an administrator starts it first"
             )
         if right is Right.OPERATE and unit not in known and not _is_pattern(unit):
-            _check_new_instance(unit, known)
+            check_new_instance(unit, known)
     if right is Right.OPERATE and isinstance(arguments, FilesArguments):
         if arguments.size > syntax.FILE_BYTES_MAX:  # they are compared in one turn
             raise Forbidden(f"{verb}: an operator gives at most {syntax.FILE_BYTES_MAX} bytes of files in one command")
@@ -117,7 +128,8 @@ def _units(arguments: Arguments, known: StoredUnits) -> list[str]:
     return units
 
 
-def _is_own(access: Access, unit: str, known: StoredUnits) -> bool:
+def is_own(access: Access, unit: str, known: StoredUnits) -> bool:
+    """Whether an operator's access includes a unit, or all that match a pattern."""
     if _is_pattern(unit):
         return unit in access.units
     return matches(access.units, unit) or any(belongs_to(one, unit, known) for one in access.applications)
@@ -140,7 +152,7 @@ def _leaves_its_directory(instance: str) -> bool:
     return parts == {""} or not parts.isdisjoint((".", ".."))
 
 
-def _check_new_instance(unit: str, known: StoredUnits) -> None:
+def check_new_instance(unit: str, known: StoredUnits) -> None:
     """Raise :class:`Forbidden` if the name of an instance chooses a user or the like, as with ``User=%i``."""
     if setting := named_identity(unit, known):
         raise Forbidden(
@@ -158,7 +170,7 @@ def check_scale(template: str, count: int, known: StoredUnits) -> None:
         return
     wanted = numbered(template, min(count, UNITS_MAX))
     if new := next((unit for unit in wanted if unit not in known), ""):
-        _check_new_instance(new, known)
+        check_new_instance(new, known)
 
 
 def check_file(file: UnitFile, known: StoredUnits) -> None:

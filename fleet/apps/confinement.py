@@ -7,17 +7,21 @@ unless they are listed here or in ``fleet/container/powers.py``, so a new one is
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
+from fnmatch import fnmatchcase
+from typing import NamedTuple
 
 from ..container.powers import written_by
-from ..container.section import ContainerSpec
+from ..container.section import ContainerSpec, named_volumes
 from ..container.writer import Writer
 from ..files.layout import synced_versions
+from ..files.records import owner_of
 from ..images.names import may_be_id
 from ..scheduling.dependencies import RELATIONS, SERVICE_RELATIONS
 from ..unitfile import instances, names, parser, syntax
 from ..unitfile.dialect import Dialect, unmarked
+from ..unitfile.files import WRITABLE
 from ..unitfile.spec import UnitSpec
 from ..unitfile.syntax import Setting
 from ..volumes.writers import dumped_volume
@@ -78,6 +82,22 @@ _NEEDED_EARLY = frozenset(("Volume", "PublishPort"))
 _SAMPLES = ("0any0", "1any1")
 
 
+#: The kinds of :class:`Storage`.
+VOLUME, FILE = "volume", "file"
+
+
+class Storage(NamedTuple):
+    """What several containers may have mounted: a volume, or a shipped file with ``mount=rw``."""
+
+    kind: str
+    name: str  # of a file, its source
+    owner: str = ""  # of a file: the application or unit that has shipped it
+
+    def includes(self, other: Storage) -> bool:
+        """Whether it is the other one; ``*`` in the name of a volume stands for the name of any instance."""
+        return self == other or (self.kind == other.kind == VOLUME and fnmatchcase(other.name, self.name))
+
+
 def problem(
     application: str, unit: str, text: str, stored: str, units: Collection[str], is_restored: bool = False
 ) -> str:
@@ -103,14 +123,78 @@ def problem(
     return ""
 
 
-def written_volumes(unit: str, text: str) -> set[str]:
-    """The volumes that the containers of a file may change; ``*`` stands for the name of any instance."""
-    found: set[str] = set()
+def problem_of_copy(application: str, unit: str, text: str, originals: Iterable[UnitSpec]) -> str:
+    """Why a one-off container or an extra template has more than the service that it was made from; empty if not.
+
+    The same lines may mean something else in the copy: ``%i`` is empty only in a unit that is no instance.
+    """
+    had = {
+        one for spec in originals for one in (*_reach(application, spec), f"the unit {spec.name.full} in MachineOf=")
+    }
+    for name in _variants(unit, text):
+        for found in (one for one in _reach(application, parser.load_shared(name, text)) if one not in had):
+            return f"{_without_samples(found, '%i')} does not belong to {application}"
+    return ""
+
+
+def _reach(application: str, spec: UnitSpec) -> Iterator[str]:
+    """What a unit has beyond its application.  A copy needs other aliases than its original."""
+    yield from (one for one in _foreign(application, spec, ()) if not one.startswith("the alias "))
+    yield from _powers(spec.container or ContainerSpec())
+
+
+def chosen_applications(unit: str, text: str) -> Iterator[tuple[str, str]]:
+    """The applications that the name of an instance chooses, each with what the instance would have of it."""
+    if "%" in text and unit.endswith(".service"):
+        with suppress(ValueError):  # it cannot run
+            specs = (parser.load_shared(name, text) for name in (unit, sample_of(names.parse(unit).template)))
+            own, any_other = (list(_named(spec, spec.container or ContainerSpec())) for spec in specs)
+            fixed = {name.partition(".")[0] for _, name in any_other}
+            for kind, name in own:
+                scope, dot, _ = name.partition(".")
+                if dot and scope not in fixed and "/" not in scope:
+                    yield scope, kind.format(name)
+
+
+def sample_of(unit: str) -> str:
+    """An instance that stands for all of a template; any other unit itself."""
+    return unit.replace("@.", f"@{_SAMPLES[0]}.", 1)
+
+
+def used_storage(spec: UnitSpec) -> set[Storage]:
+    """All that a container could read what another one has written from."""
+    volumes = named_volumes(spec.container) if spec.container is not None else ()
+    return {Storage(VOLUME, volume) for volume in volumes} | _shared_files(spec)
+
+
+def written_storage(spec: UnitSpec) -> set[Storage]:
+    """The part of that which it may change."""
+    volumes = (source for source, is_written in _mounts(spec.container or ContainerSpec()) if is_written)
+    return {Storage(VOLUME, _without_samples(volume, "*")) for volume in volumes} | _shared_files(spec)
+
+
+def written_by_file(unit: str, text: str) -> set[Storage]:
+    """The same for all containers of a file."""
+    found: set[Storage] = set()
     for name in _variants(unit, text) if unit.endswith(".service") else ():
         with suppress(ValueError):  # it cannot run
-            inner = parser.load_shared(name, text).container or ContainerSpec()
-            found.update(source for source, is_written in _mounts(inner) if is_written)
-    return {re.sub("|".join(_SAMPLES), "*", volume) for volume in found}
+            found |= written_storage(parser.load_shared(name, text))
+    return found
+
+
+def _shared_files(spec: UnitSpec) -> set[Storage]:
+    """The containers of a machine share one copy for each source and owner (``runners/units/writable_files.py``)."""
+    sources = (file.source for file in spec.files if file.mount == WRITABLE)
+    return {Storage(FILE, source, owner_of(spec.file_versions.get(source, ""))) for source in sources}
+
+
+def _without_samples(text: str, replacement: str) -> str:
+    return re.sub("|".join(_SAMPLES), replacement, text)
+
+
+def written_volumes(unit: str, text: str) -> set[str]:
+    """The volumes that the containers of a file may change; ``*`` stands for the name of any instance."""
+    return {storage.name for storage in written_by_file(unit, text) if storage.kind == VOLUME}
 
 
 def synced_volumes(unit: str, text: str) -> set[tuple[str, str]]:
@@ -119,7 +203,7 @@ def synced_volumes(unit: str, text: str) -> set[tuple[str, str]]:
     for name in _variants(unit, text) if unit.endswith(".service") else ():
         with suppress(ValueError):
             found.update(synced_versions(parser.load_shared(name, text)))
-    return {(re.sub("|".join(_SAMPLES), "*", volume), version) for volume, version in found}
+    return {(_without_samples(volume, "*"), version) for volume, version in found}
 
 
 def _variants(unit: str, text: str) -> list[str]:
@@ -169,7 +253,7 @@ def _of_unit(application: str, unit: str, text: str, stored: str, units: Collect
         spec = parser.load_shared(unit, text)
         if spec.application != application:
             return f"{unit} needs Application={application}"
-        if power := _power(spec.container or ContainerSpec()):
+        for power in _powers(spec.container or ContainerSpec()):
             return f"only administrators give a container {power} of its machine"
         kept = set(_foreign(application, parser.load_shared(unit, stored), ())) if stored else set()
         kept.update(_ports(spec) if is_restored else ())
@@ -218,7 +302,7 @@ def _named(spec: UnitSpec, inner: ContainerSpec) -> Iterator[tuple[str, str]]:
         yield from (("the volume {}, which OnVolumeLoss= would give up,", name) for name in spec.movable_volumes)
     if spec.dump_command and (dumped := dumped_volume(spec)):
         yield "the volume {}, whose backups DumpCommand= would replace,", dumped
-    yield from (("the secret {}", secret.name) for secret in inner.secrets)
+    yield from (("the secret {}", secret.name) for secret in (*inner.secrets, *spec.secrets))
     passwords = filter(None, (route.options.password_secret for route in spec.routes))
     yield from (("the secret {} in Route=", name) for name in passwords)
     for network in inner.private_networks:
@@ -227,12 +311,11 @@ def _named(spec: UnitSpec, inner: ContainerSpec) -> Iterator[tuple[str, str]]:
     yield from [("the container's name {}", inner.name)] if inner.name else []
 
 
-def _power(inner: ContainerSpec) -> str:
+def _powers(inner: ContainerSpec) -> list[str]:
     """What a container has of its machine."""
     paths = [mount["Source"] for mount in inner.volumes] + [b.partition(":")[0] for b in inner.binds if b[0] == "/"]
-    found = [
+    return [
         *(f"the path {path}" for path in paths),
         *(f"the network {network}" for network in inner.networks if network not in ("none", "bridge")),
         *(f"a {key}= with a variable" for key in sorted(inner.late_keys & _NEEDED_EARLY)),
     ]
-    return found[0] if found else ""

@@ -12,6 +12,8 @@ from ..records import Record, key_of
 ARCHIVES, PIECES = b"/_argosy/files/", b"/_argosy/file-pieces/"
 #: :class:`Offer` by the version of a secret; the value is a secret of that name.
 SECRET_VERSIONS = b"/_argosy/secret-versions/"
+#: Every new archive writes this key, so that two offers cannot pass a limit together.
+LAST_OFFER = b"/_argosy/last-file-offer"
 
 #: The most bytes of the archives of one unit file, of all that one owner has stored, and of all in a cluster.
 UNIT_BYTES_MAX, OWNER_BYTES_MAX, CLUSTER_BYTES_MAX = 32 * 1024 * 1024, 128 * 1024 * 1024, 256 * 1024 * 1024

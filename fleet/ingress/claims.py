@@ -5,7 +5,7 @@ Nothing but the files records a claim, so a route is free as soon as no stored u
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -17,7 +17,7 @@ from ..unitfile.secrets import secret_of
 from .certificates import names_for
 from .records import RouteRecord, Tls
 from .route_options import NO_OPTIONS, RouteOptions
-from .routes import ROUTES_MAX, host_of
+from .routes import ROUTES_MAX
 
 #: What the text of every file with a route contains; other files need not be parsed.
 MARK = "Route"
@@ -35,6 +35,10 @@ class Claim(NamedTuple):
     tls: Tls
     unit: str
     options: RouteOptions = NO_OPTIONS
+
+    def without_protections(self) -> Claim:
+        """The same claim for a unit that cannot be relied on to keep visitors out."""
+        return self._replace(options=NO_OPTIONS)
 
 
 class Declared(NamedTuple):
@@ -140,14 +144,26 @@ def _merged(wishes: list[RouteOptions], current: RouteOptions) -> RouteOptions:
 
 
 def unprotected(before: Iterable[Claim], after: Collection[Claim]) -> Claim | None:
-    """A claim that loses a protection, while its unit or its host name stays reachable."""
+    """A claim that loses a protection, while its unit stays reachable or its requests go to a route that lacks it."""
     kept = {(claim.unit, claim.route): _protections(claim) for claim in after}
-    units, hosts = {claim.unit for claim in after}, {host_of(claim.route) for claim in after}
+    units, holding = {claim.unit for claim in after}, dict[str, set[tuple[str, object]]]()
+    for claim in after:
+        holding.setdefault(claim.route, set()).update(_protections(claim))
     for claim in before:
-        is_reachable = claim.unit in units or not hosts.isdisjoint(names_for(host_of(claim.route)))
-        if is_reachable and not _protections(claim) <= kept.get((claim.unit, claim.route), set()):
+        if claim.unit in units:
+            left = kept.get((claim.unit, claim.route), set())
+        else:
+            left = next((holding[route] for route in _covering(claim.route) if route in holding), _protections(claim))
+        if not _protections(claim) <= left:
             return claim
     return None
+
+
+def _covering(route: str) -> Iterator[str]:
+    """The routes that may get the requests of a route, beginning with the one that the ingress prefers."""
+    host, *segments = route.split("/")
+    for name in names_for(host):
+        yield from ("/".join((name, *segments[:count])) for count in range(len(segments), -1, -1))
 
 
 def _protections(claim: Claim) -> set[tuple[str, object]]:

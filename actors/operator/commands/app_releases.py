@@ -34,7 +34,7 @@ from fleet.apps.restart_with import stamped
 from fleet.records import RolloutPhase, key_of
 from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements, lasting_refusal
 from fleet.storage.snapshots import RELEASE
-from fleet.unitfile import diff, names, parser
+from fleet.unitfile import diff, first_versions, names, parser
 from fleet.unitfile.dialect import unmarked
 from fleet.version import HAS_APPLICATIONS, REPAIRS_RELEASES
 from fleet.volumes.usage import Volumes
@@ -201,7 +201,9 @@ async def begin_restored(call: Call, name: str, saved: Contents, request: Restor
 
 async def _files_of(call: Call, old: Contents) -> CheckedFiles:
     files, pace = CheckedFiles({unit: part.content for unit, part in old.parts.items()}, {}, {}, []), Pace(call.actor)
+    outdated = call.fleet.outdated_machines()
     for unit, text in files.texts.items():
+        first_versions.require(unit, text, outdated)
         if is_timer(unit):
             files.timers[unit] = parser.load_timer(unit, text)
         else:

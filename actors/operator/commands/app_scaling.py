@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
-from fleet.apps import replicas
+from fleet.apps import confinement, replicas
 from fleet.apps.records import UNITS_MAX, Part, set_of
 from fleet.records import UNITS, key_of
 from fleet.version import RUNS_ONE_OFFS
@@ -25,7 +25,7 @@ from ..verbs.app_service import ScaleArguments
 from ..verbs.unit import ChangeArguments
 from . import scaling, units
 from .app_services import parts_of, settled_parts, stored_units
-from .edits import change_units, is_timer, numbered
+from .edits import change_units, instance, is_timer, numbered
 from .listings import UnitRow, rows_in_turns
 
 
@@ -80,6 +80,9 @@ def _checked(call: Call, name: str, parts: Mapping[str, Part], service: str, cou
         if count > 1:
             call.fleet.require(RUNS_ONE_OFFS)
             check_confined(call, part, "add replicas to")
+        if count > 1 and (chosen := next(confinement.chosen_applications(instance(template, 2), text), None)):
+            # also for administrators, since an operator may have written the file
+            raise Failed(f"{service} cannot be scaled: for its second replica, {chosen[1]} does not belong to {name}")
     second = replicas.instance_spec(template, text, 2)
     if why := replicas.refusal(first, second, count, len(call.fleet.machines())):
         raise Failed(f"{service} cannot be scaled to {count}: {why}")

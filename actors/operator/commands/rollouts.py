@@ -12,7 +12,7 @@ from brain import commands
 from fleet.apps import handover
 from fleet.deploy import rollout
 from fleet.records import ROLLOUTS, RolloutKind, RolloutPhase, RolloutRecord, UnitVersion, key_of, name_in
-from fleet.unitfile import names
+from fleet.unitfile import first_versions, names
 from fleet.volumes.writes import second_writers
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
@@ -21,7 +21,6 @@ from ...stored_versions import Begun, PlannedChange, StoredVersions, begin
 from ..arguments import Arguments, UnitArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
-from ..rights import check_change
 from ..verbs.deploy import RollbackArguments, RolloutArguments, UpdateArguments
 from . import handovers
 from .edits import check_files, new_meanings, parse_related, refuse_cycles, refuse_many_instances, refuse_other_names
@@ -76,8 +75,6 @@ async def update(call: Call, args: UpdateArguments) -> Updated:
     def change(stored: StoredVersions, unit: str) -> PlannedChange[Begun]:
         refuse_other_names(stored.units, checked.only(unit))
         refuse_cycles(stored.units, checked.only(unit))
-        if call.keeps_rights and unit in stored.units:
-            check_change(unit, stored.wanted(unit), files[unit])
         planned = begin(stored, unit, files[unit], how, call.wall())
         return _give_up(stored, planned) if planned.answer.change == "none" else planned
 
@@ -123,19 +120,16 @@ async def roll_back(call: Call, args: RollbackArguments) -> Begun:
     def change(stored: StoredVersions) -> PlannedChange[Begun]:
         active = stored.active(unit)
         if active is not None and not to:
-            if call.keeps_rights:
-                check_change(unit, stored.wanted(unit), stored.content(unit, active.old))
             record = rollout.back(active, "an operator asked for it")
             steps = [commands.put(key_of(ROLLOUTS, unit), record.dump())]
             return PlannedChange(Begun(unit, "rollout", active.old), [stored.guard(ROLLOUTS, unit)], steps)
         version = _earlier(stored, unit, to)
-        if call.keeps_rights:
-            check_change(unit, stored.wanted(unit), version.content)
         begun = begin(stored, unit, version.content, None, call.wall())
         return PlannedChange(replace(begun.answer, to=version.hash), begun.guards, begun.steps, begun.files)
 
     before = await read_stored(call)
     if (content := change(before).files.get(unit)) is not None:
+        first_versions.require(unit, content, call.fleet.outdated_machines())
         await require_stored(call, [content])
         await handovers.refuse_taken(call, before, unit, content)
     return await transact(call, change)

@@ -17,7 +17,17 @@ from fleet.apps.records import APPS, AppRecord, Contents, release_key
 from fleet.ingress.claims import MARK, Claim, claims_of, conflict
 from fleet.ingress.passwords import users_or_problem
 from fleet.ingress.records import CONFIG, LAST_CLAIM
-from fleet.records import ROLLOUTS, UNITS, VERSIONS, RolloutKind, RolloutRecord, key_of, load_versions, name_in
+from fleet.records import (
+    ROLLOUTS,
+    UNITS,
+    VERSIONS,
+    RolloutKind,
+    RolloutRecord,
+    UnitRecord,
+    key_of,
+    load_versions,
+    name_in,
+)
 from fleet.unitfile.routes import stored_options
 from fleet.unitfile.secrets import is_version
 from fleet.unitfile.spec import UnitSpec
@@ -128,6 +138,14 @@ async def reserve(
     if reason := conflict(held, new, updated):
         raise BadRequest(reason)
     return Reservation(snapshot.revision)
+
+
+async def routed_units(call: Call) -> tuple[Reservation, dict[str, UnitRecord]]:
+    """The stored units that may have routes, and the reservation that holds while no transaction changes a claim."""
+    last = await call.read(lambda store: store.live.get(LAST_CLAIM))
+    items = await in_parts(call.actor, partial(call.read, linearizable=False), UNITS, _with_routes)
+    records = {name_in(UNITS, key): unit_record(item.value) for key, item in dict(items).items()}
+    return Reservation(last.mod if last is not None else 0), records
 
 
 async def reserve_edits(call: Call, known: StoredUnits, edits: Mapping[str, Operation]) -> Reservation | None:

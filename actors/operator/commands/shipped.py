@@ -15,6 +15,7 @@ from fleet.files.records import (
     CLUSTER_BYTES_MAX,
     COUNTED_BYTES_MIN,
     GRACE_S,
+    LAST_OFFER,
     OWNER_BYTES_MAX,
     UNIT_BYTES_MAX,
     ArchiveRecord,
@@ -34,8 +35,6 @@ from ..verbs.file import OfferArguments, PutArguments
 
 #: Attempts to store an offer while others are stored.
 ATTEMPTS_MAX = 20
-#: Every new archive writes this key, so that two offers cannot pass a limit together.
-_LAST_OFFER = b"/_argosy/last-file-offer"
 
 
 async def offer(call: Call, args: OfferArguments) -> list[int]:
@@ -50,7 +49,7 @@ async def offer(call: Call, args: OfferArguments) -> list[int]:
     key, record = key_of(ARCHIVES, version), ArchiveRecord(round(call.wall(), 3), args.size, tuple(args.hashes))
 
     def read(store: Store) -> tuple[Item | None, int, list[int]]:
-        item, last = store.live.get(key), store.live.get(_LAST_OFFER)
+        item, last = store.live.get(key), store.live.get(LAST_OFFER)
         if item is None:
             _check_room(store, args.owner, args.size)
         return item, last.mod if last is not None else 0, _missing(store, version, record)
@@ -59,8 +58,8 @@ async def offer(call: Call, args: OfferArguments) -> list[int]:
         item, last, missing = await call.read(read)
         if item is not None and ArchiveRecord.load(item.value).is_fresh(call.wall()):
             return missing
-        guard = commands.modified_at(key, item.mod) if item is not None else commands.modified_at(_LAST_OFFER, last)
-        if await call.transaction([guard], [commands.put(key, record.dump()), commands.put(_LAST_OFFER, b"")]):
+        guard = commands.modified_at(key, item.mod) if item is not None else commands.modified_at(LAST_OFFER, last)
+        if await call.transaction([guard], [commands.put(key, record.dump()), commands.put(LAST_OFFER, b"")]):
             return missing
     raise Failed("too many files are being shipped right now; try again")
 

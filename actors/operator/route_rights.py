@@ -1,0 +1,48 @@
+"""Keeps an operator from opening a protected route.
+
+An operator writes no route.  But when it removes one, the requests go to a shorter route, which may belong to any unit.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+from fleet.apps.records import APPS, AppRecord, owner_of
+from fleet.ingress.claims import MARK, Claim, claims_of, family, unprotected
+
+from ..pace import Pace
+from .access import Forbidden
+from .call import Call
+from .commands.route_claims import Reservation, routed_units
+
+
+async def check_protections(
+    call: Call, texts: Mapping[str, str | None], replaced: Collection[str] = ()
+) -> Reservation | None:
+    """Raise :class:`Forbidden` if a change opens a route; the result keeps other changes of routes from overtaking it.
+
+    ``texts``: the new files, None for units that are destroyed; a template's also goes to its instances.
+    ``replaced``: the applications whose other units are destroyed.
+    """
+    fleet, pace = call.fleet, Pace(call.actor)
+    if not replaced and not any(MARK in record.content for unit in texts if (record := fleet.unit(unit)) is not None):
+        return None
+    reservation, records = await routed_units(call)
+    owners = {owner_of(record) for record in records.values()} - {""}
+    changing = {name for name in owners if (app := fleet.find(AppRecord, APPS, name)) and app.deployment}
+    before, after, families = list[Claim](), list[Claim](), set(map(family, texts))
+    for unit, record in records.items():
+        claims, template = claims_of(unit, record.content), records.get(family(unit), record)
+        owner = owner_of(template)
+        if unit in texts or texts.get(family(unit)) is not None or owner in replaced:
+            before += claims
+            after += claims_of(unit, texts.get(unit, texts.get(family(unit))) or "")
+        elif owner in changing and family(unit) not in families:  # its release may be about to destroy it
+            after += (claim.without_protections() for claim in claims)
+        else:
+            after += claims
+        await pace.spend(2 * len(record.content))
+    after += (claim for unit, text in texts.items() if unit not in records for claim in claims_of(unit, text or ""))
+    if lost := unprotected(before, after):
+        raise Forbidden(f"{lost.unit}: only administrators change or remove the protection of Route={lost.route}")
+    return reservation if any(claim.options.protections for claim in before) else None
