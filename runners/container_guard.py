@@ -2,8 +2,8 @@
 
 It is a program of its own (standard library only), one for each machine, so that a frozen or dead host process cannot
 cause a second copy of a unit.  It asks the engine to stop the fenced containers that have the machine's label.  It also
-signals their processes itself, because the engine may hang as well.  Before it signals a container, it records that in
-a file beside the lease file.  It never starts anything.
+signals their processes itself, because the engine may hang as well.  It records the containers that it signals in a
+file beside the lease file, but other threads do all that may wait for the disk.  It never starts anything.
 
 usage: python -I -S container_guard.py ENGINE_SOCKET LEASE_FILE MACHINE
 """
@@ -17,8 +17,10 @@ import json
 import os
 import signal
 import sys
+import threading
 import time
 import urllib.parse
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 if not __package__:  # started by its path; the directory with ``runners`` comes last, after the standard library
@@ -27,8 +29,9 @@ if not __package__:  # started by its path; the directory with ``runners`` comes
 from kernel._aliases import keep_old_names
 from kernel.atomic_file import write_atomically
 from kernel.unix_http import UnixConnection
-from runners.fence import FENCE_S_MAX, LeaseFile, Stage, boottime
+from runners.fence import FENCE_S_MAX, KILL_POLL_S, LeaseFile, Stage, boottime
 from runners.machine.daemon import daemonize
+from runners.machine.errand import Errand
 from runners.machine.processes import is_same_process, visible_start
 
 #: Seconds between two polls of the engine while the lease is valid, and after it has expired.
@@ -42,7 +45,13 @@ ENGINE_S_MAX = 2.0
 IDLE_S = 120.0
 #: Signalled containers that are remembered.
 ENDED_MAX = 1000
+#: Seconds for which a signal waits for the disk.
+_DISK_S_MAX = 0.05
 LOCK_FILE, ENDED_FILE = "guard.lock", "guard.ended"
+#: The lock that only a guard of this version holds.  Guards of all versions hold :data:`LOCK_FILE`.
+CURRENT_LOCK_FILE = "guard.2.lock"
+#: A guard holds this lock while it has signalled containers that are not recorded yet.
+RECORDING_LOCK_FILE = "guard.recording"
 RECORD_FILE = "container.json"  # in units/*
 #: The engine's names of signals, without ``SIG``; its real-time signals are those of glibc.
 _SIGNALS = {
@@ -96,6 +105,16 @@ class Guard:
         self._stopped: set[str] = set()  # containers that have their stop signal
         self._needed_at = boottime()
         self._polled_at = 0.0
+        self._recorded: dict[str, FirstProcess] = {}  # the running containers in the host's records
+        self._is_wanted = True
+        self._reading, self._saving = Errand(self._load_records), Errand(self._save)
+        self._looking = Errand(self._look_at_lock)
+        self._recording = _open_lock(self._folder, RECORDING_LOCK_FILE)
+
+    def pin(self) -> None:
+        """Wait for no disk from now on."""
+        self._reading.run()
+        self._lease.pin()
 
     def run(self) -> None:
         """Enforce the lease until there is nothing left to guard."""
@@ -108,6 +127,8 @@ class Guard:
     def check(self) -> None:
         """Do what the lease demands now."""
         stage = self._stage = self._lease.stage()
+        if not self._saving.is_pending:
+            fcntl.flock(self._recording, fcntl.LOCK_UN)
         if stage is Stage.RUN:
             if boottime() - self._polled_at >= POLL_S:
                 self._poll_engine()
@@ -130,10 +151,15 @@ class Guard:
         """Whether it may exit.  A host process that needs the guard touches the lock file."""
         if boottime() - self._needed_at < IDLE_S:
             return False
+        self._is_wanted = True
+        self._looking.run(_DISK_S_MAX)
+        return not self._is_wanted
+
+    def _look_at_lock(self) -> None:
         try:
-            return time.time() - os.stat(os.path.join(self._folder, LOCK_FILE)).st_mtime > IDLE_S
+            self._is_wanted = time.time() - os.stat(os.path.join(self._folder, LOCK_FILE)).st_mtime <= IDLE_S
         except OSError:
-            return True
+            self._is_wanted = False
 
     # -- finding containers ------------------------------------------------------------------------
 
@@ -181,15 +207,23 @@ class Guard:
 
     def _read_records(self) -> None:
         """Add the containers that the host process has recorded; the engine may not have listed them yet."""
+        self._reading.run(_DISK_S_MAX)
+        for container, process in self._recorded.items():
+            if process.is_alive:
+                self.running.setdefault(container, process)
+
+    def _load_records(self) -> None:
+        found = {}
         for path in glob.glob(os.path.join(glob.escape(self._folder), "units", "*", RECORD_FILE)):
             try:
                 with open(path) as file:
                     record = json.load(file)["running"]
                 process = FirstProcess(record["pid"], record["start"], stop_signal_number(record["stop_signal"]))
-                if record["fenced"] and process.is_alive:
-                    self.running.setdefault(record["id"], process)
+                if record["fenced"]:
+                    found[record["id"]] = process
             except (OSError, ValueError, KeyError, TypeError):
                 continue
+        self._recorded = found
 
     # -- stopping them -----------------------------------------------------------------------------
 
@@ -228,18 +262,53 @@ class Guard:
             return {}
 
     def write_ended(self, containers: list[str]) -> None:
-        """Record containers before they are signalled, so that whoever sees them exit knows the cause."""
+        """Record containers before they are signalled, so that whoever sees them exit knows the cause.
+
+        If the disk does not answer, a lock says so until it does.
+        """
         new = [container for container in containers if container not in self.ended]
         if new:
             self.ended.update(dict.fromkeys(new, boottime()))
             self._save_ended()
+            if self._saving.is_pending:
+                with suppress(BlockingIOError):  # the host is looking at it
+                    fcntl.flock(self._recording, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
     def _save_ended(self) -> None:
         self.ended = dict(list(self.ended.items())[-ENDED_MAX:])
+        self._saving.run(_DISK_S_MAX)
+
+    def _save(self) -> None:
+        write_atomically(os.path.join(self._folder, ENDED_FILE), json.dumps(self.ended.copy()).encode())
+
+
+def _open_lock(folder: str, name: str) -> int:
+    return os.open(os.path.join(folder, name), os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+
+
+def _replace_earlier(lock: int, lease_path: str) -> None:
+    """Take the lock of all versions.  A guard that holds it has outlived an upgrade, and is ended."""
+    while True:
         try:
-            write_atomically(os.path.join(self._folder, ENDED_FILE), json.dumps(self.ended).encode())
-        except OSError:
-            pass  # a full disk must not prevent the signal
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return
+        except BlockingIOError:
+            with suppress(OSError, ValueError):  # it has just started or ended
+                pid = int(os.pread(lock, 32, 0))
+                with open(f"/proc/{pid}/cmdline", "rb") as file:
+                    if pid != os.getpid() and os.fsencode(lease_path) in file.read().split(b"\0"):
+                        os.kill(pid, signal.SIGKILL)
+        time.sleep(KILL_POLL_S)
+
+
+def _take_office(lock: int, lease_path: str, ready: int) -> None:
+    """Replace an earlier guard, and tell the host process.  This one enforces the fence meanwhile."""
+    with suppress(OSError):  # the host process reports that the guard did not start
+        _replace_earlier(lock, lease_path)
+        os.ftruncate(lock, 0)
+        os.write(lock, f"{os.getpid()}\n".encode())
+        os.write(ready, b".")
+    os.close(ready)
 
 
 def main() -> None:
@@ -249,17 +318,17 @@ def main() -> None:
     for ignored in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
         signal.signal(ignored, signal.SIG_IGN)
     os.chdir("/")
-    lock = os.open(os.path.join(os.path.dirname(lease_path), LOCK_FILE), os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    folder = os.path.dirname(lease_path)
+    lock, current = _open_lock(folder, LOCK_FILE), _open_lock(folder, CURRENT_LOCK_FILE)
+    guard = Guard(path, lease_path, machine)
     try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(current, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         os.write(ready, b".")  # another guard runs
         return
-    os.ftruncate(lock, 0)
-    os.write(lock, f"{os.getpid()}\n".encode())
-    os.write(ready, b".")
-    os.close(ready)
-    Guard(path, lease_path, machine).run()
+    guard.pin()
+    threading.Thread(target=_take_office, args=(lock, lease_path, ready), daemon=True).start()
+    guard.run()
 
 
 keep_old_names(globals())

@@ -3,17 +3,21 @@
 The host process writes two deadlines into the lease file whenever it renews the lease: when to stop units, and when to
 kill them.  Shims, the container guard and the fence service of systemd read that file, so they work while the host
 process is frozen or dead.  They run without ``site-packages``: this module needs only the standard library.  Their
-earlier versions outlive an upgrade, so the format of the file must not change.
+earlier versions outlive an upgrade, so the format of the file must not change.  None of them may wait for a disk
+between a deadline and its signal: see docs/decisions/83-fence-without-disk.md.
 """
 
 from __future__ import annotations
 
+import mmap
 import os
 import signal
 import struct
 import time
 from collections.abc import Callable
 from enum import IntEnum
+
+from .machine.resident import stay_resident
 
 #: The lease file: when to stop and when to kill, in seconds of :func:`boottime`.
 LEASE = struct.Struct("<dd")
@@ -44,6 +48,16 @@ class LeaseFile:
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self._path = path
+        self._is_pinned = False
+        self._mapped: tuple[os.stat_result, mmap.mmap] | None = None
+
+    def pin(self) -> None:
+        """From now on, read the file without its disk, and keep this process in memory.
+
+        The file's page is mapped and locked.  That also keeps its path in the kernel's cache, where ``stat`` finds it.
+        """
+        self._is_pinned = True
+        self._deadlines()
 
     def renew(self, stop_in: float, kill_in: float, passed: Callable[[], float] = lambda: 0.0) -> None:
         """Set the deadlines, in seconds from now less those that have ``passed``.
@@ -60,11 +74,30 @@ class LeaseFile:
 
     def _deadlines(self) -> tuple[float, float]:
         try:
-            with open(self._path, "rb") as file:
-                stop_at, kill_at = LEASE.unpack(file.read(LEASE.size))
-        except (OSError, struct.error):
+            stop_at, kill_at = LEASE.unpack(self._read_mapped() if self._is_pinned else self._read())
+        except (OSError, ValueError, struct.error):
             return 0.0, 0.0
         return stop_at, kill_at
+
+    def _read(self) -> bytes:
+        with open(self._path, "rb") as file:
+            return file.read(LEASE.size)
+
+    def _read_mapped(self) -> bytes:
+        status, mapped = os.stat(self._path), self._mapped
+        if status.st_size < LEASE.size:
+            return b""
+        if mapped is None or not os.path.samestat(status, mapped[0]):
+            with open(self._path, "rb") as file:
+                try:
+                    page = mmap.mmap(file.fileno(), LEASE.size, prot=mmap.PROT_READ)
+                except OSError:  # a file system that cannot map files
+                    return file.read(LEASE.size)
+                mapped = self._mapped = os.fstat(file.fileno()), page
+            stay_resident()
+        while (data := mapped[1][:]) != mapped[1][:]:
+            continue  # it is being renewed
+        return data
 
     def stage(self) -> Stage:
         """What is due now."""
@@ -99,6 +132,10 @@ class Fence:
         self.signalled = False  # exits are attributed to the fence until the owner resets this
         self._lease = LeaseFile(path)
         self._renewed_at = 0.0
+
+    def pin(self) -> None:
+        """See :meth:`LeaseFile.pin`; for the program that enforces the fence."""
+        self._lease.pin()
 
     def is_over(self) -> bool:
         """Whether nothing may be started."""

@@ -4,19 +4,30 @@ from __future__ import annotations
 
 import fcntl
 import json
-import os
 import subprocess
 import sys
 import threading
 from pathlib import Path
 
-from ..container_guard import ENDED_FILE, LOCK_FILE
+from ..container_guard import CURRENT_LOCK_FILE, ENDED_FILE, LOCK_FILE, RECORDING_LOCK_FILE
 from ..fence import LeaseFile
 from ..units.labels import DIRECTORY_VARIABLE
 
 #: Seconds the guard has to start.
 GUARD_START_S_MAX = 20.0
 _GUARD = Path(__file__).parents[1] / "container_guard.py"
+
+
+def _is_held(path: Path) -> bool:
+    """Whether another process holds the lock of a file."""
+    try:
+        with path.open("rb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    except FileNotFoundError:
+        pass
+    return False
 
 
 class ContainerFence:
@@ -33,9 +44,11 @@ class ContainerFence:
         return LeaseFile(self._base / "lease").is_over()
 
     def has_ended(self, container: str) -> bool:
-        """Whether the guard ended a container because the lease ran out."""
+        """Whether the guard ended a container because the lease ran out; it is assumed while its record is late."""
         try:
-            return container in json.loads((self._base / ENDED_FILE).read_text())
+            return _is_held(self._base / RECORDING_LOCK_FILE) or container in json.loads(
+                (self._base / ENDED_FILE).read_text()
+            )
         except (OSError, ValueError):
             return False
 
@@ -51,16 +64,9 @@ class ContainerFence:
                 raise OSError("the guard of the machine's containers ended as soon as it was started")
 
     def _guard_runs(self) -> bool:
-        """Whether a guard holds its lock; touching the file tells it that it is still needed."""
-        lock = os.open(self._base / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        try:
-            os.utime(lock)
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return True
-        finally:
-            os.close(lock)
-        return False
+        """Whether a guard of this version holds its lock; touching the file tells it that it is still needed."""
+        (self._base / LOCK_FILE).touch(0o600)
+        return _is_held(self._base / CURRENT_LOCK_FILE)
 
     def _start_guard(self) -> None:
         path = self._engine_url.removeprefix("unix://")

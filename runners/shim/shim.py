@@ -20,6 +20,7 @@ from ..machine.processes import descendants, parent_of, send_signal, start_time
 from . import child, notify
 from .child import EXEC, HANDLED
 from .descriptors import Descriptors
+from .enforcer import Enforcer
 from .foreign import POLL_S, ForeignProcesses
 from .groups import Group
 from .link import Link
@@ -58,6 +59,10 @@ class Shim:
         self.quit_deadline = 0.0
         self.was_empty = True
         self.idle_since = boottime()
+        self.enforcer = Enforcer(self.fence, lambda: self.was_empty, self._signal_for_fence)
+        if self.fence.is_on:
+            self.was_empty = guarded  # a successor has processes, and must stop them even if it cannot read its state
+            self.enforcer.start()
         self.log = open_log(".")
         with open("/proc/sys/kernel/random/boot_id") as f:
             self.boot_id = f.read().strip()
@@ -83,7 +88,7 @@ class Shim:
         self.meta, self.ends, self.notified = state.get("meta", {}), state.get("ends", {}), state.get("said", {})
         self.access, self.events = state.get("access", "none"), state.get("events", [])
         self.kill_signal = state.get("kill_signal", self.kill_signal)
-        self.fence.signalled = state.get("fenced", False)
+        self.fence.signalled |= state.get("fenced", False)
         if state.get("cgroup"):
             self.group = Group(state["cgroup"])
             self.group.had_oom_kill()
@@ -113,6 +118,7 @@ class Shim:
                 ready, _, _ = select.select(readers, writers, [], self.timeout())
             except InterruptedError:
                 ready = []
+            self._log_fence()
             if self.out_read in ready:
                 self.read_output()
             if self.wake_read in ready:
@@ -202,11 +208,12 @@ class Shim:
                     self.emit(event)
                 if not self.was_empty:
                     self.was_empty = True
+                    mark = self.enforcer.end_run()
+                    self._log_fence()
                     self.read_output()
                     self.log.flush()
                     self.descriptors.spool.keep(b"")
-                    self.emit({"ev": "empty", **self.fence.mark()})
-                    self.fence.signalled = False
+                    self.emit({"ev": "empty", **mark})
                 return
             if pid == 0:
                 for event in ended:
@@ -237,6 +244,8 @@ class Shim:
             ended.append(event)
 
     def start(self, command: dict) -> None:
+        for warning in command.get("warnings", ()):  # first, because that may wait for the disk
+            self.log.write([b"argosy: " + warning.encode(errors="replace")])
         if self.fence.is_over():
             # the host process may have hung since it asked: another machine may run the unit by now
             self.log.write([b"argosy: the machine's lease is over: not started"])
@@ -251,8 +260,6 @@ class Shim:
                 }
             )
             return
-        for warning in command.get("warnings", ()):
-            self.log.write([b"argosy: " + warning.encode(errors="replace")])
         self.kill_signal = command.get("kill_signal", int(signal.SIGTERM))
         if command["main"]:
             self.access = command.get("access", "none")
@@ -289,6 +296,7 @@ class Shim:
         # its set-up may block: the fence and the rest of the unit do not wait for it
         self.processes[pid] = {"step": command["step"], "main": command["main"], "start": start_time(pid)}
         self.starting[error_read] = {"pid": pid, "program": command["argv"][0], "text": b""}
+        self.enforcer.check()  # the lease may have ended since it was read
 
     def read_start_result(self, pipe: int) -> None:
         """A new process has executed its program (its pipe is closed), or reports why it could not."""
@@ -439,14 +447,15 @@ class Shim:
             self.emit({"ev": "empty"})
 
     def check_fence(self) -> None:
-        if not self.fence.is_on or self.was_empty:
-            self.fence.rearm()
-            return
-        number, text = self.fence.check()
-        if text:
-            self.log.write([b"argosy: " + text.encode()])
-        if number:
-            self.signal_all(self.kill_signal if number == signal.SIGTERM else number)
+        self.enforcer.check()
+        self._log_fence()
+
+    def _signal_for_fence(self, number: int) -> None:
+        self.signal_all(self.kill_signal if number == signal.SIGTERM else number)
+
+    def _log_fence(self) -> None:
+        while self.enforcer.notes:
+            self.log.write([b"argosy: " + self.enforcer.notes.popleft().encode()])
 
     # -- the host process ----------------------------------------------------------------
 

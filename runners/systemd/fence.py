@@ -11,6 +11,7 @@ import select
 import signal
 import sys
 import time
+from contextlib import suppress
 
 from kernel._aliases import keep_old_names
 from kernel.atomic_file import write_atomically
@@ -52,6 +53,11 @@ class Guard:
         self._permission, self._record = f"{folder}/lease", f"{folder}/fenced"
         self._first = 0  # when the units were sent their first signal; microseconds of the monotonic clock
 
+    def pin(self) -> None:
+        """Wait for no disk from now on, nor for the journal."""
+        os.set_blocking(sys.stdout.fileno(), False)
+        self._fence.pin()
+
     def check(self) -> float:
         """Signal the units if that is due; returns the seconds until the next check."""
         number, text = self._fence.check()
@@ -63,7 +69,8 @@ class Guard:
         pids = members(self._group) if number else []
         if pids:
             if text:
-                print(text, flush=True)
+                with suppress(OSError):  # the journal waits for its disk
+                    os.write(sys.stdout.fileno(), f"{text}\n".encode())
             self._record_signal()
             if number == signal.SIGKILL:
                 send_signal(pids, number)
@@ -91,6 +98,7 @@ def main() -> None:
     """Run until systemd stops it."""
     lease, group, folder = sys.argv[1:]
     guard, relay = Guard(lease, group, folder), Relay(folder)
+    guard.pin()
     while True:
         ready, _, _ = select.select(relay.readers(), relay.writers(), [], guard.check())
         relay.serve(ready)

@@ -773,4 +773,4 @@ def test_an_exit_long_after_the_guards_signal_does_not_count_as_fenced(tmp_path:
     guard.write_ended(["old", "young", "gone"])
     guard.ended["old"] -= container_guard.FENCE_S_MAX + 1
     guard.rearm()
-    assert set(guard.read_ended()) == {"young", "gone"}
+    wait_until("it is recorded", lambda: set(guard.read_ended()) == {"young", "gone"})
