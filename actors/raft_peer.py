@@ -82,8 +82,11 @@ from .replica.watches import Watches
 
 logger = logging.getLogger("argosy.raft")
 
-#: A leader transfers leadership when a write to its disk takes longer than this (seconds).
+#: Seconds after which a write to the disk counts as stalled, and between two attempts to transfer leadership.
 DISK_STALL_S = 1.0
+#: A leader transfers leadership when a write to its disk takes longer than this (seconds).  Until then the others'
+#: disks commit for it, and an election would only add to the trouble if those are slow, too.
+_HAND_OVER_S = 10.0
 #: Seconds that the leader has to answer a request that a follower forwards.
 RELAY_S = 6.0
 #: Seconds that a quorum has to confirm the leader before a backup is made.
@@ -248,12 +251,14 @@ class RaftPeer(Actor):
     def _check_disk(self, now: float) -> None:
         """Transfer leadership when this disk stalls and those of a quorum do not."""
         raft = self.replica.raft
-        raft.lagging = self.log_writer.stalled_for(now) > DISK_STALL_S
-        if not raft.lagging or not self.replica.leads or now - self._transferred_at < DISK_STALL_S:
+        stalled_s = self.log_writer.stalled_for(now)
+        raft.lagging = stalled_s > DISK_STALL_S
+        patience_s = DISK_STALL_S if self.replica.disk_full else _HAND_OVER_S
+        if stalled_s <= patience_s or not self.replica.leads or now - self._transferred_at < DISK_STALL_S:
             return
         if raft.log.commit > raft.log.stable:
             self._transferred_at = now
-            logger.warning("the disk has not answered for %g s: transferring leadership", DISK_STALL_S)
+            logger.warning("the disk has not answered for %g s: transferring leadership", patience_s)
             self._on_transfer(TransferLeadership())
 
     def _check_lateness(self, now: float) -> None:

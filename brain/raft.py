@@ -47,6 +47,10 @@ QUIET: Final = 1
 #: ``Message.context`` of an acknowledgement by a follower that has served no client for ``IDLE_TICKS``.
 IDLE: Final = 1
 IDLE_TICKS: Final = 20
+#: Terms without a leader that have the usual election timeout, and how often later ones double it.  An election takes
+#: two writes in a row, so slow disks need more time; a single split vote must not delay the next attempt.
+_PROMPT_TERMS: Final = 2
+_DOUBLINGS_MAX: Final = 3
 
 
 class Raft:
@@ -78,6 +82,7 @@ class Raft:
         self._elapsed = 0
         self._heartbeat_elapsed = 0
         self._timeout = 0
+        self._leaderless_terms = 0  # since this peer last knew a leader
         self._urgent_ticks = 0  # left of an election that a lost link has caused
         self._saved = hard_state
         self._messages: list[Message] = []
@@ -408,10 +413,12 @@ class Raft:
         if term != self.term:
             self.term = term
             self.vote = ""
+            self._leaderless_terms += 1
         self.leader = ""
         self._elapsed = 0
         self._heartbeat_elapsed = 0
-        self._timeout = self.election_ticks + self._draw(self.settings.election_ticks)
+        doublings = min(max(self._leaderless_terms - _PROMPT_TERMS, 0), _DOUBLINGS_MAX)
+        self._timeout = (self.election_ticks + self._draw(self.settings.election_ticks)) << doublings
         self._votes = {}
         self._transfer_to = ""
         self._uncommitted_bytes = 0
@@ -462,6 +469,7 @@ class Raft:
 
     def _become_leader(self) -> None:
         unheard = self._unheard()
+        self._leaderless_terms = 0
         self._reset(self.term)
         self.role = Role.LEADER
         self.leader = self.id
@@ -552,6 +560,9 @@ class Raft:
             self._on_received(m, progress)
 
     def _hear(self, leader: str) -> None:
+        if self._leaderless_terms > _PROMPT_TERMS:
+            self._timeout = self.election_ticks + self._draw(self.settings.election_ticks)
+        self._leaderless_terms = 0
         self._elapsed = 0
         self.leader = leader
 

@@ -49,6 +49,7 @@ class Faults:
     disk_full: float = 0.0
     clock_rate_spread: float = 0.0
     clock_offset_s_max: float = 0.0
+    disk_s_min: float = 0.0
 
 
 def _nothing() -> None:
@@ -484,7 +485,7 @@ class SimDisk(Disk):
         self._busy = True
         operations, done = self._queue.popleft()
         world = self._machine.world
-        delay = world.random.random() * world.faults.disk_s_max
+        delay = world.faults.disk_s_min + world.random.random() * (world.faults.disk_s_max - world.faults.disk_s_min)
         if not world.healed and world.random.random() < world.faults.disk_stall:
             delay += world.random.random() * world.faults.disk_stall_s_max
         world.call_later(delay / 2, partial(self._begin, operations, done, self._machine.life, delay / 2))
