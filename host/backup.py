@@ -21,11 +21,12 @@ from actors.operator.verbs import backup as backup_verbs
 from actors.operator.verbs import unit as unit_verbs
 from fleet.storage import snapshots
 from fleet.volumes.backup_jobs import PAUSE_S, PROGRAM, BackupJob
+from fleet.volumes.backup_policy import DUMP_S, VARIABLE, Policy
 from fleet.volumes.backups import KEEP, without_password
 from fleet.volumes.usage import STATE_ROOT
 from fleet.volumes.writers import Writer
 from kernel.ports import VolumeError
-from runners.backup import scratch
+from runners.backup import repository, scratch
 from runners.backup.job import BackupRun
 from runners.containers.engine import Engine, EngineUnavailable, Refused
 from runners.units.sessions import STDOUT
@@ -35,7 +36,7 @@ from transport.errors import RemoteError
 from transport.local import SOCKET_NAME, LocalClient
 
 T = TypeVar("T")
-#: Seconds without output after which a dump command has failed.
+#: Seconds without output after which a dump command has failed, unless its time limit was raised.
 SILENT_S = 3600.0
 #: Seconds that a request waits for output, that the host has to answer, and between attempts to reach it.
 _WAIT_S, _ANSWER_S, _AGAIN_S = 5.0, 60.0, 0.5
@@ -50,9 +51,11 @@ class _Exchanged(msgspec.Struct):
 class LocalHost:
     """Implements :class:`runners.backup.job.Host` and ``Snapshots`` with the Unix socket in the host's directory."""
 
-    def __init__(self, base: Path) -> None:
+    def __init__(self, base: Path, dump_s: float = DUMP_S) -> None:
+        """``dump_s``: the time limit of each dump."""
+        self._dump_s = dump_s
         self._client = LocalClient(base / SOCKET_NAME)
-        self._snapshot = snapshots.name_for(snapshots.BACKUP, uuid4().hex[:6], time.time())
+        self._snapshot = _snapshot_name()
         self._loans: dict[str, backup_verbs.LoanAction] = {}  # by volume: the request that renews it
 
     def sizes(self, volumes: tuple[str, ...]) -> dict[str, int]:
@@ -74,8 +77,11 @@ class LocalHost:
     def release(self, volumes: list[str]) -> None:
         """Unmount and delete the snapshots."""
         self._loans.clear()
-        for volume in volumes:
-            self._loan(volume, "return", str)
+        try:
+            for volume in volumes:
+                self._loan(volume, "return", str)
+        finally:
+            self._snapshot = _snapshot_name()  # the backup may be repeated
 
     def _renew(self, volume: str) -> None:
         """This also makes a restarted host process keep the mount."""
@@ -117,9 +123,12 @@ class LocalHost:
 
     def _output(self, writer: Writer, session: str) -> Iterator[bytes]:
         size, heard, answer = 0, time.monotonic(), _Exchanged([], None, "")
+        deadline, remedy = heard + self._dump_s, "--dump-timeout raises the limit"
         while answer.code is None:
-            if time.monotonic() - heard > SILENT_S:
-                raise VolumeError(f"the dump command of {writer.unit} has printed nothing for {SILENT_S:.0f} s")
+            if time.monotonic() > deadline:
+                raise VolumeError(f"the dump command of {writer.unit} has not ended within {self._dump_s} s; {remedy}")
+            if time.monotonic() - heard > SILENT_S and self._dump_s <= DUMP_S:
+                raise VolumeError(f"the dump command of {writer.unit} was silent for {SILENT_S:.0f} s; {remedy}")
             answer = self._ask(unit_verbs.EXCHANGE_HERE(writer.unit, session, wait=_WAIT_S), _Exchanged)
             for stream, data in answer.output:
                 if stream == STDOUT:
@@ -136,6 +145,10 @@ class LocalHost:
             return msgspec.convert(self._client.ask(command, seconds), kind, builtin_types=(bytes,))
         except (RemoteError, ClientTimeout, UnreachableError) as error:
             raise VolumeError(f"the host process: {error}") from None
+
+
+def _snapshot_name() -> str:
+    return snapshots.name_for(snapshots.BACKUP, uuid4().hex[:6], time.time())
 
 
 @click.command()
@@ -157,14 +170,17 @@ def main(
     with_files: bool,
     volumes: tuple[str, ...],
 ) -> None:
-    """Delete the copies that killed backups have left, and back VOLUMES up to $RESTIC_REPOSITORY."""
+    """Remove the copies and locks that killed backups have left, and back VOLUMES up to $RESTIC_REPOSITORY."""
     logging.basicConfig(format="%(message)s", level=logging.INFO)
     scratch.sweep(base)
     if not volumes:
+        repository.restic().remove_dead_locks()
         return
     try:
-        job = BackupJob(volumes, os.environ.get("RESTIC_REPOSITORY", ""), keep, max_pause, series, tags, with_files)
-        host = LocalHost(base)
+        address, text = os.environ.get("RESTIC_REPOSITORY", ""), os.environ.get(VARIABLE)
+        policy = Policy.parse(text) if text else Policy(keep)
+        job = BackupJob(volumes, address, keep, max_pause, series, tags, with_files, policy)
+        host = LocalHost(base, policy.dump_s)
         sys.exit(BackupRun(job, base, VolumeLocator(Engine(engine), STATE_ROOT), host, host).run())
     except (VolumeError, EngineUnavailable, Refused, OSError, ValueError) as error:
         sys.exit(without_password(str(error)))

@@ -63,8 +63,8 @@ class HostPorts:
         self.supervisor = self._processes.supervisor
         prefix = f"argosy-{machine[:8]}-"
         self._containers = Containers(config.engine, loop, folder, machine, membership.cluster, prefix=prefix)
-        self._volumes = MachineVolumes(self._containers.engine, loop)
-        self._backups = HostBackups(folder, config.engine)
+        self._volumes = MachineVolumes(self._containers.engine, loop, base=folder, cluster=membership.cluster)
+        self._backups = HostBackups(folder, config.engine, membership.cluster)
         self._replicated = LazyVolumes(folder / "mounts")
         self._storage_servers = HostStorageServers(folder)
         self._files = ShippedFiles(root_of(folder), self._processes.boot_id)

@@ -6,6 +6,8 @@ from msgspec import Struct
 
 #: Why a backup counts as unsafe if nothing is known about it.
 UNKNOWN_INSTANT = "an earlier version of Argosy made or listed it"
+#: Why a backup counts as unsafe if a check of the repository has found that some of its data is lost.
+DAMAGED = "its data is damaged in the repository"
 
 
 class Repository(Struct, frozen=True):
@@ -32,6 +34,18 @@ class Snapshot(Struct, frozen=True):
     run: str = ""  # the same in all backups that one run of a service made
     series: str = ""
     tags: tuple[str, ...] = ()  # all of restic's
+    cluster: str = ""  # the id of the cluster that made it; versions before 0.5.0 did not record that
+    is_own: bool = False  # the cluster that has listed it made it
+
+    @property
+    def is_foreign(self) -> bool:
+        """Whether another cluster is known to have made it."""
+        return bool(self.cluster) and not self.is_own
+
+    @property
+    def is_damaged(self) -> bool:
+        """Whether some of its data cannot be read."""
+        return self.unsafe == DAMAGED
 
     @property
     def is_safe(self) -> bool:

@@ -13,6 +13,7 @@ from itertools import chain, islice
 from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item
+from fleet.apps.backups.tasks import is_backup
 from fleet.ingress.floating import INGRESS_UNITS
 from fleet.records import (
     ALIVE,
@@ -647,8 +648,10 @@ class View:
             known.note(unit, unit in self.units)
 
     def runs_once(self, unit: str) -> bool:
-        """Whether others start after this oneshot, and its work outlasts a reboot: then no machine repeats it."""
+        """Whether no machine repeats this oneshot: it is a backup, or others start after its lasting work."""
         spec = self.specs.shared.get(unit)
+        if spec is not None and spec.is_job and is_backup(spec):
+            return True
         if spec is None or spec.type != "oneshot" or spec.is_global or not self.graph.services_of(unit):
             return False
         return not writes_to_memory(self.graph.specs[unit])

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 
 from brain import commands
 from brain.commands import Command, Operation
+from fleet.apps.backups import tasks
 from fleet.apps.project import scoped
 from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, Phase, owner_of
 from fleet.deploy.restart import RESTARTS
@@ -51,6 +52,8 @@ class _Change:
     texts: dict[str, str | None] = field(default_factory=dict)
     #: the applications whose units all get their files from ``texts``
     replaced: set[str] = field(default_factory=set)
+    #: the applications that it removes, whose backups end with them
+    removed: set[str] = field(default_factory=set)
     _versions: StoredVersions | None = None
 
     async def versions(self) -> StoredVersions:
@@ -115,7 +118,8 @@ def _rule_for(key: bytes) -> _Rule:
 async def _unit(change: _Change, key: bytes, value: bytes | None) -> None:
     call, unit, known = change.call, name_in(UNITS, key), change.call.fleet.stored_units()
     if value is None:
-        change.require_unit(unit)
+        if not any(tasks.is_unit_of(name, unit) for name in change.removed):
+            change.require_unit(unit)
         change.texts[unit] = None
         return
     record, source = unit_record(value), known.source(unit)
@@ -179,6 +183,7 @@ async def _application(change: _Change, key: bytes, value: bytes | None) -> None
     deployment = AppRecord.load(value).deployment if value is not None else None
     if value is None or (deployment is not None and deployment.phase is Phase.REMOVING):
         change.replaced.add(name)
+        change.removed.add(name)
 
 
 async def _release(change: _Change, key: bytes, value: bytes | None) -> None:

@@ -320,10 +320,13 @@ def app_restart(session: ClientSession, name: str, no_block: bool) -> Answer:
 def app_remove(session: ClientSession, name: str, volumes: bool, secrets: bool, no_block: bool) -> Answer:
     """Destroy an application with its units and releases.
 
-    Its volumes and secrets are kept, and a new deployment of the same name uses them.
+    Its volumes and secrets are kept, and a new deployment of the same name uses them.  Its schedule of backups ends;
+    the backups themselves are kept.
     """
     command = app_verbs.REMOVE(name, within=session.timeout, no_block=no_block, volumes=volumes, secrets=secrets)
     answer = session.call(command, session.timeout + 5)
     lists_ = {key.replace("_", " "): answer[key] for key in ("kept_volumes", "deleted_volumes", "deleted_secrets")}
     lines = [f"{what}: {', '.join(found)}" for what, found in lists_.items() if found]
+    for unit, repository in answer.get("ended_backups", {}).items():
+        lines.append(f"{unit} makes no more backups; those in {repository} are kept")
     return Answer(answer, f"{name} is {'being ' * (no_block and not volumes and not secrets)}removed", *lines)

@@ -15,7 +15,8 @@ from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.app_backup import RestoreArguments, RestorePlan, Task
 from fleet.apps.backups.catalog import AppBackup
 from fleet.volumes.backup_jobs import PAUSE_S, PAUSE_S_MAX
-from fleet.volumes.backups import KEEP, without_password
+from fleet.volumes.backup_policy import PolicyChange
+from fleet.volumes.backups import without_password
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -25,6 +26,7 @@ from ..output.show import Answer, Table
 from ..output.volume_progress import INTERRUPTED
 from ..session import FAILED, TIMED_OUT, UNREACHABLE, ClientSession, die, warn
 from . import complete
+from .backup_options import check_change, cluster_cell, policy_options
 from .options import answers, lists, no_block_option, pass_session
 
 #: Seconds for several machines to open a repository, for one poll, and between two.
@@ -36,6 +38,7 @@ _COLUMNS: show.Columns = [
     ("TIME", lambda row: show.stamp(row["time"])),
     ("RELEASE", "release"),
     ("VOLUMES", lambda row: len(row["volumes"])),
+    ("CLUSTER", cluster_cell),
     ("STATE", lambda row: f"unsafe: {row['unsafe']}" if row["unsafe"] else "partial" if row["partial"] else "safe"),
     ("DETAIL", lambda row: "data is left out, such as paths of a machine" if row["partial"] else ""),
 ]
@@ -47,7 +50,7 @@ _repository_argument = click.argument("repository", default="", required=False)
 @_app_argument
 @_repository_argument
 @click.option("--every", default="", help="Repeat it: daily, hourly, or any value of OnCalendar=.")
-@click.option("--keep", type=click.IntRange(1), help=f"The backups to keep; default: as before, or {KEEP}.")
+@policy_options
 @click.option(
     "--max-pause",
     type=click.FloatRange(0, PAUSE_S_MAX),
@@ -61,7 +64,7 @@ def app_backup(
     name: str,
     repository: str,
     every: str,
-    keep: int | None,
+    change: PolicyChange,
     max_pause: float | None,
     no_block: bool,
 ) -> Answer:
@@ -71,7 +74,9 @@ def app_backup(
     last backup.  First set the password that encrypts it, and keep a copy: `argosy secret set restic-password`.
     """
     _warn_of_password(repository)
-    task = answer(session, verbs.BACKUP(name, repository, every, keep, max_pause), Task, REPOSITORY_S)
+    check_change(session, change)
+    keep, others = change.keep or None, replace(change, keep=None) if change.keep else change
+    task = answer(session, verbs.BACKUP(name, repository, every, keep, max_pause, others), Task, REPOSITORY_S)
     return _outcome(session, task, no_block, f"{name} is {'being ' * no_block}backed up")
 
 
@@ -96,6 +101,9 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
             "safe": not one.unsafe,
             "unsafe": one.unsafe,
             "partial": one.omits_data,
+            "cluster": one.cluster,
+            "own": one.is_own,
+            "damaged": one.is_damaged,
         }
         for one in answer(session, verbs.BACKUPS(name, repository), list[AppBackup], REPOSITORY_S)
     ]

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import re
+import time
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 import click
 import msgspec
+from msgspec.structs import replace
 
 from actors.operator.arguments import UnitFile
 from actors.operator.verb import is_unknown_verb
@@ -16,7 +19,8 @@ from actors.operator.verbs import volume as volume_verbs
 from fleet.sizes import format_size
 from fleet.unitfile import syntax
 from fleet.volumes import backups
-from fleet.volumes.backup_jobs import PAUSE_S, PAUSE_S_MAX, BackupJob
+from fleet.volumes.backup_jobs import PAUSE_S, PAUSE_S_MAX, BackupJob, Flaw
+from fleet.volumes.backup_policy import Policy, PolicyChange
 from kernel.backups import Snapshot
 from kernel.errors import outcome_of
 from transport.client import ClientTimeout, UnreachableError
@@ -27,6 +31,7 @@ from ..output import volume_progress
 from ..output.show import Answer, Columns, Table
 from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die, warn
 from . import complete
+from .backup_options import check_change, cluster_cell, policy_options
 from .options import answers, lists, no_block_option, pass_session
 
 if TYPE_CHECKING:
@@ -223,7 +228,7 @@ def volume_cancel(session: ClientSession, name: str) -> Answer:
 @click.argument("name", shell_complete=complete.volumes)
 @click.argument("repository")
 @click.option("--every", default="", help="Repeat it at these times, as in systemd's OnCalendar=: daily, 'Mon 03:00'.")
-@click.option("--keep", type=click.IntRange(1, 10_000), default=backups.KEEP, show_default=True, help="Backups kept.")
+@policy_options
 @click.option(
     "--max-pause",
     type=click.FloatRange(0, PAUSE_S_MAX),
@@ -233,7 +238,9 @@ def volume_cancel(session: ClientSession, name: str) -> Answer:
     help="The longest pause of its units; if that is too short, the backup is unsafe.",
 )
 @pass_session
-def volume_backup(session: ClientSession, name: str, repository: str, every: str, keep: int, max_pause: float) -> None:
+def volume_backup(
+    session: ClientSession, name: str, repository: str, every: str, change: PolicyChange, max_pause: float
+) -> None:
     """Back a volume up with restic.
 
     The units that write to it are paused for a moment, so that the backup is of one instant.  A replicated
@@ -242,9 +249,11 @@ def volume_backup(session: ClientSession, name: str, repository: str, every: str
     REPOSITORY is a directory on the volume's machine, or s3:https://HOST/BUCKET.  Set the password that
     encrypts the backups first: `argosy secret set restic-password`.  Nobody can read them without it.
     """
+    check_change(session, change)
     try:
         backup = backups.Backup(name, session.call(volume_verbs.PATH(volume=name)), repository)
-        job = BackupJob((name,), repository, keep, max_pause)
+        policy = _stored_policy(session, backup).changed(change, time.time())
+        job = BackupJob((name,), repository, policy.keep, max_pause, policy=policy)
     except ValueError as error:
         die(backups.without_password(str(error)), USAGE)
     _initialize(session, name, repository)
@@ -252,7 +261,7 @@ def volume_backup(session: ClientSession, name: str, repository: str, every: str
         warn(f"unless {repository} is a network share, these backups are lost with the volume's machine")
     if older := older_machines(session):
         warn(f"these backups read live files and are unsafe; repeat this command after upgrading {', '.join(older)}")
-    files = {f"{backup.name}.service": backup.unit(keep) if older else job.unit()}
+    files = {f"{backup.name}.service": backup.unit(policy.plain_keep or 10_000) if older else job.unit()}
     if every:
         files[f"{backup.name}.timer"] = backup.timer(every)
     session.call(unit_verbs.SUBMIT(files=[UnitFile(n, text, path=n) for n, text in files.items()], replace=True))
@@ -260,6 +269,7 @@ def volume_backup(session: ClientSession, name: str, repository: str, every: str
         session.call(unit_verbs.START(units=[f"{backup.name}.timer"]))
     session.call(unit_verbs.RESTART(units=[backup.name], within=session.timeout - 1))
     click.echo(f"{name} is backed up; 'argosy unit logs {backup.name}' shows how")
+    _warn_of_flaw(session, backup.name)
     made = [] if older else _backups(session, name, repository, "")[-1:]
     if made and made[0].unsafe:
         warn(f"the backup is unsafe, because {made[0].unsafe}; 'argosy doctor' has the remedy")
@@ -281,6 +291,9 @@ def volume_backups(session: ClientSession, name: str, repository: str | None, ma
             "snapshot": one.id[:8],
             "complete": one.is_complete,
             "safe": one.is_safe,
+            "cluster": one.cluster,
+            "own": one.is_own,
+            "damaged": one.is_damaged,
             **{key: getattr(one, key) for key in ("id", "volume", "time", "unsafe", "dump")},
         }
         for one in _backups(session, name, repository or "", machine or "")
@@ -289,6 +302,7 @@ def volume_backups(session: ClientSession, name: str, repository: str | None, ma
         ("SNAPSHOT", "snapshot"),
         ("VOLUME", "volume"),
         ("TIME", lambda row: _utc(row["time"])),
+        ("CLUSTER", cluster_cell),
         ("COMPLETE", "complete"),
         ("CONTENT", lambda row: f"dump of {row['dump']}" if row["dump"] else "files"),
         ("SAFETY", lambda row: "safe" if row["safe"] else f"unsafe: {row['unsafe'] or 'it is incomplete'}"),
@@ -369,6 +383,22 @@ def volume_restore(
 def _backups(session: ClientSession, name: str, repository: str, machine: str) -> list[Snapshot]:
     rows = session.call(volume_verbs.BACKUPS(volume=name, repository=repository, machine=machine), REPOSITORY_S)
     return msgspec.convert(rows, list[Snapshot])
+
+
+def _stored_policy(session: ClientSession, backup: backups.Backup) -> Policy:
+    """The settings of the last command, so that a backup by hand deletes nothing that the schedule keeps."""
+    rows = session.call(unit_verbs.RECORDS(units=[f"{backup.name}.service"]))
+    text = rows[0]["content"] if rows else ""
+    keep = re.search(r"--keep(?:=|-last )(\d+)", text)
+    policy = Policy.of_unit(text, int(keep[1]) if keep else backups.KEEP)
+    return policy if backups.repository_in(text) == backup.repository else replace(policy, taken_over=0)
+
+
+def _warn_of_flaw(session: ClientSession, unit: str) -> None:
+    ends = [one["detail"] for one in session.call(unit_verbs.STATUS(unit))["history"] if one["event"] == "ended"]
+    for last in ends[-1:]:
+        if flaw := Flaw.of_exit(last.rpartition(", ")[2]):
+            warn(f"the repository {flaw.state}. {flaw.remedy}")
 
 
 def _initialize(session: ClientSession, name: str, repository: str) -> None:

@@ -1,4 +1,4 @@
-"""Judges whether the service of a backup saves one instant.  Pure."""
+"""Judges whether the service of a backup saves one instant, and what it has found in its repository.  Pure."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from ..apps.backups.tasks import BackupTask
 from ..records import StateRecord
 from ..volumes import backups
-from ..volumes.backup_jobs import PROGRAM, Unsafe
+from ..volumes.backup_jobs import PROGRAM, Flaw, Unsafe
 from .report import Check, Problem
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 from .units import Copy
@@ -38,8 +38,9 @@ def judge(unit: str, content: str, states: Iterable[StateRecord]) -> Problem | N
 
 
 def trouble(copy: Copy, content: str, state: StateRecord) -> Trouble | None:
-    """The trouble of a backup's service whose last run was unsafe, unless the operator has chosen that."""
-    if Unsafe.of_exit(last_exit([state])) in (None, Unsafe.NO_PAUSE) or not is_current(content):
+    """The trouble of a backup's service whose last run had a flaw, or was unsafe other than by choice."""
+    flaw = Flaw.of_exit(last := last_exit([state]))
+    if (flaw is None and Unsafe.of_exit(last) in (None, Unsafe.NO_PAUSE)) or not is_current(content):
         return None
     if (problem := judge(copy.unit, content, [state])) is None:
         return None
@@ -47,7 +48,7 @@ def trouble(copy: Copy, content: str, state: StateRecord) -> Trouble | None:
     return Trouble(
         id=problem.id,
         kind=Kind.BACKUP_FAILED,
-        severity=Severity.WARNING,
+        severity=Severity.CRITICAL if flaw is Flaw.DAMAGED else Severity.WARNING,
         subject=Subject.APP if task else Subject.VOLUME,
         name=task.application if task else _volumes(content)[0],
         app=task.application if task else copy.app,
@@ -61,12 +62,26 @@ def trouble(copy: Copy, content: str, state: StateRecord) -> Trouble | None:
     )
 
 
+def has_flaw(content: str, state: StateRecord) -> bool:
+    """Whether this is the service of a backup that was saved, and has then found something wrong."""
+    return Flaw.of_exit(last_exit([state])) is not None and is_current(content)
+
+
 def _volumes(content: str) -> list[str]:
     return found[1].split() if (found := re.search(r"^WithVolumes=(.+)", content, re.MULTILINE)) else []
 
 
 def _of_last_run(unit: str, which: str, states: Iterable[StateRecord]) -> Problem | None:
-    if (cause := Unsafe.of_exit(last_exit(states))) is None:
+    if (flaw := Flaw.of_exit(last := last_exit(states))) is not None:
+        return Problem(
+            check=Check.BACKUPS,
+            id=id_of(Kind.BACKUP_FAILED, unit, flaw.name.lower().replace("_", "-")),
+            summary=f"the repository of {which} {flaw.state}",
+            reason="the last backup has reported that",
+            remedy=flaw.remedy,
+            fix=argosy("unit", "logs", unit),
+        )
+    if (cause := Unsafe.of_exit(last)) is None:
         return None
     return Problem(
         check=Check.BACKUPS,

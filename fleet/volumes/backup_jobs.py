@@ -13,6 +13,7 @@ from typing import Protocol
 from kernel.backups import Repository
 
 from . import backups, usage
+from .backup_policy import VARIABLE, Policy
 
 #: A command that is in no directory: the host replaces it with the program of its own version.
 PROGRAM = usage.BACKUP_PROGRAM
@@ -20,6 +21,8 @@ PROGRAM = usage.BACKUP_PROGRAM
 PAUSE_S, PAUSE_S_MAX = 10.0, 600.0
 #: The tag of a backup of one instant, and the prefixes of tags with the fields of :class:`kernel.backups.Snapshot`.
 SAFE_TAG, UNSAFE_TAG, RUN_TAG, DUMP_TAG = "argosy-safe", "argosy-unsafe=", "argosy-run=", "argosy-dump="
+#: The prefix of the tag with the id of the cluster that made a backup.
+CLUSTER_TAG = "argosy-cluster="
 #: The only file in the backup of a dump.
 DUMP_FILE = "dump"
 _WORD = re.compile(r"[^\s\"'`%\\$]+")
@@ -29,11 +32,11 @@ Description=Backup of {volumes}
 [Service]
 Type=oneshot
 Environment=RESTIC_REPOSITORY={repository} RESTIC_CACHE_DIR=/var/cache/restic
-KillSignal=SIGINT
+{policy}KillSignal=SIGINT
 ExecStart={program} {options} {volumes}
-# Without volumes, it only deletes the copies that a killed backup has left.
+# Without volumes, it only removes the copies and locks that a killed backup has left.
 ExecStopPost=-{program}
-# A backup was made, but it is unsafe.
+# A backup was made, but it is unsafe, or what follows it has found a problem.
 SuccessExitStatus={statuses}
 [X-Argosy]
 WithVolumes={volumes}
@@ -60,6 +63,53 @@ class Unsafe(Enum):
     def of_exit(cls, text: str | None) -> Unsafe | None:
         """What the last exit in the state of a backup's service says."""
         return next((one for one in cls if text == f"exit status {one.status}"), None)
+
+
+class Flaw(Enum):
+    """What went wrong after a backup was saved.  The statuses are stored in unit files."""
+
+    DAMAGED = (
+        20,
+        "is damaged, and could not be repaired",
+        "New backups may be damaged too. Remove the obstacle that the log names, or back up to a new repository",
+    )
+    REPAIRED = (
+        21,
+        "was damaged, and has been repaired",
+        "Check its storage. The log names the backups that have lost data; repeat those of other volumes",
+    )
+    NOT_DELETED = (
+        22,
+        "has the new backup, but old backups could not be deleted",
+        "If it is append-only, repeat the backup with --keep all; otherwise remove the cause, which the log shows",
+    )
+    NOT_CHECKED = 23, "has the new backup, but could not be checked", "Remove the cause, which the log shows"
+
+    def __init__(self, status: int, state: str, remedy: str) -> None:
+        self.status = status
+        self.state = state  # follows "the repository"
+        self.remedy = remedy
+
+    @classmethod
+    def of_exit(cls, text: str | None) -> Flaw | None:
+        """What the last exit in the state of a backup's service says."""
+        return next((one for one in cls if text == f"exit status {one.status}"), None)
+
+
+#: The value of SuccessExitStatus= in the services of backups.
+SUCCESS_STATUSES = " ".join(str(one.status) for one in [*Unsafe, *Flaw] if one is not Flaw.DAMAGED)
+
+
+def exit_status(unsafe: Unsafe | None, flaw: Flaw | None) -> int:
+    """The status that reports the more urgent of the two."""
+    is_urgent = flaw in (Flaw.DAMAGED, Flaw.REPAIRED) or unsafe in (None, Unsafe.NO_PAUSE)
+    worst = (flaw if is_urgent else None) or unsafe
+    return worst.status if worst is not None else 0
+
+
+def policy_line(policy: Policy) -> str:
+    """The line of a service's file with a policy that ``--keep`` alone cannot express."""
+    return "" if policy.is_plain else f"Environment={VARIABLE}={policy}\n"
 
 
 class NotCaptured(Exception):
@@ -100,6 +150,7 @@ class BackupJob:
     series: str = ""  # ``keep`` counts the backups of each series separately
     tags: tuple[str, ...] = ()
     with_files: bool = False  # a dump does not replace the files of its volume
+    policy: Policy | None = None  # replaces ``keep``
 
     def __post_init__(self) -> None:
         backups.check_repository(self.repository)
@@ -111,9 +162,15 @@ class BackupJob:
         if not 0 <= self.max_pause <= PAUSE_S_MAX:
             raise ValueError(f"the limit of the pause must be from 0 to {PAUSE_S_MAX:g} s, not {self.max_pause:g}")
 
+    @property
+    def rules(self) -> Policy:
+        """Its policy, however that was given."""
+        return self.policy or Policy(self.keep)
+
     def unit(self) -> str:
         """The file of the service that makes one backup of each volume."""
-        options = [f"--keep={self.keep}", f"--max-pause={self.max_pause:g}", *(f"--tag={tag}" for tag in self.tags)]
+        options = [f"--keep={self.rules.plain_keep}", f"--max-pause={self.max_pause:g}"]
+        options += [f"--tag={tag}" for tag in self.tags]
         options += [f"--series={self.series}"] * bool(self.series) + ["--with-files"] * self.with_files
         secrets = backups.secrets_of(self.repository).items()
         return _UNIT.format(
@@ -121,7 +178,8 @@ class BackupJob:
             repository=self.repository,
             program=PROGRAM,
             options=" ".join(options),
-            statuses=" ".join(str(one.status) for one in Unsafe),
+            policy=policy_line(self.rules),
+            statuses=SUCCESS_STATUSES,
             secrets="\n".join(f"Secret={name},type=env,target={variable}" for name, variable in secrets),
         )
 

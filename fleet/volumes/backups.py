@@ -13,12 +13,14 @@ from dataclasses import dataclass
 from kernel.backups import Repository, Snapshot
 
 from ..unitfile.dialect import Dialect, dialect_of, marked
+from . import backup_policy, repository_addresses
+from .backup_policy import Candidate, Policy
 
 #: The secret that encrypts all backups, and those with the credentials for S3.
 PASSWORD = "restic-password"  # noqa: S105 - a secret's name
 _S3_SECRETS = {"s3-access-key-id": "AWS_ACCESS_KEY_ID", "s3-secret-access-key": "AWS_SECRET_ACCESS_KEY"}
 #: The default number of backups that are kept of a volume.
-KEEP = 30
+KEEP = backup_policy.KEEP
 #: The tag with the owner and mode of the volume's own directory, which restic does not store.
 ROOT_TAG = "argosy-root="
 #: The tag of a backup that lacks files which could not be read.
@@ -74,8 +76,11 @@ run forget --host "{volume}" --group-by host --keep-last {keep} --prune"""
 
 def check_repository(address: str) -> None:
     """Raise ``ValueError`` unless this is a directory or a restic repository address."""
+    password, shown = repository_addresses.password_in(address), repository_addresses.scrubbed(address, address)
+    if re.search(r"[\s\"'`%\\$/?#]", password) and not re.match(r"\d+/", password):  # that may be a port and a path
+        raise ValueError(f"the password in {shown!r} cannot contain white space, quotes or one of / ? # % \\ $")
     if not re.fullmatch(rf"(/|[a-z0-9]+:){_LITERAL}", address):
-        raise ValueError(f"{address!r} is neither an absolute path nor an address like s3:https://HOST/BUCKET")
+        raise ValueError(f"{shown!r} is neither an absolute path nor an address like s3:https://HOST/BUCKET")
 
 
 def check_snapshot(snapshot: str) -> None:
@@ -99,13 +104,26 @@ def opened(address: str, secrets: Mapping[str, bytes]) -> Repository:
 
 def without_password(text: str) -> str:
     """Remove the credentials from the URLs in a string."""
-    return re.sub(r"(?<=://)[^/\s]*@", "***@", text)
+    return repository_addresses.scrubbed(text, text)
+
+
+def preferred(snapshots: Sequence[Snapshot]) -> list[Snapshot]:
+    """Those among which the latest is chosen: if this cluster has made any, none that another cluster has made."""
+    has_own = any(one.is_own for one in snapshots)
+    return [one for one in snapshots if not (has_own and one.is_foreign)]
+
+
+def origin(cluster: str, is_own: bool) -> str:
+    """Who made a backup, as the object of "made by"."""
+    if not cluster:
+        return "an earlier version of Argosy, in an unknown cluster"
+    return "this cluster" if is_own else f"another cluster ({cluster[:8]})"
 
 
 def choose(snapshots: Sequence[Snapshot], volume: str, wanted: str) -> Snapshot:
     """A volume's latest complete backup, or the one whose id begins with ``wanted``; raises ``ValueError``."""
     if wanted == "latest":
-        found = [snapshot for snapshot in snapshots if snapshot.volume == volume and snapshot.is_complete][-1:]
+        found = preferred([one for one in snapshots if one.volume == volume and one.is_complete])[-1:]
     else:
         found = [snapshot for snapshot in snapshots if snapshot.id.startswith(wanted)]
     if len(found) == 1:
@@ -122,7 +140,7 @@ def choose(snapshots: Sequence[Snapshot], volume: str, wanted: str) -> Snapshot:
 def choose_files(snapshots: Sequence[Snapshot], volume: str, wanted: str) -> Snapshot:
     """As :func:`choose`, for a restore.  The operator must decide between the latest backup and a safer one."""
     found = choose(snapshots, volume, wanted)
-    own = [one for one in snapshots if one.volume == volume and one.is_complete]
+    own = preferred([one for one in snapshots if one.volume == volume and one.is_complete])
     if wanted == "latest" and found.dump:
         found = next((one for one in own if one.run == found.run and not one.dump), found)
     if found.dump:
@@ -149,22 +167,26 @@ def choose_dump(snapshots: Sequence[Snapshot], volume: str, wanted: str) -> Snap
 
 
 def warning(snapshot: Snapshot) -> str:
-    """What to tell whoever restores a backup; empty if it is safe."""
-    if snapshot.is_safe:
-        return ""
-    reason = snapshot.unsafe if snapshot.is_complete else "some files could not be read"
-    return f"backup {snapshot.id[:8]} is unsafe ({reason}): a database in it may start with wrong data, so check it"
+    """What to tell whoever restores a backup; empty if it is safe, and not another cluster's."""
+    found = [f"was made by {origin(snapshot.cluster, False)}"] * snapshot.is_foreign
+    if snapshot.is_damaged:
+        found.append("is damaged in the repository, so its restore will probably fail")
+    elif not snapshot.is_safe:
+        reason = snapshot.unsafe if snapshot.is_complete else "some files could not be read"
+        found.append(f"is unsafe ({reason}): a database in it may start with wrong data, so check it")
+    return f"backup {snapshot.id[:8]} {' and '.join(found)}" if found else ""
 
 
-def expired(snapshots: Sequence[Snapshot], keep: int) -> list[Snapshot]:
-    """The backups beyond the last ``keep`` of their kind, except the last safe one; ``snapshots``: the newest last."""
+def expired(snapshots: Sequence[Snapshot], keep: int | Policy) -> list[Snapshot]:
+    """The backups that a policy does not keep, each kind counted separately; ``snapshots``: the newest last."""
     kinds: dict[tuple[str, str, str], list[Snapshot]] = {}
     for one in snapshots:
         kinds.setdefault((one.volume, one.series, one.dump), []).append(one)
     found: list[Snapshot] = []
     for kind in kinds.values():
-        best = max(reversed(kind), key=lambda one: (one.is_safe, one.is_complete))
-        found += [one for one in kind[:-keep] if one is not best]
+        candidates = [Candidate(one.time, one.is_complete and not one.is_damaged, one.is_safe) for one in kind]
+        kept = backup_policy.kept(candidates, keep if isinstance(keep, Policy) else Policy(keep))
+        found += [one for number, one in enumerate(kind) if number not in kept]
     return found
 
 

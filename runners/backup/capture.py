@@ -59,9 +59,10 @@ def capture(
         if mirrors:
             with only_pause(base):
                 _catch_up(mirrors)
-                _complete(base, mirrors, writers, limit)
-        for mirror in mirrors.values():
+                instant = _complete(base, mirrors, writers, limit)
+        for name, mirror in mirrors.items():
             mirror.finish()
+            copies[name].instant = instant
     except (NotCaptured, OSError, RecursionError) as error:
         abandon(list(mirrors), error)
     return {**copies, **failures}
@@ -84,8 +85,8 @@ def _catch_up(mirrors: Mapping[str, Mirror]) -> None:
             return
 
 
-def _complete(base: Path, mirrors: Mapping[str, Mirror], writers: Writers, limit: float) -> None:
-    """Pause the writers, also those that start meanwhile, until a pass finds no change."""
+def _complete(base: Path, mirrors: Mapping[str, Mirror], writers: Writers, limit: float) -> float:
+    """Pause the writers, also those that start meanwhile, until a pass finds no change; returns the time of that."""
     find = writers(list(mirrors))
     of_others = mapped_inodes(all_processes() - find())
     with paused(base, limit) as pause:
@@ -102,5 +103,6 @@ def _complete(base: Path, mirrors: Mapping[str, Mirror], writers: Writers, limit
                 break
         else:
             raise NotCaptured(Unsafe.OTHER_WRITER, f"it changed {changed[0]}")
-        seconds = time.monotonic() - began
+        seconds, instant = time.monotonic() - began, time.time()
     logger.info("captured %s in a pause of %.2f s", ", ".join(mirrors), seconds)
+    return instant

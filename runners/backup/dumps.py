@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import subprocess
-import tempfile
 import threading
+from contextlib import ExitStack
+from pathlib import Path
 from uuid import uuid4
 
 from fleet.volumes.backup_jobs import DUMP_FILE
-from fleet.volumes.backups import without_password
 from kernel.backups import Repository
 from kernel.ports import VolumeError
 
@@ -21,50 +20,47 @@ DUMPS_MAX, ABANDONED_S = 4, 3600.0
 
 
 class _Dump:
-    def __init__(self, repository: Repository, snapshot: str) -> None:
-        command, environment = restic.invocation(repository, ["dump", "--no-lock", snapshot, f"/{DUMP_FILE}"])
+    def __init__(self, repository: Repository, snapshot: str, base: Path | None) -> None:
         self.offset = 0
-        self._errors = tempfile.TemporaryFile()  # noqa: SIM115 - see ``close``
-        self._process = subprocess.Popen(
-            command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=self._errors
-        )
-        self._timer = self._kill_later()
+        self._cleanup = ExitStack()
+        reading = restic.driver(repository, base).reading(["dump", snapshot, f"/{DUMP_FILE}"])
+        self._call = self._cleanup.enter_context(reading)
+        self._timer = self._close_later()
 
-    def _kill_later(self) -> threading.Timer:
-        timer = threading.Timer(ABANDONED_S, self._process.kill)
+    def _close_later(self) -> threading.Timer:
+        timer = threading.Timer(ABANDONED_S, self._cleanup.close)
         timer.daemon = True
         timer.start()
         return timer
 
     def read(self) -> bytes:
-        assert self._process.stdout is not None
         self._timer.cancel()
-        self._timer = self._kill_later()
-        piece = self._process.stdout.read(PIECE_BYTES)
-        if not piece and self._process.wait():
-            self._errors.seek(0)
-            said = without_password(self._errors.read().decode(errors="replace")).strip()[-400:]
-            raise VolumeError(f"the dump is incomplete: restic: {said or 'it was killed'}")
+        self._timer = self._close_later()
+        try:
+            piece = self._call.read(PIECE_BYTES)
+        except (VolumeError, ValueError) as error:  # the second: it was closed
+            raise VolumeError(f"the dump is incomplete: {error}") from None
         self.offset += len(piece)
         return piece
 
     def close(self) -> None:
         self._timer.cancel()
-        with self._process, self._errors:
-            self._process.kill()
+        self._cleanup.close()
 
 
 class Dumps:
     """The open dumps of a machine.  The methods block, and raise :class:`VolumeError`."""
 
-    def __init__(self) -> None:
+    def __init__(self, base: Path | None = None) -> None:
+        """``base``: the host's directory."""
+        self._base = base
         self._idle: dict[str, _Dump] = {}  # by session, the most recently read last
         self._lock = threading.Lock()
 
     def open(self, repository: Repository, snapshot: str) -> str:
         """Begin to read a dump, and return the session.  Beyond the limit, the least recently read one is closed."""
         session = uuid4().hex
-        self._keep(session, _Dump(repository, snapshot))
+        self._keep(session, _Dump(repository, snapshot, self._base))
         return session
 
     def read(self, session: str, offset: int) -> bytes:

@@ -1,4 +1,4 @@
-"""One run of a backup's service: dumps, the capture, the upload, and the deletion of old backups."""
+"""One run of a backup's service: dumps, the capture, and the upload."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import logging
 import os
 import stat
 import tempfile
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
@@ -13,13 +14,28 @@ from pathlib import Path
 from typing import Protocol
 from uuid import uuid4
 
+from fleet.apps.backups import catalog
 from fleet.volumes import backups
-from fleet.volumes.backup_jobs import DUMP_TAG, RUN_TAG, SAFE_TAG, UNSAFE_TAG, BackupJob, NotCaptured, Unsafe, host_name
+from fleet.volumes.backup_jobs import (
+    DUMP_TAG,
+    RUN_TAG,
+    SAFE_TAG,
+    UNSAFE_TAG,
+    BackupJob,
+    NotCaptured,
+    Unsafe,
+    exit_status,
+    host_name,
+)
+from fleet.volumes.backup_notes import Fact
+from fleet.volumes.backup_policy import POLICY_TAG
 from fleet.volumes.writers import Writer
+from kernel.backups import Snapshot
 from kernel.ports import VolumeError
 
+from ..restic import layout
 from ..volumes.paths import VolumeDirectory, VolumeLocator, path_of, size_of
-from . import processes, repository
+from . import processes, repository, upkeep
 from .capture import capture
 from .mirror import TREE
 from .scratch import Scratch
@@ -60,20 +76,29 @@ class BackupRun:
         self._writers: dict[str, list[Writer]] = {}
         self._unsafe: list[Unsafe] = []
         self._failed: set[str] = set()
+        self._has_saved = False
 
     def run(self) -> int:
         """Returns the service's exit status; raises :class:`VolumeError`."""
-        job = self._job
+        job, flaw = self._job, None
         repository.ensure()
+        self._save()
+        if self._has_saved and not catalog.application_of(job.series):  # an application's own service does that
+            flaw = upkeep.after_backup(job.rules, self._is_own, self._save)
+        return 1 if self._failed else exit_status(next(iter(self._unsafe), None), flaw)
+
+    def _is_own(self, snapshot: Snapshot) -> bool:
+        return snapshot.volume in self._job.volumes and snapshot.series == self._job.series
+
+    def _save(self) -> None:
+        job, self._id = self._job, uuid4().hex
+        self._unsafe.clear()
+        self._failed.clear()
         self._writers = self._host.writers(job.volumes, HOST_S)
         self._replicated = self._snapshots.sizes(job.volumes) if self._snapshots else {}
         volumes = [volume for volume in job.volumes if not self._save_dumps(volume) or job.with_files]
         with self._saving_snapshots([volume for volume in volumes if volume in self._replicated]):
             self._save_files([volume for volume in volumes if volume not in self._replicated])
-        if job.keep:
-            own = [one for one in repository.snapshots() if one.volume in job.volumes and one.series == job.series]
-            repository.forget(backups.expired([one for one in own if one.volume not in self._failed], job.keep))
-        return 1 if self._failed else self._unsafe[0].status if self._unsafe else 0
 
     def _save_dumps(self, volume: str) -> bool:
         """Save the dumps of a volume; returns whether they replace its files, because no other unit writes to it."""
@@ -82,6 +107,7 @@ class BackupRun:
             with self._reporting(volume):
                 options = self._options(volume, SAFE_TAG, DUMP_TAG + writer.unit, is_dump=True)
                 repository.save_dump(partial(self._dump, volume, writer), options)
+                self._has_saved = True
                 logger.info("%s: saved the dump of %s", volume, writer.unit)
         return bool(writers) and all(writer.dump for writer in writers) and volume not in self._failed
 
@@ -102,19 +128,20 @@ class BackupRun:
             yield
             return
         try:
+            began = time.time()
             apart = take(self._base, self._snapshots, {one: self._writers[one] for one in volumes}, self._job.max_pause)
             yield
             for volume in volumes:
                 with self._reporting(volume):
-                    self._save_snapshot(volume, self._snapshots.mount(volume), apart.get(volume))
+                    self._save_snapshot(volume, self._snapshots.mount(volume), apart.get(volume), began)
         finally:
             with suppress(VolumeError):  # the host deletes them later
                 self._snapshots.release(volumes)
 
-    def _save_snapshot(self, volume: str, folder: str, why: NotCaptured | None) -> None:
+    def _save_snapshot(self, volume: str, folder: str, why: NotCaptured | None, taken: float) -> None:
         if os.path.islink(folder):  # the guard below a mount
             raise VolumeError("this service does not see new mounts; run 'mount --make-rshared /', as systemd does")
-        if not self._upload(volume, folder, UNSAFE_TAG + why.cause.name if why else SAFE_TAG, True):
+        if not self._upload(volume, folder, UNSAFE_TAG + why.cause.name if why else SAFE_TAG, True, taken):
             return
         logger.info("%s: saved a snapshot", volume)
         if why:
@@ -151,7 +178,7 @@ class BackupRun:
         for volume, copy in list(waiting.items()):
             try:
                 with self._reporting(volume):
-                    if self._upload(volume, f"{path_of(copy.folder)}/{TREE}", SAFE_TAG, True, check_room):
+                    if self._upload(volume, f"{path_of(copy.folder)}/{TREE}", SAFE_TAG, True, copy.instant, check_room):
                         logger.info("%s: saved one instant", volume)
             except NotCaptured as error:
                 left[volume] = error
@@ -163,24 +190,32 @@ class BackupRun:
         logger.warning("%s: reading live files, because %s", volume, why)
         tag = UNSAFE_TAG + why.cause.name
         may_be_safe = before is not None and before == _fingerprint(directory)
-        if not (snapshot := self._upload(volume, path_of(directory.folder), tag, may_be_safe)):
+        if not (snapshot := self._upload(volume, path_of(directory.folder), tag, may_be_safe, time.time())):
             return
         if may_be_safe and before == _fingerprint(directory):
-            repository.tag(snapshot, add=SAFE_TAG, remove=tag)
+            repository.note_fact(snapshot, Fact.SAFE)
             logger.info("%s: saved one instant, since no file has changed", volume)
         else:
             self._unsafe.append(why.cause)
             logger.warning("%s: the backup is unsafe. %s", volume, why.cause.remedy)
 
     def _upload(
-        self, volume: str, folder: str, tag: str, reads_all: bool, check: Callable[[], None] = lambda: None
+        self,
+        volume: str,
+        folder: str,
+        tag: str,
+        reads_all: bool,
+        instant: float,
+        check: Callable[[], None] = lambda: None,
     ) -> str:
         """Returns the backup's id, if one is made.  Unless it ``reads_all``, restic trusts the times of files."""
         info = os.stat(folder)
         root = f"{backups.ROOT_TAG}{info.st_uid}:{info.st_gid}:{stat.S_IMODE(info.st_mode):o}"
-        options = [*self._options(volume, tag, root), *(["--force"] if reads_all else [])]
+        options = [*self._options(volume, tag, root, *_layout_tags(folder)), repository.time_option(instant)]
+        options += ["--force"] * reads_all
         if any(not name.startswith(backups.STAGING_PREFIX) for name in os.listdir(folder)):
-            return repository.save_files(folder, options, check)
+            snapshot, self._has_saved = repository.save_files(folder, options, check), True
+            return snapshot
         if self._job.series:  # it needs every volume; restic refuses an empty directory, and restores skip this name
             with tempfile.TemporaryDirectory() as other:
                 Path(other, f"{backups.STAGING_PREFIX}empty").touch()
@@ -192,7 +227,8 @@ class BackupRun:
 
     def _options(self, volume: str, *tags: str, is_dump: bool = False) -> list[str]:
         host = host_name(volume, self._job.series, is_dump)
-        return [f"--host={host}", *(f"--tag={tag}" for tag in (*tags, RUN_TAG + self._id, *self._job.tags))]
+        tags += (RUN_TAG + self._id, f"{POLICY_TAG}{self._job.rules}", *self._job.tags)
+        return [f"--host={host}", *(f"--tag={tag}" for tag in tags)]
 
     def _open(self, volume: str, cleanup: ExitStack) -> VolumeDirectory:
         if not volume.startswith("/") and (path := Path(self._locator.path(volume))).is_mount():  # also by a driver
@@ -212,6 +248,14 @@ class BackupRun:
         except (VolumeError, OSError) as error:
             logger.warning("%s: %s", volume, error)
             self._failed.add(volume)
+
+
+def _layout_tags(folder: str) -> list[str]:
+    try:
+        return layout.scan(folder).tags()
+    except (OSError, RecursionError) as error:  # restic reports the files that cannot be read
+        logger.warning("warning: holes and the attributes of the top directory are not saved: %s", error)
+        return []
 
 
 def _fingerprint(directory: VolumeDirectory) -> bytes | None:

@@ -12,15 +12,17 @@ from kernel.backups import Repository
 
 from . import pause, scratch
 from .dumps import Dumps
+from .repository import BASE_VARIABLE, CLUSTER_VARIABLE
 
 
 class HostBackups(Backups):
-    """``base``: the host's directory; ``engine``: the address of its container engine."""
+    """``base``: the host's directory; ``engine``: the address of its container engine; ``cluster``: its id."""
 
-    def __init__(self, base: Path, engine: str) -> None:
+    def __init__(self, base: Path, engine: str, cluster: str = "") -> None:
         self._base = base.absolute()
         self._engine = engine
-        self._dumps = Dumps()
+        self._cluster = cluster
+        self._dumps = Dumps(self._base)
         threading.Thread(target=scratch.sweep, args=(base,), name="backup copies", daemon=True).start()
 
     def program(self) -> tuple[list[str], dict[str, str]]:
@@ -32,7 +34,11 @@ class HostBackups(Backups):
     def _module(self, name: str, *options: str) -> tuple[list[str], dict[str, str]]:
         paths = [str(Path(__file__).parents[2]), *filter(None, sys.path)]  # a slot has its own packages
         command = [sys.executable, "-B", "-P", "-m", name, f"--base={self._base}", *options]
-        return command, {"PYTHONPATH": os.pathsep.join(paths)}
+        return command, {
+            "PYTHONPATH": os.pathsep.join(paths),
+            BASE_VARIABLE: str(self._base),
+            CLUSTER_VARIABLE: self._cluster,
+        }
 
     def paused_within(self, seconds: float) -> float:
         return pause.paused_within(self._base, seconds)

@@ -27,6 +27,8 @@ class Scratch:
     """A new directory beside a volume; if the volume is a mount point, in the host's directory ``base``."""
 
     def __init__(self, base: Path, volume: VolumeDirectory) -> None:
+        #: when the volume was in the state of the finished copy
+        self.instant = 0.0
         name = f"{STAGING_PREFIX}backup-{uuid4().hex}"
         (base / _NOTES).mkdir(0o700, exist_ok=True)
         with ExitStack() as undo:

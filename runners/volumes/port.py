@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import IO, TypeVar
 from uuid import uuid4
 
@@ -31,7 +32,9 @@ from kernel.ports import Room, VolumeError
 
 from ..containers import engine_volumes, folders
 from ..containers.engine import Engine, EngineUnavailable, Refused
+from ..restic import layout
 from . import restic
+from .attributes import set_attributes
 from .duplicates import copy_folder
 from .mounted import mirror
 from .paths import NoVolume, VolumeDirectory, VolumeLocator, path_of, remove_entry, size_of
@@ -113,7 +116,17 @@ class _Fetch:
 class MachineVolumes:
     """Implements :class:`kernel.ports.Volumes`.  Its methods block, so ``call`` runs them in threads."""
 
-    def __init__(self, engine: Engine, loop: asyncio.AbstractEventLoop, state_root: str = STATE_ROOT) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        loop: asyncio.AbstractEventLoop,
+        state_root: str = STATE_ROOT,
+        base: Path | None = None,
+        cluster: str = "",
+    ) -> None:
+        """``base``: the host's directory; ``cluster``: the id of its cluster."""
+        self._base = base
+        self._cluster = cluster
         self._engine = engine
         self._locator = VolumeLocator(engine, state_root)
         self._loop = loop
@@ -243,7 +256,7 @@ class MachineVolumes:
     # -- backups --------------------------------------------------------------------------------
 
     def snapshots(self, repository: Repository, create: bool = False) -> list[Snapshot]:
-        return restic.snapshots(repository, create)
+        return restic.snapshots(repository, create, self._cluster)
 
     def snapshot_size(self, repository: Repository, snapshot: str) -> int:
         return restic.size(repository, snapshot)
@@ -252,12 +265,14 @@ class MachineVolumes:
         with self._fetching(volume) as fetch, self._staging(volume, operation) as staging:
             if staging.is_complete:
                 return
-            backup = backups.choose(restic.snapshots(repository, create=False), volume, snapshot)
+            backup = backups.choose(self.snapshots(repository), volume, snapshot)
             part = staging.begin(uuid4().hex)
             with staging.entry(part) as folder:
-                target = f"{path_of(staging.folder)}/{part}"
-                restic.restore(repository, backup.id, target, lambda: fetch.keep_going(folder))
+                target, saved = f"{path_of(staging.folder)}/{part}", layout.of_snapshot(backup)
+                restic.restore(repository, backup.id, target, lambda: fetch.keep_going(folder), saved, self._base)
                 _set_root(folder, backup.root, staging)
+                if saved is not None:
+                    set_attributes(folder, saved.attributes)
             staging.seal(part)
 
     def fetched(self, volume: str) -> int:

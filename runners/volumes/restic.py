@@ -1,31 +1,36 @@
-"""Runs restic(1) to list and read backups.
-
-Reading takes no lock in the repository, so that the lock of a backup whose machine was lost delays no restore.
-"""
+"""Lists and restores backups with restic(1), in the host process."""
 
 from __future__ import annotations
 
+import glob
 import os
 import re
-import shutil
-import subprocess
-import tempfile
+import time
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import datetime
+from pathlib import Path
 
 import msgspec
 
-from fleet.volumes.backup_jobs import DUMP_TAG, RUN_TAG, SAFE_TAG, UNSAFE_TAG, Unsafe
-from fleet.volumes.backups import INCOMPLETE_TAG, PASSWORD, ROOT_TAG, without_password
+from fleet.volumes import backup_notes
+from fleet.volumes.backup_jobs import CLUSTER_TAG, DUMP_TAG, RUN_TAG, SAFE_TAG, UNSAFE_TAG, Unsafe
+from fleet.volumes.backups import INCOMPLETE_TAG, ROOT_TAG
 from kernel.backups import UNKNOWN_INSTANT, Repository, Snapshot
 from kernel.ports import VolumeError
+
+from ..restic import layout as layouts
+from ..restic.layout import Layout, SparseFile
+from ..restic.process import TIMED_OUT, Check, Restic, require_restic
+from .paths import remove_entry
 
 #: Seconds in which a repository must open; restic itself tries for many minutes.
 OPEN_S = 40.0
 #: Seconds to add up the files of a backup.
 SIZE_S = 600.0
-#: Characters of restic's standard error that are passed on.
-_STDERR_CHARS_MAX = 400
+#: Seconds to wait for the end of a deletion.  The lock of a lost machine is stale after 30 minutes.
+LOCK_S = 3600.0
+_RESTORES_HOLES_SINCE = (0, 15)
 
 
 class _Snapshot(msgspec.Struct):
@@ -41,55 +46,127 @@ class _Stats(msgspec.Struct):
     total_size: int
 
 
-def snapshots(repository: Repository, create: bool) -> list[Snapshot]:
+def snapshots(repository: Repository, create: bool, cluster: str = "") -> list[Snapshot]:
     """The backups in a repository, the newest last; ``create``: initialize it if it does not exist."""
     refusal = None
     if create:  # first: for a bucket that does not exist, restic 0.18 tries to list it for 15 minutes
         try:
-            _run(repository, ["init"], OPEN_S)
+            _query(repository, ["init"], OPEN_S)
         except VolumeError as error:
             refusal = None if re.search("already (exists|initialized)", str(error)) else error
     try:
-        listed = _run(repository, ["snapshots", "--no-lock", "--json"], OPEN_S)
+        listed = _query(repository, ["snapshots", "--no-lock", "--json"], OPEN_S)
     except VolumeError as error:
         raise refusal or error from None
-    return read_listing(listed)
+    return [one for one in read_listing(listed, cluster) if one.volume != backup_notes.NOTE]
 
 
-def read_listing(output: bytes) -> list[Snapshot]:
-    """The backups in the output of ``restic snapshots --json``, the newest last."""
-    found = map(_snapshot, msgspec.json.decode(output, type=list[_Snapshot] | None) or [])
-    return sorted(found, key=lambda snapshot: snapshot.time)
+def read_listing(output: bytes, cluster: str = "") -> list[Snapshot]:
+    """The snapshots in the output of ``restic snapshots --json``, the newest last; ``cluster``: this one's id."""
+    found = (_snapshot(one, cluster) for one in msgspec.json.decode(output, type=list[_Snapshot] | None) or [])
+    return backup_notes.applied(sorted(found, key=lambda snapshot: snapshot.time))
 
 
 def size(repository: Repository, snapshot: str) -> int:
-    """The bytes of a backup's files."""
-    output = _run(repository, ["stats", "--no-lock", "--json", "--mode=restore-size", snapshot], SIZE_S)
+    """The bytes that the restore of a backup needs."""
+    listed = read_listing(_query(repository, ["snapshots", "--no-lock", "--json", snapshot], OPEN_S))
+    if listed and (layout := layouts.of_snapshot(listed[0])) is not None:
+        return layout.size + (layout.holes if layout.holes and not _restores_holes(driver(repository), layout) else 0)
+    output = _query(repository, ["stats", "--no-lock", "--json", "--mode=restore-size", snapshot], SIZE_S)
     return msgspec.json.decode(output.splitlines()[-1], type=_Stats).total_size
 
 
-def restore(repository: Repository, snapshot: str, folder: str, keep_going: Callable[[], bool]) -> None:
-    """Write a backup to a directory; ``keep_going`` is called twice a second."""
-    _run(repository, ["restore", "--no-lock", "--quiet", "--target", folder, snapshot], None, keep_going)
+def restore(
+    repository: Repository,
+    snapshot: str,
+    folder: str,
+    keep_going: Callable[[], bool],
+    layout: Layout | None = None,
+    base: Path | None = None,
+) -> None:
+    """Write a backup to an empty directory; ``keep_going`` is called often.  ``base``: the host's directory."""
+
+    def check() -> None:
+        if not keep_going():
+            raise VolumeError("restic was interrupted")
+
+    restic, layout = driver(repository, base), layout or Layout(0)
+    restic.remove_dead_locks()
+    with suppress(FileExistsError):
+        os.mkdir(folder, 0o700)
+    target = os.open(folder, os.O_DIRECTORY)
+    try:
+        try:
+            _restore(restic, snapshot, folder, target, layout, check)
+        except VolumeError:
+            check()
+            if not restic.has_passed_lock:
+                raise
+            for name in os.listdir(target):  # the lock was that of a deletion, which has moved the data meanwhile
+                remove_entry(name, target)
+            restic.reader_wait_s = LOCK_S
+            _restore(restic, snapshot, folder, target, layout, check)
+    finally:
+        os.close(target)
+
+
+def _restore(restic: Restic, snapshot: str, folder: str, target: int, layout: Layout, check: Check) -> None:
+    """The sparse files come first, so that restic sets the attributes of their directories afterwards."""
+    sparse = layout.sparse[: layouts.SPARSE_FILES_MAX]
+    options = [_excluded(one.path) for one in sparse if _restore_sparse(restic, snapshot, target, one, check)]
+    options += ["--sparse"] * _restores_holes(restic, layout)
+    with restic.reading(["restore", "--quiet", *options, "--target", folder, snapshot], check) as call:
+        call.read(-1)
+    if layout.holes >= layouts.HOLE_BYTES_MIN:
+        layouts.dig_holes(target, check)
+    layouts.correct_links(target, layout.links)
+
+
+def _restore_sparse(restic: Restic, snapshot: str, target: int, file: SparseFile, check: Check) -> bool:
+    """False if the backup lacks the file, as one of live files may."""
+    with restic.reading(["dump", snapshot, file.path], check) as call:
+
+        def read(size: int) -> bytes:
+            check()
+            return call.read(size)
+
+        try:
+            layouts.write_sparse(target, file, read)
+        except VolumeError as error:
+            if "not found in snapshot" not in str(error):
+                raise
+            return False
+    return True
+
+
+def _excluded(path: str) -> str:
+    return "--exclude=" + glob.escape(path.replace("\\", "\\\\"))
+
+
+def _restores_holes(restic: Restic, layout: Layout) -> bool:
+    """``--sparse`` also makes holes where a database has reserved space, so only volumes with holes get it."""
+    return layout.holes >= layouts.HOLE_BYTES_MIN and restic.version() >= _RESTORES_HOLES_SINCE
 
 
 def forget(repository: Repository, ids: list[str]) -> None:
     """Delete backups, and the data that only they have; fails while the repository is locked."""
     if ids:
-        _run(repository, ["forget", "--quiet", "--prune", *ids], None)
+        driver(repository).run(["forget", "--quiet", "--prune", *ids])
+
+
+def driver(repository: Repository, base: Path | None = None) -> Restic:
+    """restic as the host process runs it: without a cache, and without the host's own variables."""
+    inherited = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
+    return Restic({**inherited, **repository.variables, "RESTIC_REPOSITORY": repository.address}, base, ["--no-cache"])
 
 
 def invocation(repository: Repository, arguments: list[str]) -> tuple[list[str], dict[str, str]]:
-    """The command line and the environment with which the host process runs restic."""
-    if shutil.which("restic") is None:
-        raise VolumeError("restic is not installed (Debian: apt-get install restic)")
-    inherited = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
-    environment = {**inherited, **repository.variables, "RESTIC_REPOSITORY": repository.address}
-    command = ["setpriv", "--pdeathsig", "KILL", "restic", "--no-cache", *arguments]  # it ends with the host process
-    return command, environment
+    """The command line and the environment of a restic that ends with this process."""
+    require_restic()
+    return ["setpriv", "--pdeathsig", "KILL", "restic", "--no-cache", *arguments], dict(driver(repository).environment)
 
 
-def _snapshot(listed: _Snapshot) -> Snapshot:
+def _snapshot(listed: _Snapshot, cluster: str) -> Snapshot:
     tags, (volume, *words) = listed.tags or [], listed.hostname.split(" ")
     cause = Unsafe.__members__.get(_value(tags, UNSAFE_TAG))
     return Snapshot(
@@ -103,6 +180,8 @@ def _snapshot(listed: _Snapshot) -> Snapshot:
         run=_value(tags, RUN_TAG),
         series=_value(words, "series="),
         tags=tuple(tags),
+        cluster=_value(tags, CLUSTER_TAG),
+        is_own=bool(cluster) and CLUSTER_TAG + cluster in tags,
     )
 
 
@@ -110,36 +189,12 @@ def _value(words: list[str], prefix: str) -> str:
     return next((word.removeprefix(prefix) for word in words if word.startswith(prefix)), "")
 
 
-def _run(
-    repository: Repository, arguments: list[str], seconds: float | None, keep_going: Callable[[], bool] = lambda: True
-) -> bytes:
-    """The output of a command, with a timeout in seconds (None: no timeout)."""
-    command, environment = invocation(repository, arguments)
-    with tempfile.TemporaryFile() as stderr:
-        with subprocess.Popen(
-            command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=stderr
-        ) as process:
-            output = _wait(process, seconds, keep_going)
-        if output is not None and not process.returncode:
-            return output
-        stderr.seek(max(0, stderr.tell() - 4 * _STDERR_CHARS_MAX))
-        message = " ".join(without_password(stderr.read().decode(errors="replace")).split())[-_STDERR_CHARS_MAX:]
-    if output is None:
-        ended = "was interrupted" if seconds is None else f"got no answer from the repository within {seconds:.0f} s"
-        raise VolumeError(f"restic {ended}" + (f": {message}" if message else ""))
-    remedy = f"; the secret {PASSWORD} must be that of the repository" if "wrong password" in message else ""
-    raise VolumeError(f"restic: {message or f'exit status {process.returncode}'}{remedy}")
-
-
-def _wait(process: subprocess.Popen[bytes], seconds: float | None, keep_going: Callable[[], bool]) -> bytes | None:
-    """The output of a process; None if it had to be killed."""
-    try:
-        while keep_going():
-            try:
-                return process.communicate(timeout=seconds or 0.5)[0]
-            except subprocess.TimeoutExpired:
-                if seconds is not None:
-                    break
-        return None
-    finally:
-        process.kill()
+def _query(repository: Repository, arguments: list[str], seconds: float) -> bytes:
+    """The output of a command that takes no lock, and must end in time."""
+    result = driver(repository).attempt(arguments, deadline=time.monotonic() + seconds)
+    if result.status == TIMED_OUT:
+        said = f": {result.message.removeprefix('restic: ')}" if result.errors else ""
+        raise VolumeError(f"restic got no answer from the repository within {seconds:.0f} s{said}")
+    if result.status:
+        raise VolumeError(result.message)
+    return result.output

@@ -22,6 +22,7 @@ from contextlib import AbstractContextManager, contextmanager
 from fleet.volumes.backups import STAGING_PREFIX
 from kernel.ports import VolumeError
 
+from .attributes import attributes_of, set_attributes
 from .paths import VolumeDirectory, open_folder, path_of, remove_entry
 
 _PART, _READY, _OLD, _REPLACED, _DONE = "part-", "ready", "old", "replaced", "done"
@@ -176,6 +177,7 @@ def copy_attributes(source: int, target: int) -> None:
     """Give a directory the owner, mode and access control lists of another."""
     info = os.fstat(source)
     os.fchown(target, info.st_uid, info.st_gid)
+    set_attributes(target, attributes_of(source))  # also removes those that the source lacks
     shutil.copystat(path_of(source), path_of(target))
     os.fsync(target)
 

@@ -13,8 +13,9 @@ from fleet.apps.backups.tasks import RESTORES, BackupTask, RestoreRecord
 from fleet.apps.records import APPS, AppRecord
 from fleet.records import key_of
 from fleet.troubles.trouble import argosy
-from fleet.version import BACKS_UP_APPLICATIONS
+from fleet.version import BACKS_UP_APPLICATIONS, HAS_BACKUP_POLICIES
 from fleet.volumes import backups
+from fleet.volumes.backup_policy import PolicyChange
 from kernel.errors import BadRequest, Failed, Missing
 
 from ..call import Call
@@ -35,13 +36,20 @@ async def back_up(call: Call, args: BackupArguments) -> Task:
     """Check that a backup can be made, create the repository if needed, and begin one."""
     fleet, name = call.fleet, args.name
     address = await _repository(call, args)
+    if args.policy != PolicyChange():
+        fleet.require(HAS_BACKUP_POLICIES)
     stored = _stored_task(fleet, name)
     is_scheduled = fleet.unit(tasks.backup_timer(name)) is not None
     is_extra = stored is not None and is_scheduled and stored.repository != address and not args.every
     try:
-        before = stored or BackupTask(name, address)
-        keep = before.keep if args.keep is None else args.keep
-        task = BackupTask(name, address, keep, before.max_pause if args.max_pause is None else args.max_pause)
+        extra = _stored_task(fleet, name, is_extra=True) if is_extra else None
+        before = extra if extra is not None and extra.repository == address else stored or BackupTask(name, address)
+        rules = before.rules if before.repository == address else replace(before.rules, taken_over=0)
+        if args.keep is not None and args.keep < 1:
+            raise ValueError(f"at least 1 backup is kept, not {args.keep}")
+        rules = rules.changed(args.policy if args.keep is None else replace(args.policy, keep=args.keep), call.wall())
+        max_pause = before.max_pause if args.max_pause is None else args.max_pause
+        task = BackupTask(name, address, rules.keep, max_pause, rules)
         timer = {tasks.backup_timer(name): task.timer(args.every)} if args.every else {}
     except ValueError as error:
         raise BadRequest(str(error)) from None
@@ -74,7 +82,8 @@ async def plan_restore(call: Call, args: RestoreArguments) -> RestorePlan:
     copies = all_copies(call.fleet).items()
     present = {volume: copy.machine for (volume, machine), copy in copies if call.fleet.is_alive(machine)}
     replaces = {volume: present[volume] for volume in backup.volumes if volume in present}
-    return RestorePlan(backup, replaces, list(_warnings(call.fleet, args.name, backup, address)))
+    warnings = [*catalog.about_origin(snapshots, args.name, backup), *_warnings(call.fleet, args.name, backup, address)]
+    return RestorePlan(backup, replaces, warnings)
 
 
 def _warnings(fleet: FleetMirror, name: str, backup: AppBackup, address: str) -> Iterator[str]:
@@ -111,8 +120,8 @@ async def restore(call: Call, args: RestoreArguments) -> Task:
     return await app_tasks.launch(call, texts, commands.put(key, request.dump()))
 
 
-def _stored_task(fleet: FleetMirror, name: str) -> BackupTask | None:
-    record = fleet.unit(tasks.backup_unit(name))
+def _stored_task(fleet: FleetMirror, name: str, is_extra: bool = False) -> BackupTask | None:
+    record = fleet.unit(tasks.backup_unit(name, is_extra))
     return BackupTask.of_unit(record.content) if record is not None else None
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import msgspec
 
 from brain.store import Store, prefix_end
-from fleet.apps.backups import storage
+from fleet.apps.backups import image_tags, storage
 from fleet.apps.backups.manifest import Image, Inventory
 from fleet.apps.project import scoped
 from fleet.apps.records import Contents
@@ -82,7 +82,7 @@ async def live_inventory(call: Call, name: str) -> Inventory:
         number,
         live,
         created,
-        await call.read(lambda store: [_image(store, digest, image) for digest, image in pushed.items()]),
+        await call.read(lambda store: [_image(store, name, digest, image) for digest, image in pushed.items()]),
         sorted(files),
         await call.read(lambda store: _secrets(store, name, needed)),
         covered.omitted,
@@ -145,11 +145,10 @@ def known_volumes(fleet: FleetMirror) -> Volumes:
     return known
 
 
-def _image(store: Store, digest: str, name: str) -> Image:
-    record = _image_record(store, digest, name)
-    return Image(
-        digest, record.name, record.platform, sorted(record.blobs.items(), key=lambda one: (one[0] != digest, one))
-    )
+def _image(store: Store, application: str, digest: str, name: str) -> Image:
+    record = _image_record(store, digest, name)  # its tag is that of whoever has pushed it last
+    blobs = sorted(record.blobs.items(), key=lambda one: (one[0] != digest, one))
+    return image_tags.of_application(application, Image(digest, record.name, record.platform, blobs), name)
 
 
 def _image_record(store: Store, digest: str, name: str) -> ImageRecord:

@@ -133,8 +133,9 @@ async def check(call: Call, args: CheckArguments) -> Checked:
         beyond = await app_trust.unconfined_units(call, name, new)
         if beyond := beyond + await app_trust.foreign_names(call, name, saved, [*specs, *present]):
             raise Failed(
-                f"the backup reaches beyond its application ({'; '.join(beyond)}). Whoever has the repository's "
-                "password may have changed it: if you deployed it that way, add --trust"
+                f"the backup reaches beyond its application ({'; '.join(beyond)}). Only an administrator's "
+                "word allows that, since any machine that makes backups can write one: if you deployed it that way, "
+                "add --trust"
             )
     used, known = {volume for spec in present for volume in spec.volumes}, known_volumes(fleet)
     for volume in sorted(volumes):

@@ -9,6 +9,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
+from brain.store import prefix_end
+from fleet.apps.backups import tasks
 from fleet.apps.parts import Seen
 from fleet.apps.project import scoped
 from fleet.apps.records import APPS, AppRecord, Change, Contents, Deployment, Part, Phase, Release, Stage
@@ -16,6 +18,7 @@ from fleet.apps.release import is_at_work
 from fleet.records import UNITS, VOLUMES, Desired, RolloutPhase, key_of, name_in
 from fleet.storage.volumes import REPLICATED
 from fleet.unitfile import names
+from fleet.volumes import backups
 from kernel.errors import Failed, Missing
 
 from ...replica.messages import ReplicaError
@@ -36,11 +39,14 @@ from .edits import EDIT_TRIES, change_units, is_timer, want
 from .listings import UnitRow, rows, rows_in_turns
 from .logs import LogStream, show_logs
 from .restarts import restart_rolling
+from .units import destroy
 
 #: The longest wait for a change of an application's status, in seconds.
 WAIT_S_MAX = 10.0
 #: Lines of the log of a unit that has failed a release.
 LOG_LINES = 10
+#: The most units of backups that fit into the transaction of a removal; a backup destroys its own parts when it stops.
+_BACKUP_UNITS_MAX = 100
 
 
 class AppRow(Struct):
@@ -308,6 +314,7 @@ class Removed(Struct):
     deleted_volumes: list[str]
     kept_volumes: list[str]
     deleted_secrets: list[str]
+    ended_backups: dict[str, str] = {}  # the repository of each destroyed service; without passwords
 
 
 async def remove(call: Call, args: RemoveArguments) -> Removed:
@@ -316,7 +323,7 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
     deletes = args.volumes or args.secrets
     if call.keeps_rights and deletes:
         raise Forbidden("only administrators delete volumes and secrets")
-    is_gone = False
+    is_gone, ended = False, dict[str, str]()
     for _ in range(EDIT_TRIES):
         await catch_up(call, name)
         refuse_during_restore(fleet, name)
@@ -324,7 +331,9 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
             break
         record = replace(find_app(fleet, name), deployment=Deployment(Phase.REMOVING))
         guard = commands.modified_at(key, fleet.items(APPS)[key].mod)
-        if revision := await call.transaction([guard], [commands.put(key, record.dump())]):
+        ended = await _backup_units(call, name)
+        steps = [commands.put(key, record.dump()), *(commands.delete(key_of(UNITS, unit)) for unit in ended)]
+        if revision := await call.transaction([guard], steps):
             await fleet.catch_up(APPS, revision)
             break
     else:
@@ -336,19 +345,48 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
     copies = [(volume, machine) for volume, machine in volumes.all_copies(fleet) if volume.startswith(scoped(name, ""))]
     named = (name_in(REPLICATED, key) for key in fleet.items(REPLICATED))
     replicated = [one for one in named if one.startswith(scoped(name, "")) and volumes.is_replicated(fleet, one)]
+    own = sorted({volume for volume, _ in copies}.union(replicated))
+    ended |= await _end_volume_backups(call, own if args.volumes else [], args.within)
     for volume in replicated if args.volumes else ():
         await volume_storage.delete(call, volume_verbs.VolumeArguments(volume))
     for volume, machine in copies if args.volumes else ():
         if volume not in replicated:
             await _delete_volume(call, volume, machine)
-    own = sorted({volume for volume, _ in copies}.union(replicated))
     listed = await secrets.list_names(call, Arguments()) if args.secrets else []
     gone = [row["name"] for row in listed if row["kind"] == "secret" and row["name"].startswith(scoped(name, ""))]
     if is_gone and not gone and not own:
         raise Missing(f"unknown application {name}, and nothing of it is left to delete")
     for secret in gone:
         await secrets.delete(call, SecretArguments(secret))
-    return Removed(name, own if args.volumes else [], [] if args.volumes else own, gone)
+    return Removed(
+        name,
+        own if args.volumes else [],
+        [] if args.volumes else own,
+        gone,
+        {unit: to for unit, to in ended.items() if to},
+    )
+
+
+async def _backup_units(call: Call, name: str) -> dict[str, str]:
+    """The units that back an application up or restore it, each with its repository if it is the main one."""
+    prefixes = [key_of(UNITS, f"{kind}.{name}.") for kind in ("backup", "restore")]
+    keys = await call.read(lambda store: [key for one in prefixes for key, _ in store.range(one, prefix_end(one))])
+    units = [unit for key in keys if tasks.is_unit_of(name, unit := name_in(UNITS, key))][:_BACKUP_UNITS_MAX]
+    return {unit: _repository(call.fleet, unit) * (unit == tasks.backup_unit(name)) for unit in units}
+
+
+async def _end_volume_backups(call: Call, deleted: list[str], within: float) -> dict[str, str]:
+    """Destroy the units of ``volume backup``, which would fail without their volumes."""
+    names_ = (f"{backups.unit_stem(volume)}.{kind}" for volume in deleted for kind in ("timer", "service"))
+    found = {unit: _repository(call.fleet, unit) for unit in names_ if call.fleet.unit(unit) is not None}
+    if found:
+        await destroy(call, ChangeArguments(list(found), within))
+    return found
+
+
+def _repository(fleet: FleetMirror, unit: str) -> str:
+    record = fleet.unit(unit)
+    return backups.without_password(backups.repository_in(record.content)) if record is not None else ""
 
 
 async def _delete_volume(call: Call, volume: str, machine: str) -> None:

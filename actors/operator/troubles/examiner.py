@@ -99,7 +99,9 @@ class Examiner:
         if state is None or (state.active == "active" and state.health != "failing" and not state.restarts):
             return _FINE
         copy = self.copy(unit, machine)
-        if unit.startswith("backup-") and backups.repository_in(record.content):
+        if unsafe_backups.has_flaw(record.content, state):  # also as a failure, if an earlier version wrote the file
+            found = unsafe_backups.trouble(copy, record.content, state)
+        elif unit.startswith("backup-") and backups.repository_in(record.content):
             found = units.of_backup(copy, record.content, state) or unsafe_backups.trouble(copy, record.content, state)
         elif tasks.is_task(record.content):
             found = app_backups.of_task(copy, record.content, state, now)

@@ -10,6 +10,7 @@ from fleet.apps.backups.catalog import AppBackup
 from fleet.apps.backups.manifest import Inventory
 from fleet.apps.records import Contents
 from fleet.records import StorageChoice
+from fleet.volumes.backup_policy import PolicyChange
 
 from ...blobs.pieces import Position
 from ..arguments import Arguments, UnitArguments
@@ -29,6 +30,7 @@ class BackupArguments(RepositoryArguments, frozen=True):
     every: str = ""
     keep: int | None = None
     max_pause: float | None = None
+    policy: PolicyChange = PolicyChange()  # ``keep`` replaces its own
 
 
 class RestoreArguments(RepositoryArguments, frozen=True):

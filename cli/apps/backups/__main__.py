@@ -8,6 +8,7 @@ import os
 import sys
 
 from fleet.apps.backups.tasks import PROGRAM, BackupTask
+from fleet.volumes.backup_policy import VARIABLE, Policy
 from fleet.volumes.backups import without_password
 from kernel.errors import ArgosyError
 from transport.local import SOCKET_NAME
@@ -31,7 +32,8 @@ def main() -> int:
     session, address = PatientSession(endpoint=f"unix://{args.base}/{SOCKET_NAME}"), os.environ["RESTIC_REPOSITORY"]
     try:
         if args.action == "backup":
-            task = BackupTask(args.application, address, args.keep, args.max_pause)
+            policy = Policy.parse(text) if (text := os.environ.get(VARIABLE)) else None
+            task = BackupTask(args.application, address, args.keep, args.max_pause, policy)
             return back_up(session, task, os.environ["ARGOSY_UNIT"])
         restore(session, args.application, address)
     except (ArgosyError, ValueError, KeyboardInterrupt) as error:

@@ -21,10 +21,11 @@ from fleet.apps.backups.manifest import FORMAT, Inventory, Manifest
 from fleet.apps.backups.tasks import BackupTask
 from fleet.files.archive import PIECE_BYTES
 from fleet.version import VERSION
-from fleet.volumes.backup_jobs import RUN_TAG, SAFE_TAG, BackupJob, Unsafe, host_name
+from fleet.volumes.backup_jobs import RUN_TAG, SAFE_TAG, BackupJob, Unsafe, exit_status, host_name
+from fleet.volumes.backup_policy import KEEP_ALL, POLICY_TAG, Policy
 from kernel.backups import Snapshot
 from kernel.errors import Failed
-from runners.backup import repository
+from runners.backup import repository, upkeep
 
 from ...session import ClientSession
 from .images import read_image
@@ -41,7 +42,17 @@ _LOG_LINES = 5
 
 
 def back_up(session: ClientSession, task: BackupTask, unit: str) -> int:
-    """Make a backup as the service ``unit``, and delete the expired ones; returns the exit status."""
+    """Make a backup as the service ``unit``, check the repository and delete old backups; returns the exit status."""
+    repository.restic().remove_dead_locks()
+    made, series = [_make(session, task, unit)], catalog.series_of(task.application)
+    flaw = upkeep.after_backup(
+        task.rules, lambda one: one.series == series, lambda: made.append(_make(session, task, unit))
+    )
+    reasons = {one.unsafe for one in made[-1].volumes.values()}
+    return exit_status(next((cause for cause in Unsafe if cause.reason in reasons), None), flaw)
+
+
+def _make(session: ClientSession, task: BackupTask, unit: str) -> AppBackup:
     for _ in range(ATTEMPTS_MAX):
         if (backup := _Attempt(session, task, unit).make()) is not None:
             break
@@ -51,9 +62,7 @@ def back_up(session: ClientSession, task: BackupTask, unit: str) -> int:
     logger.info("backup %s of %s is made", backup.id[:8], task.application)
     if backup.unsafe:
         logger.warning("warning: it is unsafe: %s", backup.unsafe)
-    repository.forget(catalog.expired(repository.snapshots(), task.application, task.keep, time.time()))
-    reasons = {one.unsafe for one in backup.volumes.values()}
-    return next((cause.status for cause in Unsafe if cause.reason in reasons), 0)
+    return backup
 
 
 class _Attempt:
@@ -69,14 +78,14 @@ class _Attempt:
         wait(lambda: "" if self._inventory() else "the application is still being deployed", DEPLOYMENT_S)
         if (inventory := self._inventory()) is None:
             return None
-        manifest = self._manifest(inventory)
+        manifest = self._manifest(inventory).dump()
         self._save_images(inventory)
         self._save_volumes(inventory)
         if (later := self._inventory()) is None or later.release != inventory.release:
             return None
         tags = catalog.manifest_tags(inventory.release, self._parts(inventory), bool(inventory.omitted))
         logger.info("saving release %d, with its files and secrets", inventory.release)
-        self._save(MANIFEST, lambda: [manifest.dump()], tags)
+        self._save(MANIFEST, lambda: [manifest], [*tags, f"{POLICY_TAG}{self._task.rules}"])
         for text in inventory.omitted:
             logger.warning("warning: not in the backup: %s", text)
         for text in inventory.notes:
@@ -106,7 +115,9 @@ class _Attempt:
         repository.save_dump(source, [f"--host={host}", *(f"--tag={tag}" for tag in tags)])
 
     def _own_snapshots(self) -> list[Snapshot]:
-        return [one for one in repository.snapshots() if one.series == self._series and one.is_complete]
+        """Those that a new backup may be made of.  Another cluster could delete its images at any time."""
+        usable = (one for one in repository.snapshots() if one.is_complete and not one.is_damaged)
+        return [one for one in usable if one.series == self._series and (one.is_own or self._tag in one.tags)]
 
     def _save_images(self, inventory: Inventory) -> None:
         saved = {tag for one in self._own_snapshots() for tag in one.tags}
@@ -118,9 +129,12 @@ class _Attempt:
     def _save_volumes(self, inventory: Inventory) -> None:
         """Have each machine capture its volumes, all at the same time."""
         task, files = self._task, list[UnitFile]()
+        policy = Policy(KEEP_ALL, dump_s=task.rules.dump_s)
         for number, (machine, volumes) in enumerate(sorted(inventory.volumes.items()), 1):
             logger.info("saving %s on %s", ", ".join(volumes), machine)
-            job = BackupJob(tuple(volumes), task.repository, 0, task.max_pause, self._series, (self._tag,), True)
+            job = BackupJob(
+                tuple(volumes), task.repository, 0, task.max_pause, self._series, (self._tag,), True, policy
+            )
             files.append(UnitFile(tasks.capture_unit(self._unit, number), job.unit()))
         self._destroy_captures()  # of a run that was killed
         if not files:

@@ -15,7 +15,7 @@ from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import volume as volume_verbs
 from actors.operator.verbs.app_backup import Checked
-from fleet.apps.backups import catalog
+from fleet.apps.backups import catalog, image_tags
 from fleet.apps.backups.manifest import Manifest
 from fleet.apps.backups.tasks import RestoreRecord
 from fleet.files.records import GRACE_S, owner_of
@@ -77,8 +77,8 @@ class _Restore:
         self._request = request
         self._backup = catalog.choose(repository.snapshots(), name, request.backup)
         with repository.opened_dump(self._backup.id) as read:
-            self._manifest = Manifest.load(read(-1))
-        self._saved = self._manifest.inventory
+            self._manifest = Manifest.read(read)
+        self._saved = image_tags.for_restore(name, self._manifest.inventory, request.trust)
         self._supplied_at = -GRACE_S - 1
         if not self._is_consistent():
             raise Failed(f"backup {self._backup.id[:8]} does not match its manifest; choose another with --snapshot")

@@ -6,11 +6,15 @@ The manifest is written last, so a backup exists only if it was finished.  Its t
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
-from kernel.backups import Snapshot
+from kernel.backups import DAMAGED, Snapshot
+
+from ...volumes import backup_policy
+from ...volumes.backup_policy import Candidate, Policy
+from ...volumes.backups import origin
 
 #: In the place of a volume's name; no volume can have these.
 MANIFEST, IMAGE = ":manifest", ":image"
@@ -28,6 +32,9 @@ class AppBackup(Struct, frozen=True):
     parts: list[Snapshot]
     is_complete: bool  # False: one of its snapshots was deleted
     omits_data: bool  # its manifest names data that is not in a volume
+    cluster: str = ""  # the id of the cluster that made it; versions before 0.5.0 did not record that
+    is_own: bool = False  # this cluster made it
+    is_damaged: bool = False  # a check of the repository has found that some of its data is lost
 
     @property
     def volumes(self) -> dict[str, Snapshot]:
@@ -39,12 +46,19 @@ class AppBackup(Struct, frozen=True):
         """Why it may not restore consistently; empty if each volume is of one instant."""
         if not self.is_complete:
             return "parts of it were deleted from the repository"
+        if self.is_damaged:
+            return DAMAGED
         return next((f"{volume}: {one.unsafe}" for volume, one in self.volumes.items() if one.unsafe), "")
 
 
 def series_of(application: str) -> str:
     """The series of all snapshots of an application; ``volume backup`` deletes none of them."""
     return f"app-{application}"
+
+
+def application_of(series: str) -> str:
+    """The reverse of :func:`series_of`; empty for any other series."""
+    return series.removeprefix(series_of("")) if series.startswith(series_of("")) else ""
 
 
 def image_tag(digest: str) -> str:
@@ -73,7 +87,17 @@ def _backup(manifest: Snapshot, parts: Mapping[str, Snapshot]) -> AppBackup:
     keys = _values(manifest, _PART_TAG)
     release = next((int(text) for text in _values(manifest, _RELEASE_TAG) if text.isdecimal()), 0)
     found = [parts[key] for key in keys if key in parts]
-    return AppBackup(manifest.id, manifest.time, release, found, len(found) == len(keys), _OMITS_TAG in manifest.tags)
+    return AppBackup(
+        manifest.id,
+        manifest.time,
+        release,
+        found,
+        is_complete=len(found) == len(keys),
+        omits_data=_OMITS_TAG in manifest.tags,
+        cluster=manifest.cluster,
+        is_own=manifest.is_own,
+        is_damaged=any(one.is_damaged for one in (manifest, *found) if not one.dump),  # a restore does not read dumps
+    )
 
 
 def _values(snapshot: Snapshot, prefix: str) -> list[str]:
@@ -81,12 +105,17 @@ def _values(snapshot: Snapshot, prefix: str) -> list[str]:
 
 
 def choose(snapshots: Sequence[Snapshot], application: str, wanted: str) -> AppBackup:
-    """The backup whose id begins with ``wanted``, or the latest unless a safer one exists; raises ``ValueError``."""
+    """The backup whose id begins with ``wanted``, or the latest unless a safer one exists; raises ``ValueError``.
+
+    If this cluster has made backups, another cluster's is never the latest.
+    """
     backups, listing = backups_of(snapshots, application), f"'argosy app backups {application} REPOSITORY' lists them"
     if not backups:
         others = sorted({one.series.removeprefix(series_of("")) for one in snapshots if one.volume == MANIFEST})
         only = f", only of {', '.join(others[:10])}" if others else "; 'argosy volume restore' reads those of volumes"
         raise ValueError(f"the repository has no backup of the application {application}{only}")
+    if wanted == "latest" and any(one.is_own for one in backups):
+        backups = [one for one in backups if one.is_own or not one.cluster]
     found = backups[-1:] if wanted == "latest" else [one for one in backups if one.id.startswith(wanted)]
     if len(found) != 1:
         raise ValueError(f"{'several backups begin with' if found else 'there is no backup'} {wanted}; {listing}")
@@ -101,13 +130,42 @@ def choose(snapshots: Sequence[Snapshot], application: str, wanted: str) -> AppB
     return backup
 
 
-def expired(snapshots: Sequence[Snapshot], application: str, keep: int, now: float) -> list[Snapshot]:
-    """The snapshots that neither the last ``keep`` backups need, nor the last safe one."""
-    backups = backups_of(snapshots, application)
-    needed = _ids([*backups[-keep:], *[one for one in backups if not one.unsafe][-1:]])
-    known = _ids(backups)
-    own = (one for one in snapshots if one.series == series_of(application) and one.id not in needed)
-    return [one for one in own if one.id in known or now - one.time > ORPHAN_S]
+def about_origin(snapshots: Sequence[Snapshot], application: str, chosen: AppBackup) -> list[str]:
+    """For whoever restores a backup: which cluster made it, and which others have backups of the application."""
+    newest = {one.cluster: one for one in backups_of(snapshots, application) if one.cluster}
+    others = [one for cluster, one in newest.items() if cluster != chosen.cluster]
+    return [
+        f"backup {chosen.id[:8]} was made by {origin(chosen.cluster, chosen.is_own)}",
+        *(
+            f"{origin(one.cluster, one.is_own)} has backed {application} up to this repository too; "
+            f"its latest backup, {one.id[:8]}, is {'newer' if one.time > chosen.time else 'older'}"
+            for one in sorted(others, key=lambda one: -one.time)[:3]
+        ),
+    ]
+
+
+def expired(
+    snapshots: Sequence[Snapshot],
+    application: str,
+    keep: int | Policy,
+    now: float,
+    may_delete: Callable[[Snapshot], bool] = lambda _: True,
+) -> list[Snapshot]:
+    """The snapshots that no backup needs which a policy keeps.  Backups that may not be deleted do not count for it."""
+    policy, backups = keep if isinstance(keep, Policy) else Policy(keep), backups_of(snapshots, application)
+    if policy.keep == backup_policy.KEEP_ALL:
+        return []
+    own = {one.id: one for one in snapshots if one.series == series_of(application) and may_delete(one)}
+    counted = [one for one in backups if one.id in own]
+    candidates = [Candidate(one.time, one.is_complete and not one.is_damaged, not one.unsafe) for one in counted]
+    kept = backup_policy.kept(candidates, policy)
+    needed = _ids([*(counted[number] for number in kept), *(one for one in backups if one.id not in own)])
+    known, newest = _ids(backups), backups[-1].time if backups else 0.0
+    if any(
+        newest < one.time > now - ORPHAN_S for one in own.values()
+    ):  # a backup that is being made may need any image
+        needed.update(one.id for one in own.values() if one.volume == IMAGE)
+    return [one for one in own.values() if one.id not in needed and (one.id in known or now - one.time > ORPHAN_S)]
 
 
 def _ids(backups: list[AppBackup]) -> set[str]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import msgspec
 from msgspec import Struct
 
@@ -9,6 +11,9 @@ from ..records import Contents
 
 #: Raised with every change that an earlier version would restore wrongly.
 FORMAT = 1
+#: A voter holds a manifest in memory.  An application's shipped files take 128 MiB at most, and its secrets the rest.
+MANIFEST_BYTES_MAX = 160 * 1024 * 1024
+_LIMIT = f"manifest_bytes_max: {MANIFEST_BYTES_MAX // 2**20} MiB"
 
 
 class Image(Struct, frozen=True):
@@ -50,8 +55,17 @@ class Manifest(_Header, frozen=True):
         return "Manifest(...)"
 
     def dump(self) -> bytes:
-        """The content of its snapshot."""
-        return msgspec.msgpack.encode(self)
+        """The content of its snapshot; raises ``ValueError`` if no restore would read it."""
+        if len(data := msgspec.msgpack.encode(self)) > MANIFEST_BYTES_MAX:
+            raise ValueError(f"{_LIMIT} for the release with its files and secrets; delete secrets that are not used")
+        return data
+
+    @classmethod
+    def read(cls, read: Callable[[int], bytes]) -> Manifest:
+        """As :meth:`load`, from a stream, of which no more than the limit is read."""
+        if len(data := read(MANIFEST_BYTES_MAX + 1)) > MANIFEST_BYTES_MAX:
+            raise ValueError(f"{_LIMIT}, and this backup's manifest is larger; choose another with --snapshot")
+        return cls.load(data)
 
     @classmethod
     def load(cls, data: bytes) -> Manifest:

@@ -10,8 +10,10 @@ from dataclasses import dataclass
 
 from ...records import Record
 from ...scheduling.placement import STORE_FACT
-from ...volumes import backups
-from ...volumes.backup_jobs import PAUSE_S, BackupJob, Unsafe
+from ...unitfile.spec import UnitSpec
+from ...volumes import backups, usage
+from ...volumes.backup_jobs import PAUSE_S, SUCCESS_STATUSES, BackupJob, policy_line
+from ...volumes.backup_policy import Policy
 
 #: A command that is in no directory: the host replaces it with the program of its own version.
 PROGRAM = "argosy-app-backup"
@@ -19,6 +21,8 @@ PROGRAM = "argosy-app-backup"
 RESTORES = b"/_argosy/app-restores/"
 #: Seconds within which an interrupted restore is resumed.  Later it could replace data that nobody wants to lose.
 RESUME_S = 900.0
+#: The value of ``--keep`` with which version 0.4.0 deletes nothing.
+_KEEP_ALL = 1_000_000
 _BACKUP = re.compile(rf"^ExecStart={PROGRAM} backup (\S+) --keep=(\d+) --max-pause=([\d.]+)$", re.MULTILINE)
 
 _UNIT = """[Unit]
@@ -71,6 +75,17 @@ def restore_unit(application: str) -> str:
     return f"restore.{application}.service"
 
 
+def is_unit_of(application: str, unit: str) -> bool:
+    """Whether a name is that of a unit which backs an application up or restores it."""
+    name = re.escape(application)
+    return bool(re.fullmatch(rf"backup\.{name}(\.timer|(\.extra)?(\.\d+)?\.service)|restore\.{name}\.service", unit))
+
+
+def is_backup(spec: UnitSpec) -> bool:
+    """Whether a service runs one of the programs that back up or restore."""
+    return any(command.words[0] in (PROGRAM, usage.BACKUP_PROGRAM) for command in spec.exec_start)
+
+
 def is_task(text: str) -> bool:
     """Whether this is the file of a service that backs up or restores an application."""
     return f"\nExecStart={PROGRAM} " in text
@@ -84,26 +99,36 @@ class BackupTask:
     repository: str
     keep: int = backups.KEEP
     max_pause: float = PAUSE_S
+    policy: Policy | None = None  # replaces ``keep``
 
     def __post_init__(self) -> None:
         BackupJob((), self.repository, max_pause=self.max_pause)
-        if self.keep < 1:
+        if self.keep < 1 and self.policy is None:
             raise ValueError(f"at least 1 backup is kept, not {self.keep}")
+
+    @property
+    def rules(self) -> Policy:
+        """Its policy, however that was given."""
+        return self.policy or Policy(self.keep)
 
     @classmethod
     def of_unit(cls, text: str) -> BackupTask | None:
         """The reverse of :meth:`unit`; None for any other file."""
-        found = _BACKUP.search(text)
+        if (found := _BACKUP.search(text)) is None:
+            return None
         try:
-            return cls(found[1], backups.repository_in(text), int(found[2]), float(found[3])) if found else None
+            policy, address = Policy.of_unit(text, int(found[2])), backups.repository_in(text)
+            return cls(found[1], address, policy.keep, float(found[3]), None if policy.is_plain else policy)
         except ValueError:
             return None
 
     def unit(self) -> str:
         """The file of the service."""
-        arguments = f"backup {self.application} --keep={self.keep} --max-pause={round(self.max_pause, 3):g}"
-        statuses = f"SuccessExitStatus={' '.join(str(one.status) for one in Unsafe)}"
-        return _unit(f"Backup of the application {self.application}", self.repository, arguments, statuses)
+        keep = self.rules.plain_keep or _KEEP_ALL
+        arguments = f"backup {self.application} --keep={keep} --max-pause={round(self.max_pause, 3):g}"
+        cleanup = f"# Removes the locks that a killed backup has left.\nExecStopPost=-{usage.BACKUP_PROGRAM}\n"
+        more = f"{policy_line(self.rules)}{cleanup}SuccessExitStatus={SUCCESS_STATUSES}"
+        return _unit(f"Backup of the application {self.application}", self.repository, arguments, more)
 
     def timer(self, when: str) -> str:
         """The file of its timer; ``when`` is a value of OnCalendar=."""

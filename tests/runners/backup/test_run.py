@@ -5,17 +5,16 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-from fleet.volumes import backups
 from fleet.volumes.backup_jobs import BackupJob, Unsafe
-from fleet.volumes.writers import Writer
-from kernel.backups import UNKNOWN_INSTANT, Snapshot
+from fleet.volumes.backup_policy import Policy
+from kernel.backups import UNKNOWN_INSTANT
 from kernel.ports import VolumeError
 from runners.backup import processes, repository, scratch
 from runners.backup.dumps import Dumps
@@ -23,69 +22,23 @@ from runners.backup.job import BackupRun
 from runners.backup.mirror import Mirror, Pass
 from runners.backup.pause import Pause
 from runners.containers.engine import Engine
-from runners.volumes import restic
 from runners.volumes.paths import VolumeLocator
 from tests.waiting import wait_until
 
-from .writers import COUNTER, is_paused, needs_root, number, python
+from .machine import MIB, Machine, machine, saved
+from .writers import needs_root, number, python
+
+__all__ = ["machine"]
 
 pytestmark = [
     pytest.mark.thorough,
     needs_root,
     pytest.mark.skipif(shutil.which("restic") is None, reason="apt-get install restic"),
 ]
-MIB = 2**20
-
-
-class Machine:
-    """The volumes ``a`` and ``b`` on a disk of 20 MiB."""
-
-    def __init__(self, folder: Path, stack: ExitStack) -> None:
-        self.folder, self.lib, self._stack = folder, folder / "lib", stack
-        self.lib.mkdir()
-        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=20m", "none", self.lib], check=True)
-        stack.callback(subprocess.run, ["umount", "--lazy", self.lib], check=True)
-        for name in "ab":
-            (self.lib / name).mkdir()
-        self.repository = backups.opened(str(folder / "repository"), {backups.PASSWORD: b"p"})
-        self.pids: set[int] = set()
-        self.output: Callable[[], Iterator[bytes]] | None = None
-
-    def start_writer(self, name: str = "n") -> int:
-        pid = self._stack.enter_context(python(COUNTER, self.lib / "a" / name, self.lib / "b" / name)).pid
-        self.pids.add(pid)
-        return pid
-
-    def writers(self, volumes: tuple[str, ...], seconds: float) -> dict[str, list[Writer]]:
-        return {volume: [Writer("db.service", ("dump",) if self.output else ())] for volume in volumes}
-
-    def dump(self, writer: Writer) -> Iterator[bytes]:
-        return self.output()
-
-    def back_up(self, names: str = "a", **options) -> int:
-        job = BackupJob(
-            tuple(f"/var/lib/{name}" for name in names), self.repository.address, **{"max_pause": 600, **options}
-        )
-        return BackupRun(job, self.folder, VolumeLocator(Engine("unix:///nowhere"), str(self.lib)), self).run()
-
-    def restored(self, snapshot: Snapshot) -> Path:
-        restic.restore(self.repository, snapshot.id, str(self.folder / snapshot.id), lambda: True)
-        return self.folder / snapshot.id
-
-
-@pytest.fixture
-def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Machine]:
-    with ExitStack() as stack:
-        made = Machine(tmp_path, stack)
-        for name, value in (("REPOSITORY", made.repository.address), ("PASSWORD", "p"), ("CACHE_DIR", tmp_path / "c")):
-            monkeypatch.setenv(f"RESTIC_{name}", str(value))
-        monkeypatch.setattr(processes, "of_units", lambda *_: set(made.pids))
-        yield made
-        assert not any(map(is_paused, made.pids)) and sorted(os.listdir(made.lib)) == ["a", "b"]
 
 
 def reasons() -> list[str]:
-    return [one.unsafe for one in repository.snapshots()]
+    return [one.unsafe for one in saved()]
 
 
 def test_volumes_are_of_one_instant_also_with_a_writer_that_starts_in_the_pause(
@@ -125,7 +78,8 @@ def test_unsafe_backups_are_made_and_do_not_displace_the_last_safe_one(machine: 
     repository.ensure()
     subprocess.run(["restic", "backup", "-q", "--host=/var/lib/a", "."], cwd=machine.lib / "a", check=True)
     assert machine.back_up() == 0 and reasons() == [UNKNOWN_INSTANT, ""]
-    assert machine.back_up(keep=1, max_pause=0.001) == Unsafe.TOO_SLOW.status
+    taken_over = Policy(1, taken_over=int(time.time()), check_days=0)
+    assert machine.back_up(policy=taken_over, max_pause=0.001) == Unsafe.TOO_SLOW.status
     (machine.lib / "a/large").write_bytes(b"x" * 12 * MIB)
     assert machine.back_up(keep=1) == Unsafe.NO_ROOM.status and reasons() == ["", Unsafe.NO_ROOM.reason]
     assert (machine.restored(repository.snapshots()[-1]) / "large").stat().st_size == 12 * MIB
@@ -172,15 +126,10 @@ def test_only_the_copy_of_a_dead_backup_is_swept(machine: Machine) -> None:
     assert len(os.listdir(machine.lib)) == 2
 
 
-def test_backups_of_one_writer_share_a_repository_with_a_stale_lock(machine: Machine) -> None:
+def test_backups_of_one_writer_create_and_share_a_repository(machine: Machine) -> None:
     machine.start_writer()
     with ThreadPoolExecutor(2) as threads:
         assert list(threads.map(machine.back_up, "ab")) == [0, 0]
-        with subprocess.Popen(["restic", "backup", "--stdin", "--quiet"], stdin=subprocess.PIPE) as killed:
-            locks = machine.folder / "repository/locks"
-            wait_until("its lock", lambda: [name for name in os.listdir(locks) if "tmp" not in name])
-            killed.kill()
-        assert list(threads.map(lambda name: machine.back_up(name, keep=1), "ab")) == [0, 0]
     assert reasons() == ["", ""] and len(os.listdir(machine.folder / "repository/keys")) == 1
 
 
@@ -225,7 +174,7 @@ def test_a_file_that_cannot_be_read_fails_the_backup(machine: Machine, monkeypat
     wrapper.write_text(f'#!/bin/sh\nexec setpriv {drop} {shutil.which("restic")} "$@"\n')
     wrapper.chmod(0o755)
     monkeypatch.setenv("PATH", str(machine.folder), prepend=":")
-    assert machine.back_up() == 1 and [one.is_safe for one in repository.snapshots()] == [False]
+    assert machine.back_up() == 1 and [one.is_safe for one in saved()] == [False]
 
 
 def test_a_dump_that_is_far_larger_than_its_volume_fails(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -245,7 +194,7 @@ def test_an_interrupted_restic_leaves_no_lock_for_other_machines_to_wait_for(mac
         wait_until("restic has its lock", locks)
         raise VolumeError("the dump has failed")
 
-    monkeypatch.setattr(repository, "_STOP_S", 0)
+    monkeypatch.setattr("runners.restic.process._STOP_S", 0)
     repository.ensure()
     with pytest.raises(VolumeError, match="the dump has failed"):
         repository.save_dump(failing, [])

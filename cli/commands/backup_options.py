@@ -1,0 +1,101 @@
+"""The options that ``app backup`` and ``volume backup`` share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import wraps
+from typing import Any
+
+import click
+
+from actors.operator.verbs import machine as machine_verbs
+from fleet.unitfile import syntax
+from fleet.version import HAS_BACKUP_POLICIES, UNNAMED, is_older, refusal
+from fleet.volumes.backup_policy import CHECK_DAYS, DUMP_S, KEEP, KEEP_ALL, PolicyChange
+
+from ..session import FAILED, ClientSession, die, warn
+
+_COUNT_MAX, _DUMP_S_MAX = 1_000_000, 30 * 86400
+
+
+def _keep(context: click.Context, option: click.Parameter, text: str | None) -> int | None:
+    if text is None or text == "all":
+        return None if text is None else KEEP_ALL
+    if not text.isdecimal() or not 1 <= int(text) <= _COUNT_MAX:
+        raise click.BadParameter(f"expected a number from 1 to {_COUNT_MAX}, or 'all'")
+    return int(text)
+
+
+def _seconds(context: click.Context, option: click.Parameter, text: str | None) -> int | None:
+    try:
+        if text is not None and not 1 <= syntax.duration(text) <= _DUMP_S_MAX:
+            raise ValueError("expected a time from 1s to 30d")
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+    return None if text is None else int(syntax.duration(text))
+
+
+_OPTIONS = [
+    click.option(
+        "--keep",
+        metavar="N|all",
+        callback=_keep,
+        help=f"Keep the last N backups, or all, as an append-only repository needs; default: as before, or {KEEP}.",
+    ),
+    *(
+        click.option(
+            f"--keep-{name}",
+            name,
+            type=click.IntRange(0, _COUNT_MAX),
+            metavar="N",
+            help=f"Also keep one backup for each of the last N {periods} that have one.",
+        )
+        for name, periods in (("daily", "days"), ("weekly", "weeks"), ("monthly", "months"))
+    ),
+    click.option(
+        "--take-over",
+        is_flag=True,
+        help="Let the backups that other clusters and earlier versions have made until now expire with this one's.",
+    ),
+    click.option(
+        "--check-days",
+        type=click.IntRange(0, 3650),
+        metavar="DAYS",
+        help=f"Read all data of the repository back within this time; 0: never. Default: as before, or {CHECK_DAYS}.",
+    ),
+    click.option(
+        "--dump-timeout",
+        "dump_s",
+        metavar="TIME",
+        callback=_seconds,
+        help=f"The time limit of each dump command; default: as before, or {DUMP_S // 3600}h.",
+    ),
+]
+
+
+def policy_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add the options; the command gets them as ``change``."""
+
+    @wraps(command)
+    def with_change(*arguments: Any, **options: Any) -> Any:
+        change = PolicyChange(**{name: options.pop(name) for name in PolicyChange.__struct_fields__})
+        return command(*arguments, change=change, **options)
+
+    for option in reversed(_OPTIONS):
+        with_change = option(with_change)
+    return with_change
+
+
+def check_change(session: ClientSession, change: PolicyChange) -> None:
+    """Exit if a machine would ignore an option, as earlier versions do with those that they do not know."""
+    if change != PolicyChange(change.keep or None):
+        rows = session.call(machine_verbs.LIST())
+        if older := [row["name"] for row in rows if is_older(row.get("argosy", UNNAMED), HAS_BACKUP_POLICIES)]:
+            die(refusal(HAS_BACKUP_POLICIES, older), FAILED)
+    if change.take_over:
+        warn("from now on, this cluster also deletes the existing backups of other clusters when they expire")
+
+
+def cluster_cell(row: dict[str, Any]) -> str:
+    """Who made a backup, in a table."""
+    return "this" if row["own"] else row["cluster"][:8] or "unknown"

@@ -1,0 +1,23 @@
+"""The services that back up and restore, as long operations.  Pure."""
+
+from __future__ import annotations
+
+import re
+from shlex import quote
+
+from ...operations import Operation
+from ...volumes.backup_jobs import PROGRAM
+from . import tasks
+
+_VOLUMES = re.compile(r"^WithVolumes=(.+)", re.MULTILINE)
+
+
+def of_task(unit: str, content: str, phase: str, reason: str) -> Operation | None:
+    """The operation of a service that has not ended; None for other units, and for parts of an application's backup."""
+    if tasks.is_task(content) and unit.startswith(("backup.", "restore.")):
+        kind, subject = unit.split(".")[:2]
+    elif f"\nExecStart={PROGRAM} " in content and unit.startswith("backup-") and (found := _VOLUMES.search(content)):
+        kind, subject = "backup", found[1]
+    else:
+        return None
+    return Operation(kind, subject, phase, reason, cancel=f"argosy unit stop {quote(unit)}")

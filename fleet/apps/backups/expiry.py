@@ -1,0 +1,33 @@
+"""Which snapshots of a repository this cluster deletes.  Pure.
+
+Deleting needs the repository to itself, so a backup that ends while another runs cannot do it.  Each backup therefore
+records its policy, and the last one to end applies the policies of all volumes and applications of its cluster.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from kernel.backups import Snapshot
+
+from ...volumes import backup_notes, backups
+from ...volumes.backup_policy import Policy
+from . import catalog
+
+
+def expired(snapshots: Sequence[Snapshot], now: float) -> list[Snapshot]:
+    """The snapshots to delete, of a listing with the newest last."""
+    groups: dict[tuple[str, str], list[Snapshot]] = {}
+    for one in snapshots:
+        if one.volume != backup_notes.NOTE:
+            groups.setdefault((one.series, "" if catalog.application_of(one.series) else one.volume), []).append(one)
+    found: list[Snapshot] = []
+    for (series, volume), group in groups.items():
+        if own := [one for one in group if one.is_own and one.volume == (volume or catalog.MANIFEST)]:
+            policy = Policy.of_snapshot(own[-1])
+            if volume:
+                found += backups.expired(list(filter(policy.owns, group)), policy)
+            else:
+                found += catalog.expired(group, catalog.application_of(series), policy, now, policy.owns)
+    ids = {one.id for one in found}
+    return found + backup_notes.obsolete([one for one in snapshots if one.id not in ids]) if found else []

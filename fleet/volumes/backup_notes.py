@@ -1,0 +1,118 @@
+"""What is learnt about backups after they were saved, and how far the repository has been checked.  Pure.
+
+``restic tag`` needs the repository to itself, and fails in an append-only one.  So such facts are the tags of a small
+snapshot of their own, a note.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Iterable, Sequence
+from enum import StrEnum
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from kernel.backups import DAMAGED, Snapshot
+
+#: In the place of a volume's name; no volume can have it.
+NOTE = ":note"
+#: The most parts into which restic divides a repository for a check.
+PARTS = 256
+#: Seconds between two checks of a large repository; less than a day, so that each daily backup makes one.
+CHECK_INTERVAL_S = 20 * 3600.0
+_FACT = re.compile(r"argosy-fact=(\w+):(\w+)")
+_CHECKED = re.compile(r"argosy-checked=(\d{1,3})\+(\d{1,3})(:again)?")
+
+
+class Fact(StrEnum):
+    """What a note says about a snapshot.  A later note replaces what an earlier one says about damage."""
+
+    INCOMPLETE = "incomplete"  # some files could not be read
+    SAFE = "safe"  # live files were read, but none changed meanwhile
+    DAMAGED = "damaged"
+    WHOLE = "whole"
+
+
+def fact_tags(snapshots: Iterable[Snapshot], fact: Fact) -> list[str]:
+    """The tags of a note that says the same about these snapshots."""
+    return [f"argosy-fact={_key(one)}:{fact}" for one in snapshots]
+
+
+def _key(snapshot: Snapshot) -> str:
+    """What identifies a snapshot even after ``restic copy`` or ``restic tag``, which change ids."""
+    identity = (snapshot.volume, snapshot.series, snapshot.dump, snapshot.run, round(snapshot.time, 3))
+    return hashlib.sha256(repr(identity).encode()).hexdigest()[:16]
+
+
+def _facts(note: Snapshot) -> list[tuple[str, str]]:
+    return [(found[1], found[2]) for tag in note.tags if (found := _FACT.fullmatch(tag))]
+
+
+def applied(snapshots: Sequence[Snapshot]) -> list[Snapshot]:
+    """Snapshots, the newest last, with what the notes among them say."""
+    facts: dict[str, set[str]] = {}
+    for key, fact in (pair for one in snapshots if one.volume == NOTE for pair in _facts(one)):
+        facts[key] = facts.get(key, set()) - {Fact.DAMAGED if fact == Fact.WHOLE else ""} | {fact}
+    return [_with_facts(one, facts.get(_key(one), set())) for one in snapshots] if facts else list(snapshots)
+
+
+def _with_facts(snapshot: Snapshot, facts: set[str]) -> Snapshot:
+    unsafe = DAMAGED if Fact.DAMAGED in facts else "" if Fact.SAFE in facts else snapshot.unsafe
+    return replace(snapshot, unsafe=unsafe, is_complete=snapshot.is_complete and Fact.INCOMPLETE not in facts)
+
+
+def obsolete(remaining: Sequence[Snapshot]) -> list[Snapshot]:
+    """This cluster's notes that say nothing about the remaining snapshots, and are not those of the latest check."""
+    notes, keys = [one for one in remaining if one.volume == NOTE], set(map(_key, remaining))
+    latest = [one for one in notes if _part_of(one)][-1:]
+    return [one for one in notes if one.is_own and one not in latest and keys.isdisjoint(dict(_facts(one)))]
+
+
+class Part(NamedTuple):
+    """Consecutive 256ths of a repository; ``parts`` is a power of two, and divides ``first``."""
+
+    first: int
+    parts: int
+    is_unfinished: bool = False  # its check has found damage that is not repaired
+
+    @property
+    def subset(self) -> str:
+        """The value of ``--read-data-subset``, with which restic selects packs by their first byte modulo a number.
+
+        With the bits of the position reversed, a larger part is exactly the smaller ones that it spans.
+        """
+        total = PARTS // self.parts
+        bits = f"{self.first // self.parts:b}".zfill(total.bit_length() - 1)
+        return f"{int(bits[::-1], 2) + 1}/{total}"
+
+    @property
+    def tag(self) -> str:
+        """The tag of the note of its check."""
+        return f"argosy-checked={self.first}+{self.parts}" + ":again" * self.is_unfinished
+
+
+WHOLE = Part(0, PARTS)
+
+
+def _part_of(note: Snapshot) -> Part | None:
+    for found in filter(None, map(_CHECKED.fullmatch, note.tags)):
+        if int(found[1]) < PARTS and int(found[2]).bit_count() == 1 and int(found[2]) <= PARTS:
+            return Part(int(found[1]), int(found[2]), bool(found[3]))
+    return None
+
+
+def due_part(snapshots: Sequence[Snapshot], days: int, now: float) -> Part | None:
+    """The part to check now, so that all is read within so many days; None if the last check is recent."""
+    checks = [(one.time, part) for one in snapshots if one.volume == NOTE and (part := _part_of(one))]
+    checks = [check for check in checks if check[0] < now + CHECK_INTERVAL_S]  # a wrong clock must not end them
+    checked_at, last = checks[-1] if checks else (now - 86400.0, WHOLE)
+    if last.is_unfinished:
+        return last
+    if now - checked_at < CHECK_INTERVAL_S:
+        return None
+    parts = 1
+    while parts < PARTS and parts / PARTS < (now - checked_at) / (days * 86400.0):
+        parts *= 2
+    return Part((last.first + last.parts) % PARTS // parts * parts, parts)

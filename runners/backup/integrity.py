@@ -1,0 +1,187 @@
+"""Reads a part of the repository back, repairs what it can, and marks the backups that have lost data.
+
+restic never uploads data again that its index lists, so one damaged file would spoil every later backup too.  A repair
+takes the damaged data out of the index.  The next backup then saves it again, which also mends the earlier ones.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+import tempfile
+import time
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+import msgspec
+
+from fleet.sizes import format_size
+from fleet.volumes import backup_notes
+from fleet.volumes.backup_jobs import Flaw
+from fleet.volumes.backup_notes import NOTE, WHOLE, Fact, Part, fact_tags
+from kernel.backups import Snapshot
+from kernel.ports import VolumeError
+
+from ..restic import packs
+from . import repository
+
+logger = logging.getLogger("argosy.backup")
+
+#: A repository of up to so many bytes is read completely after each backup.
+SMALL_BYTES = 256 * 2**20
+#: More damaged files suggest that this machine reads them wrongly, so none is touched.
+REPAIRED_PACKS_MAX = 20
+#: Seconds for which a repair waits until it has the repository to itself.
+REPAIR_WAIT_S = 300.0
+_SALVAGES_SINCE = (0, 17)
+_BAD_PACK = re.compile(
+    r"(?:Pack ID does not match, want |pack (?=\w+(?: contains \d+ errors|: unexpected file size)))([0-9a-f]{64})"
+)
+_BAD_INDEX = re.compile(r"pack \w+: does not exist|error loading index.*(invalid data|ciphertext|does not match)")
+_UNREADABLE = re.compile(r"ciphertext verification failed|invalid data returned")
+_LOST = re.compile(rf"not found in (index|repository)|blob \S+ not found|{_UNREADABLE.pattern}")
+#: restic would try for minutes to read a file that it has just reported.
+_HOPELESS = re.compile(r"(?s)(: does not exist|: unexpected file size).*returned error, retrying")
+
+
+class _Findings(NamedTuple):
+    """What ``restic check`` has reported."""
+
+    packs: list[str]  # files whose content is wrong
+    has_bad_index: bool  # it is damaged, or lists files that do not exist
+    errors: str  # empty if all is well
+
+
+class _Stats(msgspec.Struct):
+    total_size: int
+
+
+def check(snapshots: Sequence[Snapshot], days: int) -> Flaw | None:
+    """Check the part of the repository that is due; raises :class:`VolumeError` if that cannot be done."""
+    if (part := backup_notes.due_part(snapshots, days, time.time())) is None:
+        return None
+    size = _size(_intact(snapshots))
+    is_small = size is not None and size <= SMALL_BYTES
+    was_unfinished, part = part.is_unfinished, WHOLE if is_small else Part(part.first, part.parts)
+    found = _read(part)
+    if found.packs or found.has_bad_index:  # a deletion that ran meanwhile looks like damage
+        found = _read(part)
+    if not found.packs and part != WHOLE and _UNREADABLE.search(found.errors):  # a directory, in some other part
+        found = _read(part := WHOLE)
+    flaw = _mend(found) if found.errors else None
+    if flaw is None:
+        what = "all" if part == WHOLE else f"part {part.subset}"
+        logger.info("checked %s of the repository%s", what, f" ({format_size(size)})" if size else "")
+    if flaw is not None or was_unfinished or not is_small:
+        repository.save_note([part._replace(is_unfinished=flaw is not None).tag])
+    return flaw
+
+
+def clear_mended(snapshots: Sequence[Snapshot], is_own: Callable[[Snapshot], bool]) -> None:
+    """Take the mark from the damaged backups whose data has been saved again; older ones are less likely to be."""
+    mended, hopeless = list[Snapshot](), set[tuple[str, str, str]]()
+    for one in reversed([one for one in snapshots if one.is_damaged and is_own(one)]):
+        if (kind := (one.volume, one.series, one.dump)) in hopeless or _size([one], "--no-cache") is None:
+            hopeless.add(kind)
+        else:
+            mended.append(one)
+    if mended:
+        repository.save_note(fact_tags(mended, Fact.WHOLE))
+        logger.info("these backups are whole again: %s", _listed(mended))
+
+
+def _intact(snapshots: Sequence[Snapshot]) -> list[Snapshot]:
+    return [one for one in snapshots if not one.is_damaged and one.volume != NOTE]
+
+
+def _read(part: Part) -> _Findings:
+    """Without a lock, since that of ``restic check`` would keep all backups waiting."""
+    arguments = ["check", "--quiet", "--no-lock", f"--read-data-subset={part.subset}"]
+    result = repository.restic().attempt(arguments, gives_up=_HOPELESS)
+    errors = (result.errors or result.message) if result.status else ""
+    return _Findings(sorted(set(_BAD_PACK.findall(errors))), bool(_BAD_INDEX.search(errors)), errors)
+
+
+def _mend(found: _Findings) -> Flaw | None:
+    """None if the errors are only those of backups that are marked already."""
+    needs_repair, affected, flaw = bool(found.packs or found.has_bad_index), set[str](), Flaw.REPAIRED
+    if not needs_repair and not _LOST.search(found.errors):
+        raise VolumeError(f"restic: {found.errors[-600:]}")
+    if needs_repair:
+        logger.warning("warning: the repository is damaged: %s", found.errors.partition("\n")[0][:300])
+        try:
+            _repair(found.packs)
+        except VolumeError as error:
+            logger.warning("error: it could not be repaired: %s", error)
+            affected, flaw = _users_of(found.packs), Flaw.DAMAGED
+    intact = _intact(repository.snapshots())
+    lost = [one for one in intact if one.id in affected]
+    try:
+        lost += _lacking_data([one for one in intact if one.id not in affected])
+    except VolumeError:
+        if flaw is not Flaw.DAMAGED:
+            raise
+    if lost:
+        repository.save_note(fact_tags(lost, Fact.DAMAGED))
+        logger.warning("warning: these backups have lost data: %s", _listed(lost))
+    elif not needs_repair and "error for tree" not in found.errors:  # such as the file of a snapshot
+        logger.warning("error: the repository is damaged: %s", found.errors[:600])
+        return Flaw.DAMAGED
+    return flaw if needs_repair or lost else None
+
+
+def _repair(damaged: list[str]) -> None:
+    restic = repository.restic()
+    if len(damaged) > REPAIRED_PACKS_MAX:
+        raise VolumeError(f"{len(damaged)} files are damaged; run 'restic check --read-data' on another machine")
+    can_salvage = restic.version() >= _SALVAGES_SINCE
+    rebuild = ["repair", "index"] if can_salvage else ["rebuild-index"]
+
+    def run(arguments: list[str]) -> None:
+        with tempfile.TemporaryDirectory() as folder:  # restic leaves copies of the packs there
+            result = restic.run([*arguments, "--quiet"], REPAIR_WAIT_S, folder=folder, gives_up=repository.NOT_REMOVED)
+        if repository.NOT_REMOVED.search(result.errors):
+            raise VolumeError(result.message)
+
+    run(rebuild)  # also proves that a repair is possible now, before a file is moved
+    if damaged and can_salvage:
+        run(["repair", "packs", *damaged])
+    elif damaged:
+        for pack in damaged:
+            packs.set_aside(restic.environment, pack)
+        logger.info("the damaged files are now in the repository's folder %s", packs.FOLDER)
+        run(rebuild)
+
+
+def _users_of(damaged: list[str]) -> set[str]:
+    """The ids of the snapshots with data in these packs, as far as restic can tell."""
+    if not damaged:
+        return set()
+    result = repository.restic().attempt(["find", "--no-lock", "--json", "--pack", *damaged], gives_up=_HOPELESS)
+    return {found.decode() for found in re.findall(rb'"snapshot": ?"([0-9a-f]{64})"', result.output)}
+
+
+def _lacking_data(snapshots: list[Snapshot]) -> list[Snapshot]:
+    """Those that need data which the index does not list; found by bisection."""
+    if _size(snapshots, "--no-cache") is not None:
+        return []
+    half = len(snapshots) // 2
+    return _lacking_data(snapshots[:half]) + _lacking_data(snapshots[half:]) if half else snapshots
+
+
+def _size(snapshots: Sequence[Snapshot], *options: str) -> int | None:
+    """The bytes that backups take in the repository; None if some of their data is missing."""
+    if not snapshots:
+        return 0
+    arguments = ["stats", "--no-lock", "--json", "--mode=raw-data", *options, *(one.id for one in snapshots)]
+    result = repository.restic().attempt(arguments, gives_up=_UNREADABLE)
+    if result.status and _LOST.search(result.errors):
+        return None
+    if result.status:
+        raise VolumeError(result.message)
+    return msgspec.json.decode(result.output.splitlines()[-1], type=_Stats).total_size
+
+
+def _listed(snapshots: Sequence[Snapshot]) -> str:
+    names = [f"{one.id[:8]} ({one.series if one.volume.startswith(':') else one.volume})" for one in snapshots[-20:]]
+    return ", ".join(names) + (f" and {len(snapshots) - 20} more" if len(snapshots) > 20 else "")

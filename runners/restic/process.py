@@ -1,0 +1,308 @@
+"""Runs restic's commands on one repository, waits for its locks, and leaves none behind.  Everything here blocks."""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+import random
+import re
+import select
+import shutil
+import signal
+import socket
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from datetime import datetime
+from pathlib import Path
+from typing import IO, NamedTuple
+
+import msgspec
+
+from fleet.volumes.backups import PASSWORD
+from fleet.volumes.repository_addresses import scrubbed
+from kernel.ports import VolumeError
+
+from . import locks
+
+logger = logging.getLogger("argosy.backup")
+
+#: Seconds for which a reader waits for a lock before it reads without one, which may be that of a lost machine.
+READER_WAIT_S = 10.0
+#: Seconds between two calls of ``check``, and those that restic has to remove its lock when it is interrupted.
+_CHECK_S, _STOP_S = 0.2, 2.0
+#: Seconds to remove a lock that it has left.
+_UNLOCK_S = 20.0
+#: The bytes of restic's standard error that are read from each of its ends, and the characters of it in an error.
+_STDERR_BYTES_MAX, _MESSAGE_CHARS_MAX = 512 * 1024, 600
+#: The status of a command that was not waited for.
+TIMED_OUT = 124
+_LOCKED = "already locked"
+#: restic repeats a refused write for up to 15 minutes.
+_CANNOT_LOCK = re.compile(r"Save\(<lock/\w+>\) (returned error|failed)|unable to create lock")
+_STACK_FRAME = re.compile(r"^(\t.*|(github\.com/|golang\.org/|runtime\.|main\.)\S+)$\n?", re.MULTILINE)
+
+Check = Callable[[], None]
+Source = Callable[[], Iterable[bytes]]
+
+
+class Locked(VolumeError):
+    """Another process has kept the repository locked."""
+
+
+class Result(NamedTuple):
+    """How a command has ended; ``errors``: its standard error, without passwords."""
+
+    status: int
+    output: bytes
+    errors: str
+
+    @property
+    def message(self) -> str:
+        """Why it has failed, in one line."""
+        text = " ".join(self.errors.split())[-_MESSAGE_CHARS_MAX:]
+        remedy = f"; the secret {PASSWORD} must be that of the repository" if "wrong password" in text else ""
+        return f"restic: {text or f'exit status {self.status}'}{remedy}"
+
+
+class _Lock(msgspec.Struct):
+    time: datetime
+    hostname: str = ""
+    pid: int = 0
+
+
+class Call:
+    """A running command."""
+
+    def __init__(self, process: subprocess.Popen[bytes], errors: IO[bytes], address: str) -> None:
+        self.process = process
+        self._errors = errors
+        self._address = address
+
+    def errors(self) -> str:
+        """Its standard error so far, without passwords and Go's stack traces."""
+        file = self._errors.fileno()
+        text, size = os.pread(file, _STDERR_BYTES_MAX, 0), os.fstat(file).st_size
+        if size > _STDERR_BYTES_MAX:
+            text += os.pread(file, _STDERR_BYTES_MAX, max(_STDERR_BYTES_MAX, size - _STDERR_BYTES_MAX))
+        return scrubbed(_STACK_FRAME.sub("", text.decode(errors="replace")), self._address).strip()
+
+    def read(self, size: int) -> bytes:
+        """So many bytes of its output, or all with -1; fewer only at the end.  Raises an error if it has failed."""
+        assert self.process.stdout is not None
+        if len(data := self.process.stdout.read(size)) != size and self.process.wait():
+            raise VolumeError(Result(self.process.returncode, b"", self.errors()).message)
+        return data
+
+
+class Restic:
+    """restic with the variables that open a repository.  The methods raise :class:`VolumeError`."""
+
+    def __init__(self, environment: Mapping[str, str], base: Path | None, options: Sequence[str] = ()) -> None:
+        """``base``: the host's directory; ``options``: for every command."""
+        self.environment = environment
+        self.address = environment.get("RESTIC_REPOSITORY", "")
+        #: seconds for which :meth:`reading` waits for a lock
+        self.reader_wait_s = READER_WAIT_S
+        #: whether it has read without one while another process had the repository to itself
+        self.has_passed_lock = False
+        self._holders = base / locks.FOLDER if base is not None else None
+        self._options = options
+
+    def version(self) -> tuple[int, int]:
+        """The first two numbers of restic's version."""
+        found = re.search(rb"(\d+)\.(\d+)", self.run(["version", "--no-lock"]).output)
+        return (int(found[1]), int(found[2])) if found else (0, 0)
+
+    def run(
+        self,
+        arguments: Sequence[str],
+        wait_s: float = 0.0,
+        *,
+        folder: str = "/",
+        check: Check = lambda: None,
+        source: Source = tuple,
+        gives_up: re.Pattern[str] | None = None,
+        tolerated: int = 0,
+    ) -> Result:
+        """As :meth:`attempt`, but it waits ``wait_s`` for a lock, and the exit status must be 0 or ``tolerated``."""
+        deadline, attempts = time.monotonic() + wait_s, 0
+        while (result := self.attempt(arguments, folder, check, source, gives_up)).status and _LOCKED in result.errors:
+            attempts += 1
+            if attempts > 1 and time.monotonic() > deadline:
+                raise Locked(result.message)
+            if attempts == 2:
+                logger.info("waiting for a lock: %s", result.errors)
+            self._give_way(attempts, check)
+        if result.status not in (0, tolerated):
+            raise VolumeError(result.message)
+        return result
+
+    def attempt(
+        self,
+        arguments: Sequence[str],
+        folder: str = "/",
+        check: Check = lambda: None,
+        source: Source = tuple,
+        gives_up: re.Pattern[str] | None = None,
+        deadline: float = math.inf,
+    ) -> Result:
+        """Run a command with the input ``source``.  An exception of that or of ``check`` interrupts it.
+
+        ``gives_up`` matches the errors that restic should not spend minutes retrying.  After those, or at the
+        monotonic time ``deadline``, the status is :data:`TIMED_OUT`.
+        """
+        with tempfile.TemporaryFile() as output, ExitStack() as files:
+            ours, theirs = map(files.enter_context, socket.socketpair())
+            # restic inherits both ends, so only shutdown(2) ends its input: the death of this process does not
+            with self._started(arguments, theirs, output, folder, ours.fileno()) as call:
+                theirs.close()
+                with suppress(BrokenPipeError, ConnectionResetError):
+                    for piece in source():
+                        ours.sendall(piece)
+                    ours.shutdown(socket.SHUT_WR)
+                while call.process.poll() is None and time.monotonic() < deadline:
+                    if gives_up is not None and gives_up.search(call.errors()):
+                        break
+                    check()
+                    with suppress(subprocess.TimeoutExpired):
+                        call.process.wait(_CHECK_S)
+                errors, status = call.errors(), call.process.returncode
+            output.seek(0)
+            return Result(TIMED_OUT if status is None else status, output.read(), errors)
+
+    @contextmanager
+    def reading(self, arguments: Sequence[str], check: Check = lambda: None) -> Iterator[Call]:
+        """Run a command that only reads, until its first output.  Its lock keeps others from deleting data meanwhile.
+
+        It goes without a lock if the repository is read-only or full, or stays locked.
+        """
+        deadline, attempts = time.monotonic() + self.reader_wait_s, 0
+        while True:
+            with self._started(arguments, subprocess.DEVNULL, subprocess.PIPE) as call:
+                if not (refusal := _await_output(call, check)):
+                    yield call
+                    return
+            attempts += 1
+            if _LOCKED not in refusal or time.monotonic() > deadline:
+                break
+            self._give_way(attempts, check)
+        self.has_passed_lock |= _LOCKED in refusal
+        self.reader_wait_s = 0.0
+        with self._started([*arguments, "--no-lock"], subprocess.DEVNULL, subprocess.PIPE) as call:
+            _await_output(call, check)
+            yield call
+
+    def remove_dead_locks(self) -> None:
+        """Remove the locks that killed processes of this machine have left.  What fails is left for the next call."""
+        for name, file in locks.dead(self._holders, self.address):
+            if self._unlock(name):
+                file.unlink(missing_ok=True)
+
+    def _give_way(self, attempts: int, check: Check) -> None:
+        self.remove_dead_locks()
+        self._unlock(locks.new_name())
+        for _ in range(random.randint(10, 25) if attempts > 1 else 0):  # noqa: S311 - only to take turns
+            check()
+            time.sleep(_CHECK_S)
+
+    def _unlock(self, name: str) -> bool:
+        """Remove the locks of a dead process's host name, and those that nobody has renewed for 30 minutes."""
+        if not locks.can_name() and self._has_namesake():
+            return False
+        return self._ask(locks.named(name, True) if locks.can_name() else [], "unlock") is not None
+
+    def _has_namesake(self) -> bool:
+        """Whether a fresh lock has this machine's host name, but is not known to be from here."""
+        for lock in (self._ask([], "list", "locks", "--no-lock") or b"").split():
+            with suppress(msgspec.DecodeError):  # it is gone
+                found = msgspec.json.decode(self._ask([], "cat", "lock", "--no-lock", lock.decode()) or b"", type=_Lock)
+                if found.hostname == socket.gethostname() and time.time() - found.time.timestamp() < locks.STALE_S:
+                    if found.pid not in locks.process_ids(self._holders, self.address):
+                        return True
+        return False
+
+    def _ask(self, prefix: list[str], *arguments: str) -> bytes | None:
+        """The output of a command about locks; None if it fails."""
+        command = [*prefix, "restic", *self._options, *arguments]
+        try:
+            return subprocess.run(
+                command, env=self.environment, input=b"", capture_output=True, timeout=_UNLOCK_S, check=True
+            ).stdout
+        except (OSError, subprocess.SubprocessError):
+            return None
+
+    @contextmanager
+    def _started(
+        self,
+        arguments: Sequence[str],
+        stdin: socket.socket | int,
+        stdout: IO[bytes] | int,
+        folder: str = "/",
+        *inherited: int,
+    ) -> Iterator[Call]:
+        require_restic()
+        is_locking = "--no-lock" not in arguments and arguments[0] != "init"
+        holder = locks.Holder(self._holders if is_locking else None, self.address)
+        # it must not outlive this process: it would save a copy that is being deleted
+        command = ["setpriv", "--pdeathsig", "KILL", *(locks.named(holder.name) * (is_locking and locks.can_name()))]
+        may_have_lock = False
+        try:
+            with (
+                tempfile.TemporaryFile() as errors,
+                subprocess.Popen(
+                    [*command, "restic", *self._options, *arguments],
+                    env=self.environment,
+                    cwd=folder,
+                    stdin=stdin.fileno() if isinstance(stdin, socket.socket) else stdin,
+                    stdout=stdout,
+                    stderr=errors,
+                    pass_fds=(*inherited, *holder.descriptors),
+                ) as process,
+            ):
+                holder.note_process(process.pid)
+                call = Call(process, errors, self.address)
+                try:
+                    yield call
+                finally:
+                    _end(process)
+                    has_failed = bool(process.returncode) and not _CANNOT_LOCK.search(call.errors())
+                    may_have_lock = is_locking and has_failed and _LOCKED not in call.errors()
+        finally:
+            holder.close(has_unlocked=not may_have_lock or self._unlock(holder.name))
+
+
+def require_restic() -> str:
+    """The path of the program."""
+    if (program := shutil.which("restic")) is None:
+        raise VolumeError("restic is not installed (Debian: apt-get install restic)")
+    return program
+
+
+def _await_output(call: Call, check: Check) -> str:
+    """Wait until a command prints something or ends; returns its errors if it cannot get its lock."""
+    assert call.process.stdout is not None
+    poller = select.poll()
+    poller.register(call.process.stdout, select.POLLIN)
+    while True:
+        check()
+        events = sum(event for _, event in poller.poll(_CHECK_S * 1000))
+        if events & select.POLLIN:
+            return ""
+        errors = call.errors()
+        if (_LOCKED in errors or _CANNOT_LOCK.search(errors)) and (not events or call.process.wait()):
+            return errors
+        if events:
+            return ""
+
+
+def _end(process: subprocess.Popen[bytes]) -> None:
+    if process.poll() is None:
+        process.send_signal(signal.SIGINT)
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(_STOP_S)
+        process.kill()
+        process.wait()

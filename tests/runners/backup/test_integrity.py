@@ -1,0 +1,111 @@
+"""Damage in a repository is found and repaired, with the real restic."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import time
+from pathlib import Path
+
+import pytest
+
+from fleet.volumes.backup_jobs import Flaw
+from fleet.volumes.backup_policy import Policy
+from runners.backup import integrity, repository
+from runners.volumes import restic
+from tests.real import s3
+
+from .machine import MIB, Machine, each_restic, machine, saved
+from .writers import needs_root
+
+__all__ = ["each_restic", "machine"]
+pytestmark = [
+    pytest.mark.thorough,
+    needs_root,
+    pytest.mark.skipif(shutil.which("restic") is None, reason="apt-get install restic"),
+]
+
+CHECKED = Policy()
+
+
+def flip(file: Path) -> None:
+    data = bytearray(file.read_bytes())
+    data[50] ^= 1
+    file.chmod(0o600)
+    file.write_bytes(data)
+
+
+def largest(root: Path) -> Path:
+    return max(root.glob("data/*/*"), key=lambda path: path.stat().st_size)
+
+
+DAMAGES = {
+    "a bit of a file": lambda root: flip(largest(root)),
+    "a bit of a directory": lambda root: flip(min(root.glob("data/*/*"), key=lambda path: path.stat().st_size)),
+    "a bit of the index": lambda root: flip(next(root.glob("index/*"))),
+    "a missing pack": lambda root: largest(root).unlink(),
+    "a truncated pack": lambda root: os.truncate(largest(root), 1000),
+}
+
+
+@pytest.fixture
+def rows(machine: Machine) -> bytes:
+    (machine.lib / "a/rows").write_bytes(data := os.urandom(2 * MIB))
+    return data
+
+
+@pytest.mark.parametrize("damage", DAMAGES)
+def test_the_next_backup_finds_damage_and_is_whole(machine, each_restic, rows, damage):
+    assert machine.back_up() == 0
+    DAMAGES[damage](machine.folder / "repository")
+    assert machine.back_up(policy=CHECKED) == Flaw.REPAIRED.status
+    assert saved()[-1].is_safe and (machine.restored(saved()[-1]) / "rows").read_bytes() == rows
+    if "directory" not in damage:  # the copy has other inodes each time
+        assert all(one.is_safe for one in saved()), "the earlier backups are mended too"
+    assert machine.back_up(policy=CHECKED) == 0
+
+
+def test_a_backup_whose_data_is_gone_stays_marked_and_displaces_no_other(machine, rows, caplog):
+    assert machine.back_up() == 0
+    flip(largest(machine.folder / "repository"))
+    (machine.lib / "a/rows").write_text("other rows")
+    assert machine.back_up(policy=CHECKED) == Flaw.REPAIRED.status
+    first, _ = listed = restic.snapshots(machine.repository, False)
+    assert [one.is_damaged for one in listed] == [True, False] and first.id[:8] in caplog.text
+    assert len(list(machine.folder.glob("repository/damaged/*"))) == 1
+    assert machine.back_up(policy=Policy(2)) == 0
+    assert [one.is_safe for one in saved()] == [True, True]
+
+
+def test_damage_that_cannot_be_repaired_now_fails_each_backup_until_it_is(machine, rows, monkeypatch):
+    monkeypatch.setattr(integrity, "REPAIR_WAIT_S", 0)
+    monkeypatch.setattr(integrity, "SMALL_BYTES", 0)
+    assert machine.back_up() == 0
+    flip(largest(machine.folder / "repository"))
+    with repository.restic().reading(["dump", "latest", "/"]):  # another reader has a lock
+        assert machine.back_up(policy=Policy(check_days=1)) == Flaw.DAMAGED.status
+        assert [one.is_damaged for one in saved()] == [True, True]
+    assert machine.back_up(policy=CHECKED) == Flaw.REPAIRED.status
+    assert [one.is_safe for one in saved()] == [True] * 4
+
+
+def test_a_large_repository_is_checked_in_parts_and_once_a_day(machine, rows, monkeypatch, caplog):
+    monkeypatch.setattr(integrity, "SMALL_BYTES", 0)
+    caplog.set_level("INFO")
+    assert machine.back_up(policy=CHECKED) == machine.back_up(policy=CHECKED) == 0
+    tomorrow = time.time() + 86400
+    monkeypatch.setattr(time, "time", lambda: tomorrow)
+    assert integrity.check(repository.snapshots(), 30) is None
+    assert re.findall(r"checked part (\S+)", caplog.text) == ["1/16", "9/16"]
+
+
+def test_damage_in_a_bucket_is_repaired(machine, rows, monkeypatch):
+    with s3.s3_server(machine.folder / "s3") as address:
+        keys = {"AWS_ACCESS_KEY_ID": s3.KEY, "AWS_SECRET_ACCESS_KEY": s3.SECRET}
+        machine.use(f"s3:{address}/bucket/prefix", monkeypatch, **keys)
+        assert machine.back_up() == 0
+        flip(pack := largest(machine.folder / "s3/bucket/prefix"))
+        assert machine.back_up(policy=CHECKED) == Flaw.REPAIRED.status
+        assert (machine.restored(saved()[0]) / "rows").read_bytes() == rows
+        assert (machine.folder / "s3/bucket/prefix/damaged" / pack.name).exists()
