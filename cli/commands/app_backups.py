@@ -15,7 +15,7 @@ from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.app_backup import RestoreArguments, RestorePlan, Task
 from fleet.apps.backups.catalog import AppBackup
 from fleet.volumes.backup_jobs import PAUSE_S, PAUSE_S_MAX
-from fleet.volumes.backup_policy import PolicyChange
+from fleet.volumes.backup_policy import KEEP, PolicyChange
 from fleet.volumes.backups import without_password
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
@@ -26,7 +26,7 @@ from ..output.show import Answer, Table
 from ..output.volume_progress import INTERRUPTED
 from ..session import FAILED, TIMED_OUT, UNREACHABLE, ClientSession, die, warn
 from . import complete
-from .backup_options import check_change, cluster_cell, policy_options
+from .backup_options import check_change, cluster_cell, keep_option, policy_options
 from .options import answers, lists, no_block_option, pass_session
 
 #: Seconds for several machines to open a repository, for one poll, and between two.
@@ -50,6 +50,7 @@ _repository_argument = click.argument("repository", default="", required=False)
 @_app_argument
 @_repository_argument
 @click.option("--every", default="", help="Repeat it: daily, hourly, or any value of OnCalendar=.")
+@keep_option(None, f"as before, or {KEEP}")
 @policy_options
 @click.option(
     "--max-pause",

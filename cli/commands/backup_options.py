@@ -11,7 +11,7 @@ import click
 from actors.operator.verbs import machine as machine_verbs
 from fleet.unitfile import syntax
 from fleet.version import HAS_BACKUP_POLICIES, UNNAMED, is_older, refusal
-from fleet.volumes.backup_policy import CHECK_DAYS, DUMP_S, KEEP, KEEP_ALL, PolicyChange
+from fleet.volumes.backup_policy import CHECK_DAYS, DUMP_S, KEEP_ALL, PolicyChange
 
 from ..session import FAILED, ClientSession, die, warn
 
@@ -19,8 +19,10 @@ _COUNT_MAX, _DUMP_S_MAX = 1_000_000, 30 * 86400
 
 
 def _keep(context: click.Context, option: click.Parameter, text: str | None) -> int | None:
-    if text is None or text == "all":
-        return None if text is None else KEEP_ALL
+    if text is None or context.get_parameter_source("keep") is click.core.ParameterSource.DEFAULT:
+        return None
+    if text == "all":
+        return KEEP_ALL
     if not text.isdecimal() or not 1 <= int(text) <= _COUNT_MAX:
         raise click.BadParameter(f"expected a number from 1 to {_COUNT_MAX}, or 'all'")
     return int(text)
@@ -36,12 +38,6 @@ def _seconds(context: click.Context, option: click.Parameter, text: str | None) 
 
 
 _OPTIONS = [
-    click.option(
-        "--keep",
-        metavar="N|all",
-        callback=_keep,
-        help=f"Keep the last N backups, or all, as an append-only repository needs; default: as before, or {KEEP}.",
-    ),
     *(
         click.option(
             f"--keep-{name}",
@@ -71,6 +67,12 @@ _OPTIONS = [
         help=f"The time limit of each dump command; default: as before, or {DUMP_S // 3600}h.",
     ),
 ]
+
+
+def keep_option(default: str | None, default_help: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+    """``--keep``, which goes above :func:`policy_options`.  The command gets None unless it is given."""
+    text = f"Keep the last N backups, or all, as an append-only repository needs; default: {default_help}."
+    return click.option("--keep", metavar="N|all", default=default, callback=_keep, help=text)
 
 
 def policy_options(command: Callable[..., Any]) -> Callable[..., Any]:

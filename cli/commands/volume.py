@@ -31,7 +31,7 @@ from ..output import volume_progress
 from ..output.show import Answer, Columns, Table
 from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die, warn
 from . import complete
-from .backup_options import check_change, cluster_cell, policy_options
+from .backup_options import check_change, cluster_cell, keep_option, policy_options
 from .options import answers, lists, no_block_option, pass_session
 
 if TYPE_CHECKING:
@@ -228,6 +228,7 @@ def volume_cancel(session: ClientSession, name: str) -> Answer:
 @click.argument("name", shell_complete=complete.volumes)
 @click.argument("repository")
 @click.option("--every", default="", help="Repeat it at these times, as in systemd's OnCalendar=: daily, 'Mon 03:00'.")
+@keep_option(str(backups.KEEP), f"{backups.KEEP}, or as before if that is more")
 @policy_options
 @click.option(
     "--max-pause",
@@ -391,6 +392,7 @@ def _stored_policy(session: ClientSession, backup: backups.Backup) -> Policy:
     text = rows[0]["content"] if rows else ""
     keep = re.search(r"--keep(?:=|-last )(\d+)", text)
     policy = Policy.of_unit(text, int(keep[1]) if keep else backups.KEEP)
+    policy = replace(policy, keep=policy.keep and max(policy.keep, backups.KEEP))
     return policy if backups.repository_in(text) == backup.repository else replace(policy, taken_over=0)
 
 
