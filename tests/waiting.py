@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from http.client import HTTPException
 from typing import Any, TypeVar
 
@@ -21,16 +21,23 @@ PATIENCE_S = 150.0
 LOOK_S, LOOK_S_MAX = 0.05, 0.25
 #: What may go wrong with a question to a cluster that is being hurt: it is asked again.
 NOT_YET = (RemoteError, ClientTimeout, UnreachableError, OSError, HTTPException, ValueError)
+#: Each names the hosts that have exited unexpectedly since it was last called; see ``tests/real/exits.py``.
+ALARMS: set[Callable[[], Iterable[str]]] = set()
 
 
 class Timeout(AssertionError):
     """Something did not happen in time.  Unlike other failures, a busy machine may be the cause."""
 
 
+class HostExited(AssertionError):
+    """A host exited unexpectedly during a wait."""
+
+
 def wait_until(what: str, condition: Callable[[], T | None], seconds: float = PATIENCE_S, look_s: float = LOOK_S) -> T:
-    """Look until the condition gives something true, and return that; fail after ``seconds``."""
+    """Look until the condition gives something true, and return that; fail after ``seconds``, or on an alarm."""
     first = time.monotonic()
     last: Any = None
+    exits: list[str] = []
     while True:
         begun = time.monotonic()
         try:
@@ -40,6 +47,10 @@ def wait_until(what: str, condition: Callable[[], T | None], seconds: float = PA
             last = seen
         except NOT_YET as error:
             last = error
+        if exits:  # only after one more look: the exit may be what the test waits for
+            raise HostExited("\n".join([f"{what}: a host has exited; last seen: {last!r}", *exits]))
+        if exits := [text for alarm in ALARMS.copy() for text in alarm()]:
+            continue
         now = time.monotonic()
         if now - first > seconds:
             raise Timeout(f"{what}: not within {seconds:g} s; last seen: {last!r}")

@@ -15,6 +15,7 @@ import subprocess
 import sys
 import time
 import tomllib
+from contextlib import suppress
 from pathlib import Path
 
 from actors.operator.verbs import machine as machine_verbs
@@ -242,6 +243,10 @@ class HostSupervisor:
             if now - self._last.get(home, -10.0) < 0.5 or (child is None and host_pid(home)):
                 continue
             self._last[home] = now
+            if child is not None:
+                said = f"the host of {home.name} exited with status {child.returncode}; starting it again"
+                with suppress(OSError):  # its terminal is gone, or the disk is full
+                    print(said, file=sys.stderr, flush=True)
             self._children[home] = launch(home)
 
     def stop_all(self) -> None:

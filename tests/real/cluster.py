@@ -28,8 +28,9 @@ from transport.client import ClientTimeout
 from transport.local import SOCKET_NAME, LocalConnection
 
 from ..answers import Answer
-from ..waiting import PATIENCE_S, Timeout, wait_until
+from ..waiting import ALARMS, PATIENCE_S, Timeout, wait_until
 from .booted import is_booted
+from .exits import SupervisedHosts
 
 _LISTENED = (local_cluster.HTTP, local_cluster.GRPC, local_cluster.TRANSPORT, local_cluster.DNS)
 _LISTENED += (local_cluster.INGRESS_HTTP, local_cluster.INGRESS_HTTPS)
@@ -227,6 +228,9 @@ class Cluster:
         self.context = self.dir / "context.toml"
         self._session: ClientSession | None = None
         self._names = 0
+        #: the machines whose hosts may exit with an error without failing a wait
+        self.may_exit: set[str] = set()
+        self._alarm = SupervisedHosts(self.dir, self.may_exit)
 
     # -- life cycle ------------------------------------------------------------------------
 
@@ -265,9 +269,11 @@ class Cluster:
             "--no-default",
         )
         assert done.returncode == 0, done.stderr + self.host_logs()
+        ALARMS.add(self._alarm)
 
     def down(self) -> None:
         """Stop everything; fails if a process is left."""
+        ALARMS.discard(self._alarm)
         self.close()
         left: list[Process] = []
         if (self.dir / "cluster.json").exists():

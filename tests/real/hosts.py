@@ -14,6 +14,7 @@ from typing import Any, Self
 from cli.session import ClientSession
 
 from ..waiting import PATIENCE_S, wait_until
+from . import exits
 from .cluster import argosy_command, environment, output_of, port_offset, processes_of, run_argosy
 
 #: Commands that print the answer to their verb.  Tests poll them, and a process for each poll would slow hosts down.
@@ -34,6 +35,8 @@ class Hosts:
         self.folder = folder
         self.offset = offset
         self.running: dict[int, subprocess.Popen[bytes]] = {}
+        #: the hosts that may exit with an error without failing a wait
+        self.may_exit: set[str] = set()
 
     @classmethod
     @contextmanager
@@ -74,6 +77,7 @@ class Hosts:
                 stdout=log,
                 stderr=log,
             )
+        exits.watch(f"h{number}", self.running[number], Path(log.name), self.may_exit)
 
     def on_machine(self, number: int, *words: str) -> list[str]:
         """A command as it is run on a machine."""

@@ -29,6 +29,7 @@ from ..conformance.environment import etcd_under_test
 from ..conformance.servers import Server, plain_variables
 from ..sim.linearizability import FOREVER, UNKNOWN, Operation, Verdict, check
 from ..waiting import PATIENCE_S, wait_until
+from . import exits
 from .cluster import port_offset, signal_process
 
 #: Seconds within which a cluster has a leader again, or a member is up.
@@ -91,6 +92,7 @@ class Members(Server):
                 stderr=output,
                 start_new_session=True,
             )
+        exits.watch(f"member {number}", self.processes[number], Path(output.name))
 
     def stop(self, number: int) -> int:
         """SIGTERM; its exit status."""

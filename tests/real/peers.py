@@ -23,6 +23,7 @@ from ..answers import Answer
 from ..conformance.environment import etcd_under_test
 from ..conformance.servers import Stream, plain_variables
 from ..waiting import PATIENCE_S, wait_until
+from . import exits
 from .cluster import port_offset
 
 T = TypeVar("T")
@@ -110,6 +111,7 @@ class Peers:
                 stderr=output,
                 start_new_session=True,
             )
+        exits.watch(f"member {number}", self.processes[number], Path(output.name))
 
     def kill(self, number: int) -> None:
         """SIGKILL, and wait for the end."""

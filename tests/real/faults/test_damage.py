@@ -102,6 +102,7 @@ def test_flipped_bit_in_the_log_refuses_to_start(cluster: Cluster) -> None:
     segment.write_bytes(_flip(whole, (start + end) // 2))
     log = cluster.dir / victim / "host.log"
     before = len(log.read_text())
+    cluster.may_exit.add(victim)
     cluster.local("boot", victim)
     wait_until("the host to end", lambda: "ended:" in log.read_text()[before:])
     said = next(line for line in log.read_text()[before:].splitlines() if "ended:" in line)
@@ -130,6 +131,7 @@ def test_flipped_bit_in_a_snapshot_refuses_to_start(cluster: Cluster) -> None:
     snapshot.write_bytes(_flip(whole, len(whole) // 2))
     log = cluster.dir / victim / "host.log"
     before = len(log.read_text())
+    cluster.may_exit.add(victim)
     cluster.local("boot", victim)
     wait_until("the host to end", lambda: "ended:" in log.read_text()[before:])
     said = next(line for line in log.read_text()[before:].splitlines() if "ended:" in line)

@@ -185,6 +185,7 @@ def test_a_cluster_is_recovered_from_its_last_host(fresh_cluster: Cluster) -> No
     assert wait_until("the keys", lambda: read_all(port, "kept")) == written
     assert request(port, "GET", "/v2/keys/kept").index > index + 900_000
     wait_until("one voter", lambda: len(cluster.ask("cluster.status")["members"]) == 1)
+    cluster.may_exit.update(("m2", "m3"))
     cluster.local("boot", "m2")  # a host of the lost majority is no member now
     cluster.local("boot", "m3")
     assert wait_until("a write", lambda: request(port, "PUT", "/v2/keys/kept/new", {"value": "1"})).status == 201

@@ -274,6 +274,7 @@ def test_the_network_survives_a_restart_of_the_engine(site: Site) -> None:
 
 
 def test_a_removed_machine_is_no_peer(site: Site) -> None:
+    site.may_exit.add("h2")
     site.ok("machine", "remove", "--force", "h2")
     wait_until("no peer", lambda: not site[1].ok("wg", "show", "all", "peers"))
     assert [row["machine"] for row in site.json("network", "status")] == ["h1"]
