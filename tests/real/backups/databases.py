@@ -10,6 +10,7 @@ from pathlib import Path
 
 import docker
 
+from ... import restic
 from ...waiting import wait_until
 from ..apps import stock_images
 from ..apps.stock_images import Image
@@ -18,15 +19,7 @@ from ..hosts import Hosts
 
 VOLUME = "data"
 #: Gives a host a /var/cache of its own, for restic.
-_OWN_CACHE = (
-    "unshare",
-    "--mount",
-    "--propagation=slave",
-    "sh",
-    "-c",
-    'mount -t tmpfs none /var/cache && exec "$@"',
-    "sh",
-)
+_OWN_CACHE = 'mount -t tmpfs none /var/cache && exec "$@"'
 
 
 @dataclass(frozen=True)
@@ -171,7 +164,9 @@ def running_bank(folder: Path, database: Database, scale: int = 1, more: str = "
         stack.callback(engine.end)
         engine.start()
         stock_images.load(engine.client(), database.image)
-        hosts = stack.enter_context(Hosts.at_free_ports(folder, 3, *_OWN_CACHE))
+        script = f"{restic.mount_command()} && {_OWN_CACHE}"
+        before = ("unshare", "--mount", "--propagation=slave", "sh", "-c", script, "sh")
+        hosts = stack.enter_context(Hosts.at_free_ports(folder, 3, *before))
         hosts.start(1, "--bootstrap", "--engine", engine.url)
         wait_until("the host", lambda: (folder / "h1/context.toml").exists() and hosts.ready())
         (folder / "password").write_text("hunter2")

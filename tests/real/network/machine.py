@@ -7,6 +7,7 @@ from contextlib import closing
 from cli.demo.lab import machine as lab
 from cli.demo.lab.machine import child_of
 
+from ... import restic
 from ..engine import SEARCH_PATH
 from . import current_engine, images
 
@@ -18,6 +19,10 @@ INSTALLED, CURRENT = "installed", "current"
 
 class Machine(lab.Machine):
     """All of its processes end when its power is cut, or when the test's process ends."""
+
+    def power_on(self) -> None:
+        super().power_on()
+        self.ok("sh", "-c", restic.mount_command())
 
     def start_engine(self, engine: str = INSTALLED) -> None:
         """Start Docker, and import the images."""

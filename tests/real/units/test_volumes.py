@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from ... import restic
 from ...waiting import wait_until
 from .. import engine
 from ..cluster import argosy_command, environment
@@ -90,7 +91,8 @@ def wait_for_rows(data: Path, count: int) -> None:
 
 @pytest.fixture
 def bare(tmp_path: Path) -> Iterator[Shop]:
-    before = ("env", f"STATES={tmp_path / 'states'}", "unshare", "--mount", "sh", "-c", OWN_STATE, "sh")
+    script = f"{restic.mount_command()} && {OWN_STATE}"
+    before = ("env", f"STATES={tmp_path / 'states'}", "unshare", "--mount", "sh", "-c", script, "sh")
     with Shop.at_free_ports(tmp_path, 3, *before) as made:
         yield made
 
