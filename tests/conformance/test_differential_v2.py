@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from ..sim.seeds import repeats
 from .differential import FUZZ, outside, play_v2, put_v2, same, weighted
 from .requests import V2
 from .servers import Pair
@@ -210,7 +211,8 @@ EXAMPLES_V2 = st.builds(
 )
 
 
-@settings(FUZZ, max_examples=250)
+@pytest.mark.soak
+@settings(FUZZ, max_examples=repeats(80, 250))
 @given(steps=EXAMPLES_V2)
 def test_v2_answers_are_etcds(pair: Pair, steps: list[V2]) -> None:
     """Files, directories, conditions, TTLs, order, hidden keys, waiting in the past, bad fields."""

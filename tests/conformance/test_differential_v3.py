@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from ..sim.seeds import repeats
 from .differential import ALL_KEYS, FUZZ, play_v3, put_v3, same, weighted
 from .requests import V3, Key, Lease, Rev, camel
 from .servers import Pair
@@ -298,7 +299,8 @@ EXAMPLES_V3 = st.builds(
 )
 
 
-@settings(FUZZ, max_examples=250)
+@pytest.mark.soak
+@settings(FUZZ, max_examples=repeats(80, 250))
 @given(steps=EXAMPLES_V3)
 def test_v3_answers_are_etcds(pair_v3: Pair, steps: list[V3]) -> None:
     """Ranges, puts, deletions, nested transactions, compaction, leases, watches, wrong bodies."""

@@ -68,7 +68,7 @@ class Run:
         self.require_outcome(self.live)
         self.fleet.data[self.stage.where("shop-db")][VOLUME] = ROWS
 
-    def release(self, number):
+    def release(self, number, kinds=FAULTS):
         """Change some services, in one of three releases to a version that fails."""
         changed = [name for name in self.live if name == "web@" or self.draw.random() < 0.5]
         versions = self.live | dict.fromkeys(changed, str(number))
@@ -80,7 +80,7 @@ class Run:
         count = self.draw.randint(1, 5)
         for _ in range(count):
             self.world.run(self.draw.random() * min(STORM_S / count, 4))
-            self.disturb(self.draw.choice(FAULTS), self.draw.random() * FAULT_S)
+            self.disturb(self.draw.choice(kinds), self.draw.random() * FAULT_S)
         self.world.run(max(self.calm_at - self.world.now, 0) + 0.01)
         self.require_ready()
         self.require_outcome(versions)
@@ -160,14 +160,17 @@ class Run:
         self.require_running(LEASE_END_S + RUNNING_S)
 
 
-def play(seed, size=3, agents=1):
-    """One run of a seed; raises :class:`FleetFailure` if it violates an invariant, or makes no progress."""
+def play(seed, size=3, agents=1, kinds=FAULTS):
+    """One run of a seed; raises :class:`FleetFailure` if it violates an invariant, or makes no progress.
+
+    ``kinds`` are the faults during releases.  Without any, only the first release is made, and a machine is lost.
+    """
     faults = replace(faults_of(seed), loss=0.0)  # that fault would never end
     with pytest.MonkeyPatch.context() as patch, World(seed, faults) as world:
         run = Run(world, seed, size, agents, patch)
         run.begin()
-        for number in (2,) if run.is_long else (2, 3):
-            run.release(number)
+        for number in () if not kinds else (2,) if run.is_long else (2, 3):
+            run.release(number, kinds)
         run.lose_machine()
         run.require("no host has failed", lambda: not any(machine.failure for machine in run.fleet.machines))
         return run

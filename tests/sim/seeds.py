@@ -14,12 +14,17 @@ def first_of_soak() -> int:
     return int(os.environ.get("SOAK_FIRST_SEED", "0"))
 
 
+def repeats(few: int, many: int) -> int:
+    """How often a test with the mark ``soak`` repeats something: ``many`` times only in ``make soak``."""
+    return many if first_of_soak() else few
+
+
 def few_of(seeds: Sequence[int], count: int, found: Iterable[int] = ()) -> list[Any]:
-    """``make test`` runs the first ``count``, and ``make test-all`` a quarter and those that have ``found`` a bug.
+    """``make test`` runs the first ``count``, and ``make test-all`` an eighth and those that have ``found`` a bug.
 
     ``make soak`` runs the whole list, shifted by its first seed.
     """
     if first := first_of_soak():
         return [pytest.param(first + seed, marks=pytest.mark.soak) for seed in seeds]
-    kept = dict.fromkeys([*seeds[: max(count + 1, len(seeds) // 4)], *found])
+    kept = dict.fromkeys([*seeds[: max(count + 1, len(seeds) // 8)], *found])
     return [pytest.param(seed, marks=[pytest.mark.thorough] * (at >= count)) for at, seed in enumerate(kept)]

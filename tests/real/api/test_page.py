@@ -15,12 +15,19 @@ from gateway.web import OVERVIEW_S, PARTS, ROWS_MAX, OverviewCache, overview_of
 from ...answers import Answer
 from ...browser import chromium, open_tab
 from ...waiting import wait_until
-from ..cluster import Cluster, request
+from ..cluster import Cluster, request, running
 
 pytestmark = pytest.mark.usefixtures("own_network")
 
 TIMERS = ("running", "stopped")
 SLEEP = "[Service]\nExecStart=/bin/sleep 1000\n"
+
+
+@pytest.fixture(scope="module")
+def cluster(own_network: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """The browser could not reach the package's cluster from its network."""
+    with running(tmp_path_factory.mktemp("cluster")) as made:
+        yield made
 
 
 @pytest.fixture(scope="module")

@@ -590,6 +590,7 @@ def test_a_flipped_bit_refuses_to_start(folder: Path) -> None:
     with members_up(folder, flags=["--snapshot-count", "200"]) as members:
         with Load(members) as load:
             load.await_more(500)
+            load.rest_s = 0.25  # enough to see that the others work, during eight starts
             victim = (members.leader() + 1) % 3
             members.kill(victim)
             raft = members.home(victim) / "raft"
@@ -682,7 +683,7 @@ def test_ten_thousand_leases_end_together(members: Members) -> None:
     """They expire at once: the leader stays, other clients are served, and all keys are deleted."""
     count = {**prefix("/leased/"), "count_only": True}
     part = LEASES // 10
-    ttl_s = 10
+    ttl_s = 40  # waiting costs less than granting them all again
     while True:
         with ThreadPoolExecutor(10) as pool:
             list(pool.map(lambda n: _grant(members, n % 3, 1 + n * part, part, ttl_s), range(10)))

@@ -16,7 +16,7 @@ from actors.local.lease import KEEP_ALIVE_S, LEASE_S, STOP_SHARE
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
-from ...sim.seeds import first_of_soak
+from ...sim.seeds import first_of_soak, repeats
 from ...waiting import wait_until
 from ..cluster import Cluster, alive, port_offset
 
@@ -27,7 +27,7 @@ pytestmark = [
     pytest.mark.timeout(3600),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]
-KILLS, CLUSTERS = 200 if first_of_soak() else 60, 3
+KILLS, CLUSTERS = repeats(30, 200), 3
 #: The delay of a kill, in seconds after a host process has come back.
 LATEST_S = 1.2
 #: Seconds that a machine may go without a renewal of its lease before its units must end.

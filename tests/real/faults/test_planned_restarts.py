@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from ...sim.seeds import first_of_soak
+from ...sim.seeds import repeats
 from ...waiting import wait_until
 from ..cluster import Cluster, signal_process
 
@@ -16,14 +16,14 @@ PROGRAM = f"{sys.executable} -S -E {Path(__file__).parents[1] / 'data' / 'unit.p
 UNITS = [f"steady{number}" for number in range(6)]
 #: Writes that are acknowledged before and after each restart.
 WRITES = 5
-#: The restarts are divided among clusters, of which only `make soak` runs all; the simulator does as many in one.
-RESTARTS, CLUSTERS = 200, 5
+#: The restarts are divided among the clusters.  Six take each host twice, and so include the leader.
+RESTARTS, CLUSTERS = repeats(6, 200), repeats(1, 5)
 
 
 @pytest.mark.thorough
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize("part", range(CLUSTERS if first_of_soak() else 1))
+@pytest.mark.parametrize("part", range(CLUSTERS))
 def test_planned_restarts_move_no_unit_and_fail_no_request(fresh_cluster: Cluster, part: int) -> None:
     """Each unit has one process from the beginning to the end; the other hosts answer every write."""
     cluster = fresh_cluster

@@ -14,7 +14,7 @@ from kernel.sim import World
 
 from .. import progress
 from ..fleet import FleetFailure
-from ..seeds import few_of
+from ..seeds import few_of, first_of_soak
 
 
 @pytest.mark.parametrize("seed", few_of(range(12), 2))
@@ -69,7 +69,12 @@ def lost_units_are_not_moved(patch):
     patch.setattr(placement, "brake", lambda lost, _: lost > 0)
 
 
+#: With all kinds of faults, these take dozens of seeds to find.  Only `make soak` has the time for that.
+NARROWED = {a_unit_without_a_machine_has_failed: ("move",), long_turns_extend_leases: ()}
+
+
 @pytest.mark.thorough
+@pytest.mark.soak
 @pytest.mark.parametrize(
     ("plant", "symptom"),
     [
@@ -82,6 +87,7 @@ def lost_units_are_not_moved(patch):
 )
 def test_a_planted_defect_is_found(plant, symptom, monkeypatch):
     plant(monkeypatch)
+    kinds = progress.FAULTS if first_of_soak() else NARROWED.get(plant, progress.FAULTS)
     with pytest.raises(FleetFailure, match=f"^no progress: {symptom}"):
         for seed in range(40):
-            progress.play(seed)
+            progress.play(seed, kinds=kinds)

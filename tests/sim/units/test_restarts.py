@@ -15,6 +15,7 @@ from fleet.records import PLACES
 from kernel.actor import AskTimeout
 from kernel.sim import Faults, World
 
+from ..seeds import repeats
 from ..stage import Stage
 
 
@@ -68,7 +69,8 @@ def test_a_stopped_unit_is_not_announced_though_the_first_write_fails(monkeypatc
         assert world.run_until(lambda: bool(failed) and not _announced(stage), 3)
 
 
-@pytest.mark.parametrize("restarts", [9, pytest.param(200, marks=pytest.mark.thorough)])
+@pytest.mark.soak
+@pytest.mark.parametrize("restarts", [repeats(9, 200)])
 def test_planned_restarts_of_hosts_move_and_restart_no_unit(restarts: int) -> None:
     """Each host is away for longer than the lease of a machine that runs."""
     with World(2, Faults()) as world:
