@@ -45,7 +45,7 @@ export PIP_DISABLE_PIP_VERSION_CHECK := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: demo demo-update check test test-fast test-all test-compiled test-os fuzz soak bench bench-fleet wheel deb compiled \
-	test-area test-thorough durations container image lock reference pictures clean test-images debian-demo debian-test debian-qemu app-tools
+	test-area test-thorough durations container image lock reference pictures clean test-images test-setup debian-demo debian-test debian-qemu app-tools
 
 $(BIN)/python:
 	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "Argosy needs Python 3.11 or newer; set PYTHON=")'
@@ -146,32 +146,39 @@ compiled: $(WHEEL)
 	ln -s $(CURDIR)/.git $(COMPILED)/.git
 	$(MAKE) -C $(COMPILED) $(INSTALLED_TEST) PYTHON=$(SHIPPED_PYTHON)
 
-test: debian-test $(COLLECTED)
+# On a fresh machine, apt and pip each keep one core busy.
+test-setup:
+	@$(MAKE) --no-print-directory --silent -j2 debian-test $(COLLECTED)
+
+test: test-setup
 	$(PYTEST) $(SUITE) -m '$(MERGE_CHECK)'
 
-test-area: debian-test $(COLLECTED)
+test-area: test-setup
 	@test -n "$(AREA)" || { echo "name a folder of tests, such as: make test-area AREA=ingress" >&2; exit 2; }
 	$(PYTEST) $(SUITE) --area=$(AREA)
 
-test-fast: $(INSTALLED_TEST)
-	$(PYTEST) -n 4 --dist worksteal -m 'not thorough' tests/brain tests/fleet tests/gateway tests/kernel tests/transport \
-		tests/actors tests/runners/units tests/runners/test_fence.py tests/interface tests/test_tidy.py tests/test_fuzz.py
+# The part of `make test` that starts no cluster.  These tests seldom wait, so three lanes fill two cores.
+test-fast: LANES = 3
+test-fast: $(COLLECTED)
+	$(PYTEST) $(SUITE) -m '$(MERGE_CHECK)' --ignore=tests/real --ignore=tests/conformance --ignore=tests/deploy
 
 # Every test once.  Those of `make test` have run uncompiled before each merge, so here they run compiled.
 test-all:
 	$(if $(RESUME),,rm -f build/test-thorough.jsonl build/test-compiled.jsonl)
 	$(MAKE) --keep-going -j1 test-thorough test-compiled
 
-test-thorough: debian-test $(COLLECTED)
+test-thorough: test-setup
 	$(PYTEST) $(SUITE) -m 'not ($(MERGE_CHECK))'
 
 test-compiled: debian-test compiled
 	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m pytest --collect-only >/dev/null || true
 	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m pytest $(SUITE) -m '$(MERGE_CHECK)'
 
-# Take over the durations of the last runs: they order the tests, and make the slow ones `thorough`.
+# Take over the durations of the last runs: they order the tests, make the slow ones `thorough`, and count
+# against the budgets.
 durations: $(INSTALLED_TEST)
 	$(BIN)/python -m tests.suite.durations build/test-thorough.jsonl build/test.jsonl
+	$(BIN)/python -m tests.suite.budgets
 
 # The system image is built, and machines in QEMU boot it: three update it, and two connect their containers.
 # Each test continues from the state that the one before has left.
@@ -188,7 +195,7 @@ fuzz: $(INSTALLED_TEST)
 	$(BIN)/python -m tests.fuzz --inputs $(INPUTS)
 	$(BIN)/python -m tests.fuzz.guided --inputs $(INPUTS)
 
-soak: compiled
+soak: debian-test compiled
 	cd $(COMPILED) && PYTHONHASHSEED=0 SOAK_FIRST_SEED=$(FIRST_SEED) .venv/bin/python -m pytest $(SUITE) -m soak
 	cd $(COMPILED) && .venv/bin/python -m tests.sim.run --size 3 --seeds $(SEED_RANGE)
 	cd $(COMPILED) && .venv/bin/python -m tests.sim.run --size 5 --seeds $(SEED_RANGE)

@@ -14,6 +14,8 @@ from .suite import results, selection
 
 #: With Python's defaults, the simulator spends a fifth of its time in the garbage collector.
 GC_THRESHOLDS = (100_000, 10, 10)
+#: A run stops after so many failures, unless ``--maxfail`` is given.  In CI it goes on, for ``tests/again.py``.
+FAILURES_MAX = 5
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -24,6 +26,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     for plugin in (skips, results, selection):
         config.pluginmanager.register(plugin)
+    if config.option.maxfail is None and not skips.is_ci():
+        config.option.maxfail = FAILURES_MAX
     gc.set_threshold(*GC_THRESHOLDS)
     # No result depends on the machine's speed.
     hypothesis.settings.register_profile(

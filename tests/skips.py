@@ -42,6 +42,10 @@ def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest
     return report
 
 
+def is_ci() -> bool:
+    return bool(os.environ.get("CI"))
+
+
 def _runs_elsewhere(item: pytest.Item) -> bool:
     return item.get_closest_marker(IN_BOOTED_MACHINE) is not None and not is_booted()
 
@@ -53,7 +57,7 @@ def _failed_as_expected(report: pytest.TestReport, call: pytest.CallInfo[None]) 
 
 
 def _fail_in_ci(report: pytest.TestReport | pytest.CollectReport) -> None:
-    if not os.environ.get("CI"):
+    if not is_ci():
         return
     if isinstance(report.longrepr, tuple):
         path, line, reason = report.longrepr

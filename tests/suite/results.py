@@ -31,6 +31,8 @@ class Result(msgspec.Struct, omit_defaults=True):
     #: The part of ``cpu_s`` that went into setting up fixtures which other tests share.
     shared_cpu_s: float = 0.0
     failure: str = ""
+    #: What was tested, as ``git describe`` names it.
+    commit: str = ""
 
 
 def read(path: Path) -> dict[str, Result]:
@@ -51,6 +53,15 @@ def is_timeout(error: BaseException) -> bool:
             return False
         earlier = earlier.__context__
     return isinstance(error, _TIMEOUTS)
+
+
+def _commit() -> str:
+    """Empty outside a repository, and on a booted machine without git."""
+    command = ["git", "--no-optional-locks", "-C", str(Path(__file__).parent), "describe", "--always", "--dirty"]
+    try:
+        return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
+    except FileNotFoundError:
+        return ""
 
 
 def add_options(parser: pytest.Parser) -> None:
@@ -111,6 +122,7 @@ class Recorder:
         self._path = path
         self._running: dict[str, Result] = {}
         self._ended = 0
+        self._commit = _commit()
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(msgspec.json.Encoder().encode_lines(kept))
 
@@ -143,5 +155,6 @@ class Recorder:
             self._write(Result(COMPLETE, "passed"))
 
     def _write(self, result: Result) -> None:
+        result.commit = self._commit
         with self._path.open("ab") as file:
             file.write(msgspec.json.encode(result) + b"\n")

@@ -15,7 +15,16 @@ from .promises import PROOFS
 #: Directories whose tests start real processes.
 REAL = ("tests/real/", "tests/conformance/", "tests/deploy/")
 #: A test that was measured at this much CPU time or more is ``thorough``.
-THOROUGH_CPU_S = 0.5
+THOROUGH_CPU_S = durations.LISTED_CPU_S
+#: Too few of the tests that share a cluster there are quick to be worth its start: all of them are ``thorough``.
+THOROUGH_CLUSTERS = (
+    "tests/deploy/test_prometheus.py",
+    "tests/real/containers/test_container_health.py",
+    "tests/real/membership/test_agents.py",
+    "tests/real/security/test_identity.py",
+    "tests/real/units/lifecycle/",
+    "tests/real/units/test_sessions.py",
+)
 #: Tests that hold the whole source to a rule: every change must pass them, whatever they cost.
 RULES = (
     "tests/interface/",
@@ -38,7 +47,7 @@ def add_options(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "promise: listed in tests/suite/promises.py; always in `make test`")
-    config.addinivalue_line("markers", "soak: `make soak` runs it with new seeds")
+    config.addinivalue_line("markers", "soak: `make soak` runs it with new seeds, or with more repetitions")
     config.option.loadscopereorder = False  # xdist would start with the groups that have the most tests
 
 
@@ -49,7 +58,7 @@ def pytest_mark_items(items: list[pytest.Item]) -> None:
     for item in items:
         if PROOFS & names_of(item.nodeid):
             item.add_marker("promise")
-        elif is_slow(item.nodeid, measured):
+        elif is_slow(item.nodeid, measured) or (item.nodeid.startswith(THOROUGH_CLUSTERS) and _group(item)):
             item.add_marker("thorough")
 
 

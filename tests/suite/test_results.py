@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from .. import again
+from ..conftest import FAILURES_MAX
 from .results import COMPLETE, Result, read
 
 TESTS = """
@@ -67,7 +68,7 @@ def run(status: int, *words: str) -> dict[str, Result]:
 
 
 def test_a_run_records_outcomes_failures_and_the_cpu_time_of_children() -> None:
-    found = run(1, "-n1")
+    found = run(1, "-n1", "--maxfail=0")
     assert {name: result.outcome for name, result in found.items()} == {
         "works": "passed",
         "late": "timeout",
@@ -78,6 +79,16 @@ def test_a_run_records_outcomes_failures_and_the_cpu_time_of_children() -> None:
     }
     assert min(found["works"].cpu_s, found["works"].wall_s) > 0.15
     assert "two copies" in found["wrong_and_late"].failure
+    assert found["works"].commit == found[COMPLETE].commit != ""
+
+
+@pytest.mark.parametrize(("variable", "failures"), [("", FAILURES_MAX), ("true", 9)], ids=["locally", "in CI"])
+def test_only_a_local_run_stops_after_a_few_failures(
+    variable: str, failures: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("CI", variable)
+    Path(FILE).write_text("".join(f"def test_{number}(): assert False\n" for number in range(9)))
+    assert [result.outcome for result in run(1).values()].count("failed") == failures
 
 
 @pytest.mark.thorough

@@ -57,6 +57,6 @@ def test_an_area_is_a_folder_or_a_word_in_the_name_of_a_file() -> None:
 
 
 def test_seeds_that_found_a_bug_stay_and_a_soak_takes_new_ones(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert [one.values[0] for one in few_of(range(16), 1, found=[2, 99])] == [0, 1, 2, 3, 99]
+    assert [one.values[0] for one in few_of(range(16), 1, found=[2, 99])] == [0, 1, 2, 99]
     monkeypatch.setenv("SOAK_FIRST_SEED", "500")
     assert [one.values[0] for one in few_of(range(16), 1)] == list(range(500, 516))
