@@ -9,10 +9,14 @@ A machine takes over a block volume in four steps, in this order:
 
 Only a client that was made after the fence is sure to be answered by servers that know of it.  A shared volume skips
 step 1, and a snapshot steps 1 and 3.
+
+A block volume returns to a snapshot by continuing under a new name, as a clone of that snapshot: see :func:`successor`.
+Its snapshots stay with it, whichever name it had when they were taken.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, Protocol, TypeVar
@@ -24,6 +28,7 @@ T = TypeVar("T")
 Kind = Literal["block", "shared"]
 #: The names of volumes and snapshots in the storage.
 NAME_PATTERN = r"[A-Za-z0-9][A-Za-z0-9_.-]{0,95}"
+_SUCCESSOR = re.compile(r"(.+)\.r(\d+)-[0-9a-z]{6}")
 
 
 class StorageError(ArgosyError):
@@ -68,6 +73,18 @@ class Stored(NamedTuple):
         return f"{self.name}@{self.snapshot}" if self.snapshot else self.name
 
 
+def lineage(name: str) -> tuple[str, int]:
+    """The first name that a volume had in the storage, and how often it has been replaced by a clone."""
+    found = _SUCCESSOR.fullmatch(name)
+    return (found[1], int(found[2])) if found else (name, 0)
+
+
+def successor(name: str, unique: str) -> str:
+    """The name of a clone that may replace a volume.  ``unique``, of hexadecimal digits, tells attempts apart."""
+    first, generation = lineage(name)
+    return f"{first}.r{generation + 1}-{unique[:6].lower():0>6}"
+
+
 class Attachment(NamedTuple):
     """A volume that is attached to this machine."""
 
@@ -75,6 +92,7 @@ class Attachment(NamedTuple):
     client: str  # its address, as ``fence`` takes it
     is_mounted: bool = False
     problem: str = ""  # why it will never work again; detach it by force, and begin anew
+    is_relaxed: bool = False  # it should be mounted with ``sync``, and is not: see ``relax``
 
 
 class Usage(NamedTuple):
@@ -131,6 +149,9 @@ class Replicated(Protocol):
         The folder of a new volume is empty and belongs to root.  A snapshot is read-only.
         """
 
+    def relax(self, volume: Stored) -> None:
+        """Let writes to a mounted volume return before they are stored, until the next ``mount``; for bulk copies."""
+
     def detach(self, volume: Stored, force: bool = False) -> None:
         """Write everything out, unmount, and end the client, which then needs no fence.  Fails while it is in use.
 
@@ -146,6 +167,9 @@ class Replicated(Protocol):
     def trim(self, volume: Stored) -> None:
         """Give the room of deleted files back to the storage; the volume is mounted here."""
 
+    def flush(self, volume: Stored) -> None:
+        """Write out what has not been synced, if the volume is mounted here."""
+
     def take_snapshot(self, volume: Stored, name: str) -> None:
         """Keep what a power cut would leave now, unless the snapshot exists.  Any machine can do so."""
 
@@ -155,8 +179,20 @@ class Replicated(Protocol):
     def delete_snapshot(self, volume: Stored, name: str) -> None:
         """Delete a snapshot, if it exists; its mounts break."""
 
-    def roll_back(self, volume: Stored, name: str) -> None:
+    def roll_back(self, volume: Stored, name: str, keep_going: Callable[[int], bool] = lambda _: True) -> None:
         """Give a volume the files of a snapshot.  It is mounted here, so that a fence stops this too, and unused.
 
-        After a failure the files are a mixture, until a roll-back succeeds.
+        After a failure the files are a mixture, until a roll-back succeeds.  ``keep_going`` gets the bytes so far.
+        """
+
+    def clone(self, snapshot: Stored, name: str) -> None:
+        """Make a :func:`successor` of a block volume, with the data of a snapshot.  Nothing else is written."""
+
+    def abandon(self, clone: Stored) -> None:
+        """Delete a clone that has not replaced its volume, and never will."""
+
+    def consolidate(self, volume: Stored) -> None:
+        """Give a clone that has replaced a volume its own copy of the data, and free what only former names have.
+
+        It may be in use meanwhile.  A call that is carried out much later does no harm.
         """

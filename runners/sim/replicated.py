@@ -18,6 +18,7 @@ from kernel.replicated import (
     Stored,
     StoredSnapshot,
     Usage,
+    lineage,
 )
 from kernel.sim import SimMachine
 
@@ -47,6 +48,7 @@ class SimClient:
     is_mounted: bool = False
     sync: bool = True
     problem: str = ""
+    is_relaxed: bool = False
 
 
 @dataclass(slots=True)
@@ -61,6 +63,7 @@ class SimStorage:
     cut_off: set[str] = field(default_factory=set)  # machines that get no answer
     lacking: dict[str, str] = field(default_factory=dict)  # what machines lack to mount
     clients_made: int = 0
+    paused: dict[tuple[str, str], tuple[Sequence[str], float]] = field(default_factory=dict)  # see ``pauses.py``
 
     def answers(self, machine: str) -> bool:
         """Whether a machine reaches the storage."""
@@ -112,7 +115,8 @@ class SimReplicated(Replicated):
         found = self._reach().get(volume.name)
         if found and found.writers - self._storage.fenced:
             raise StorageError(f"volume {volume.name} is still attached", errno.EBUSY)
-        self._storage.volumes.pop(volume.name, None)
+        for name in self._relatives(volume):
+            del self._storage.volumes[name]
 
     def grow(self, volume: Stored, size: int) -> None:
         found = self._find(volume)
@@ -143,8 +147,13 @@ class SimReplicated(Replicated):
                     f"{client.address} mounted {volume.name}, but {sorted(others)} were not fenced before it attached"
                 )
             found.writers.add(client.address)
-        client.is_mounted, client.sync = True, sync
+        client.is_mounted, client.sync, client.is_relaxed = True, sync, False
         return self.path(volume)
+
+    def relax(self, volume: Stored) -> None:
+        self._mounted(volume)
+        client = self._working(volume)
+        client.sync, client.is_relaxed = False, client.sync or client.is_relaxed
 
     def detach(self, volume: Stored, force: bool = False) -> None:
         client = self._clients.get(volume)
@@ -154,7 +163,7 @@ class SimReplicated(Replicated):
 
     def attachments(self) -> list[Attachment]:
         return [
-            Attachment(volume, client.address, client.is_mounted, self._problem(client))
+            Attachment(volume, client.address, client.is_mounted, self._problem(client), client.is_relaxed)
             for volume, client in sorted(self._clients.items())
         ]
 
@@ -164,6 +173,9 @@ class SimReplicated(Replicated):
 
     def trim(self, volume: Stored) -> None:
         self._mounted(volume)
+
+    def flush(self, volume: Stored) -> None:
+        self._reach()
 
     def take_snapshot(self, volume: Stored, name: str) -> None:
         _check_name(name)
@@ -177,8 +189,25 @@ class SimReplicated(Replicated):
         if found := self._reach().get(volume.name):
             found.snapshots.pop(name, None)
 
-    def roll_back(self, volume: Stored, name: str) -> None:
+    def roll_back(self, volume: Stored, name: str, keep_going: Callable[[int], bool] = lambda _: True) -> None:
         self._mounted(volume).data = self._find(volume._replace(snapshot=name)).snapshots[name]
+
+    def clone(self, snapshot: Stored, name: str) -> None:
+        _check_name(name)
+        found = self._find(snapshot)
+        self._reach().setdefault(name, SimVolume(found.size, found.snapshots[snapshot.snapshot], found.snapshots))
+
+    def abandon(self, clone: Stored) -> None:
+        self._reach().pop(clone.name, None)
+
+    def consolidate(self, volume: Stored) -> None:
+        for name in self._relatives(volume):
+            if name != volume.name and lineage(name) <= lineage(volume.name):
+                del self._storage.volumes[name]
+
+    def _relatives(self, volume: Stored) -> list[str]:
+        """A volume under all its names; they share one dictionary of snapshots."""
+        return [name for name in self._reach() if lineage(name)[0] == lineage(volume.name)[0]]
 
     def _reach(self) -> dict[str, SimVolume]:
         if self._connection is None:

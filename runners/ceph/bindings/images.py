@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import json
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 
 import rados
 import rbd
@@ -37,6 +37,11 @@ class Images:
                 self.delete_snapshot(name, snapshot)
         with self._cluster.open_ioctx(self._pool) as pool, suppress(rbd.ImageNotFound):
             rbd.RBD().remove(pool, name)
+
+    def names(self, prefix: str) -> list[str]:
+        """The images whose names begin with a prefix."""
+        with self._cluster.open_ioctx(self._pool) as pool:
+            return [name for name in rbd.RBD().list(pool) if name.startswith(prefix)]
 
     def size(self, name: str) -> int:
         """The bytes of an image."""
@@ -75,6 +80,35 @@ class Images:
         with self._open(name) as image:
             return [(snapshot, _allocated(image, snapshot)) for snapshot in _snapshots(image)]
 
+    def snapshot_names(self, name: str) -> list[str]:
+        """The snapshots of an image, which is much faster than measuring them; none if the image is gone."""
+        with suppress(rbd.ImageNotFound), self._open(name) as image:
+            return _snapshots(image)
+        return []
+
+    def clone_for_good(self, name: str, snapshot: str, clone: str) -> None:
+        """As :meth:`clone`, for an image that is to outlive the snapshot.  It may be repeated."""
+        features = rbd.RBD_FEATURE_LAYERING | rbd.RBD_FEATURE_DEEP_FLATTEN
+        with self._cluster.open_ioctx(self._pool) as pool, suppress(rbd.ImageExists):
+            rbd.RBD().clone(pool, name, snapshot, pool, clone, features=features)
+        if _parent(self._open(clone)) != (name, snapshot):  # it would read as an empty volume
+            raise OSError(errno.EIO, "an interrupted attempt has left an incomplete clone; repeat the command")
+
+    def flatten(self, name: str) -> None:
+        """Copy into a clone what it still reads from its snapshot.  Ceph never overwrites an object for that."""
+        if _parent(self._open(name)):
+            with self._open(name, writable=True) as image:
+                image.flatten()
+
+    def retire(self, name: str) -> None:
+        """Free what an image that will never be mounted again has beside its snapshots; delete it if it has none."""
+        with suppress(rbd.ImageNotFound):
+            with self._open(name, writable=True) as image:
+                if is_needed := bool(list(image.list_snaps())):  # also a deleted one, while a clone reads it
+                    image.resize(0)
+            if not is_needed:
+                self.delete(name)
+
     def clone(self, name: str, snapshot: str, clone: str) -> None:
         """Make a writable image of a snapshot, on which ext4 can replay its journal."""
         with self._cluster.open_ioctx(self._pool) as pool:
@@ -108,6 +142,16 @@ class Images:
 
 def _snapshots(image: rbd.Image) -> list[str]:
     return [one["name"] for one in image.list_snaps() if one["namespace"] == rbd.RBD_SNAP_NAMESPACE_TYPE_USER]
+
+
+def _parent(opened: AbstractContextManager[rbd.Image]) -> tuple[str, str] | None:
+    """The image and the snapshot from which a clone reads."""
+    with opened as image:
+        try:
+            _, name, snapshot = image.parent_info()
+        except rbd.ImageNotFound:
+            return None
+    return name, snapshot
 
 
 def _allocated(image: rbd.Image, snapshot: str) -> int:

@@ -33,7 +33,7 @@ class BlockClient(Client):
     def connect(self) -> str:
         volume = self.record.volume
         if volume.snapshot:
-            self.helper.do("block", "clone", volume.name, volume.snapshot, self.record.image)
+            self.helper.do("block", "clone", self.record.image.partition("+")[0], volume.snapshot, self.record.image)
         return self._map()
 
     def mount(self, sync: bool) -> None:

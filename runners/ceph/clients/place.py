@@ -22,12 +22,13 @@ class ClientRecord(msgspec.Struct):
     volume: Stored
     boot: str
     in_kernel: bool
-    image: str  # the volume's name, or that of a snapshot's clone
+    image: str  # the volume's name, or that of a snapshot's clone: ``IMAGE+RANDOM``
     address: str = ""  # empty until it is attached
     pid: int = 0  # of a FUSE client,
     started: str = ""  # and its start time
     was_mounted: bool = False
     sync: bool = True
+    is_relaxed: bool = False
 
 
 @cache

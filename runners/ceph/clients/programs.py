@@ -35,6 +35,11 @@ class Programs:
         """Make running and later programs fail."""
         self._is_interrupted = True
 
+    @property
+    def is_interrupted(self) -> bool:
+        """Whether the attachment was given up."""
+        return self._is_interrupted
+
     def run(
         self, *argv: str | Path, stdin: str = "", timeout_s: float = PROGRAM_S, accept: Container[int] = (0,)
     ) -> bytes:

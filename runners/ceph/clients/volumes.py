@@ -11,6 +11,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TypeVar
 
+from kernel.ports import VolumeError
 from kernel.replicated import (
     NAME_PATTERN,
     Attachment,
@@ -23,15 +24,16 @@ from kernel.replicated import (
 )
 
 from ...machine.threads import call_in_thread
-from ...volumes.mounted import mirror_commands
+from ...volumes.mounted import mirror
 from ..helper import Helper
 from . import requirements
 from .block import BlockClient, FuseBlock, KernelBlock
 from .client import Client
 from .fences import Fences
+from .lineage import Lineage
 from .mount_table import Mount, mount_at, mount_table
 from .place import ClientRecord, Place, boot_id
-from .programs import LONG_S, PROGRAM_S, Programs
+from .programs import PROGRAM_S, Programs
 from .shared import FuseShared, KernelShared
 from .stop_order import order_mounts
 
@@ -94,7 +96,8 @@ class CephVolumes(Replicated):
         with self._changing(volume, "deleted") as place:
             if volume.snapshot:
                 raise StorageError("it is a snapshot", errno.EINVAL)
-            self._helper.do(volume.kind, "delete", volume.name, timeout_s=10 * PROGRAM_S)
+            for name in Lineage(self._helper, volume).all():
+                self._helper.do(volume.kind, "delete", name, timeout_s=10 * PROGRAM_S)
             self._detach(place, force=True)
             self._forget(place)
 
@@ -117,7 +120,7 @@ class CephVolumes(Replicated):
             self._detach(place, force=True)
             place.guard()
             order_mounts(self._folder)
-            image = f"{volume.name}+{secrets.token_hex(4)}" if volume.snapshot else volume.name
+            image = f"{self._holder(volume)}+{secrets.token_hex(4)}" if volume.snapshot else volume.name
             record = ClientRecord(volume, boot_id(), requirements.has_kernel_client(volume.kind), image)
             place.save(record)
             try:
@@ -135,9 +138,17 @@ class CephVolumes(Replicated):
         with self._changing(volume, "mounted") as place:
             client = self._working(place)
             client.mount(sync)
-            client.record.was_mounted, client.record.sync = True, sync
+            client.record.was_mounted, client.record.sync, client.record.is_relaxed = True, sync, False
             place.save(client.record)
             return str(place.data)
+
+    def relax(self, volume: Stored) -> None:
+        with self._changing(volume, "remounted") as place:
+            self._mounted(place)
+            client = self._working(place)
+            client.record.is_relaxed = client.record.sync
+            place.save(client.record)  # first, so that the next host process knows
+            client.mount(sync=False)
 
     def detach(self, volume: Stored, force: bool = False) -> None:
         if force:
@@ -154,7 +165,11 @@ class CephVolumes(Replicated):
         mounts = mount_table()
         return [
             Attachment(
-                one.record.volume, one.record.address, str(one.place.mount) in mounts, _problem(one, mounts, fenced)
+                one.record.volume,
+                one.record.address,
+                str(one.place.mount) in mounts,
+                _problem(one, mounts, fenced),
+                one.record.is_relaxed,
             )
             for one in clients
             if one.record.volume not in self._sources
@@ -171,30 +186,58 @@ class CephVolumes(Replicated):
             if volume.kind == "block":
                 place.programs.run("fstrim", "--minimum=1M", self._mounted(place), timeout_s=10 * PROGRAM_S)
 
+    def flush(self, volume: Stored) -> None:
+        with self._about(volume, "written out") as place:
+            if mount_at(place.mount):
+                place.programs.run("sync", "--file-system", place.mount)
+
     def take_snapshot(self, volume: Stored, name: str) -> None:
         with self._about(volume._replace(snapshot=_checked(name)), "taken"):
             self._helper.do(volume.kind, "take_snapshot", volume.name, name)
 
     def snapshots(self, volume: Stored) -> list[StoredSnapshot]:
         with self._about(volume, "read"):
-            found = self._helper.ask(list[StoredSnapshot], volume.kind, "snapshots", volume.name, timeout_s=PROGRAM_S)
-            return sorted(found)
+            return sorted(
+                one
+                for name in (volume.name, *Lineage(self._helper, volume).former())
+                for one in self._helper.ask(list[StoredSnapshot], volume.kind, "snapshots", name, timeout_s=PROGRAM_S)
+            )
 
     def delete_snapshot(self, volume: Stored, name: str) -> None:
         snapshot = volume._replace(snapshot=_checked(name))
         with self._about(snapshot, "deleted"):
-            self._helper.do(volume.kind, "delete_snapshot", volume.name, name, timeout_s=PROGRAM_S)
+            holder = self._holder(snapshot)
+            self._helper.do(volume.kind, "delete_snapshot", holder, name, timeout_s=PROGRAM_S)
+            if holder != volume.name:
+                with suppress(StorageError):  # ``consolidate`` repeats it
+                    self._helper.do("block", "retire", holder, timeout_s=PROGRAM_S)
 
-    def roll_back(self, volume: Stored, name: str) -> None:
+    def roll_back(self, volume: Stored, name: str, keep_going: Callable[[int], bool] = lambda _: True) -> None:
         snapshot = volume._replace(snapshot=_checked(name))
         with self._changing(volume, "rolled back") as place, self._reading(snapshot) as source:
-            target, client = self._mounted(place), self._working(place)
-            client.mount(sync=False)
+            target, programs, sync = self._mounted(place), place.programs, self._working(place).record.sync
+            self.relax(volume)
             try:
-                for command in mirror_commands(source, str(target)):
-                    place.programs.run(*command, timeout_s=LONG_S)
+                mirror(source, str(target), lambda size: keep_going(size) and not programs.is_interrupted)
+            except VolumeError as error:
+                raise StorageError(str(error)) from None
             finally:
-                client.mount(client.record.sync)
+                self.mount(volume, sync)
+
+    def clone(self, snapshot: Stored, name: str) -> None:
+        with self._about(snapshot, "cloned"):
+            Lineage(self._helper, snapshot).clone(snapshot.snapshot, _checked(name))
+
+    def abandon(self, clone: Stored) -> None:
+        with self._about(clone, "deleted"):
+            self._helper.do("block", "delete", clone.name, timeout_s=10 * PROGRAM_S)
+
+    def consolidate(self, volume: Stored) -> None:
+        with self._about(volume, "consolidated"):
+            Lineage(self._helper, volume).consolidate()
+
+    def _holder(self, snapshot: Stored) -> str:
+        return Lineage(self._helper, snapshot).holder_of(snapshot.snapshot)
 
     @contextmanager
     def _reading(self, snapshot: Stored) -> Iterator[str]:

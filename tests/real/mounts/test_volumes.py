@@ -13,11 +13,10 @@ from pathlib import Path
 import pytest
 
 from host import removal
-from kernel.replicated import Attachment, StorageError, StorageTimeout, Stored
+from kernel.replicated import Attachment, StorageError, StorageTimeout, Stored, successor
 from runners.ceph import helper
 from runners.ceph.clients import block, shared
 from runners.ceph.clients.mount_table import mount_at
-from runners.ceph.clients.programs import Programs
 from runners.ceph.clients.volumes import CephVolumes
 
 from ...waiting import wait_until
@@ -122,7 +121,7 @@ def test_the_first_write_after_a_snapshot_is_not_in_it(machine, volume) -> None:
     assert Path(home.mount(snapshot), "log").read_bytes() == b"old"
 
 
-def test_snapshots_are_read_elsewhere_and_rolled_back(machine, volume, monkeypatch) -> None:
+def test_snapshots_are_read_elsewhere_and_rolled_back(machine, volume) -> None:
     home, other = machine("a"), machine("b")
     path, snapshot = mounted(home, volume), volume._replace(snapshot="before")
     content = os.urandom(MIB) + bytes(MIB) + b"end"
@@ -145,22 +144,98 @@ def test_snapshots_are_read_elsewhere_and_rolled_back(machine, volume, monkeypat
         (copy / "new").touch()
     with pytest.raises(StorageError, match="@absent"):
         home.roll_back(volume, "absent")
-    run, listed = Programs.run, []
-
-    def run_and_list(programs: Programs, *argv: str, **options) -> bytes:
-        if argv[0] == "rsync":
-            listed.extend(one.volume for one in home.attachments())
-        return run(programs, *argv, **options)
-
-    monkeypatch.setattr(Programs, "run", run_and_list)
-    home.roll_back(volume, "before")
-    assert listed == [volume], "a listed snapshot without a holder would be detached"
+    listed = set()
+    home.roll_back(volume, "before", lambda _: listed.update(one.volume for one in home.attachments()) or True)
+    assert listed == {volume}, "a listed snapshot without a holder would be detached"
     assert sorted(os.listdir(path)) == ["same", "table"]
     assert ((path / "table").read_bytes(), (path / "table").stat().st_uid) == (content, 70)
     assert "sync" in mount_at(path.parent).options
     assert [one.volume for one in home.attachments()] == [volume]
     home.delete_snapshot(volume, "before")
     assert home.snapshots(volume) == []
+
+
+def images_of(port: CephVolumes, volume: Stored) -> list[str]:
+    return sorted(port._helper.ask(list[str], "block", "names", volume.name))
+
+
+def returned_to(port: CephVolumes, volume: Stored, snapshot: str, kept_as: str) -> tuple[Stored, Path]:
+    """The steps of a restore from a snapshot."""
+    clone = Stored(successor(volume.name, os.urandom(3).hex()))
+    for _ in range(2):
+        port.clone(volume._replace(snapshot=snapshot), clone.name)
+    port.detach(volume)
+    port.take_snapshot(volume, kept_as)
+    port.attach(clone)
+    return clone, Path(port.mount(clone))
+
+
+@only_block
+def test_a_clone_replaces_a_volume_and_inherits_its_snapshots(machine, volume) -> None:
+    port, other = machine("a"), machine("b")
+    path, first, second = mounted(port, volume), os.urandom(5 * MIB), os.urandom(5 * MIB)
+    (path / "table").write_bytes(first)
+    port.take_snapshot(volume, "first")
+    (path / "table").write_bytes(second)
+    clone, path = returned_to(port, volume, "first", "second")
+    assert (path / "table").read_bytes() == first
+    (path / "more").write_text("third")
+
+    again, path = returned_to(port, clone, "second", "third")
+    other.take_snapshot(again, "fourth")
+    (path / "during").write_bytes(first)
+    other.consolidate(again)
+    assert [one.name for one in other.snapshots(again)] == ["first", "fourth", "second", "third"]
+    for name, files in (("first", {"table": first}), ("third", {"table": first, "more": b"third"})):
+        other.attach(snapshot := again._replace(snapshot=name))
+        assert {one.name: one.read_bytes() for one in Path(other.mount(snapshot)).iterdir()} == files
+        other.detach(snapshot)
+    for name in ("first", "second", "third"):
+        other.delete_snapshot(again, name)
+    other.consolidate(again)
+    assert images_of(port, volume) == [again.name]
+
+    port.detach(again)
+    other.attach(again)
+    path = Path(other.mount(again))
+    assert {one.name: one.read_bytes() for one in path.iterdir()} == {"table": second, "during": first}
+    other.clone(again._replace(snapshot="fourth"), successor(again.name, "abandoned"))
+    other.detach(again)
+    port.delete(again)
+    assert images_of(port, volume) == []
+
+
+@only_block
+def test_a_machine_that_froze_during_a_return_to_a_snapshot_changes_nothing_when_it_wakes(machine, volume) -> None:
+    frozen, port = machine("a"), machine("b")
+    path = mounted(port, volume)
+    (path / "table").write_text("old")
+    port.take_snapshot(volume, "old")
+    lost = Stored(successor(volume.name, "dead"))
+    frozen.clone(volume._replace(snapshot="old"), lost.name)
+    clone, path = returned_to(port, volume, "old", "kept")
+    (path / "table").write_text("acknowledged")
+    port.take_snapshot(clone, "new")
+    again, path = returned_to(port, clone, "new", "kept-too")
+
+    frozen.clone(volume._replace(snapshot="old"), lost.name)
+    frozen.take_snapshot(volume, "late")
+    for stale in (volume, clone):
+        frozen.consolidate(stale)
+    frozen.abandon(lost)
+    port.detach(again)
+    port.attach(again)
+    assert Path(port.mount(again), "table").read_text() == "acknowledged"
+
+
+def test_a_bulk_copy_does_not_wait_for_each_write_and_the_next_host_knows(machine, volume) -> None:
+    port = machine("a")
+    path = mounted(port, volume)
+    port.relax(volume)
+    assert "sync" not in mount_at(path.parent).options
+    assert [one.is_relaxed for one in machine("a").attachments()] == [True]
+    port.mount(volume)
+    assert "sync" in mount_at(path.parent).options and not port.attachments()[0].is_relaxed
 
 
 def test_a_full_volume_refuses_writes(machine, volume) -> None:
