@@ -246,6 +246,7 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
             ports.rng,
             actors.router,
             ports.replicated,
+            ports.pauses,
             name=WORKER,
             limit=LIMIT,
         )

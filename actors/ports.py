@@ -18,6 +18,7 @@ from fleet.notify.port import Sender
 from fleet.storage.server_port import StorageServers
 from fleet.updates.distribution import Distribution
 from fleet.volumes.backup_jobs import Backups
+from fleet.volumes.pauses import Pauses
 from fleet.workloads import Containers, Processes
 from kernel.ports import Clock, Disk, Etcd, Net, PrivateFile, Rng, Slots, Volumes
 from kernel.replicated import Replicated
@@ -72,6 +73,8 @@ class Ports:
     distribution: Distribution | None = None
     #: None on a machine that cannot hold a floating address
     announcer: Announcer | None = None
+    #: None where only the store runs
+    pauses: Pauses | None = None
 
     def paused_within(self, seconds: float) -> float:
         """For how many of the last seconds a backup has paused units of this machine."""

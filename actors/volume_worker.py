@@ -7,28 +7,32 @@ a quorum that the step is still due, so a request that was delayed or comes from
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal, TypeVar
 
 import msgspec
 from msgspec import Struct
 
+from fleet.apps.backups.parts import files_for
 from fleet.storage.snapshots import Snapshots, of_storage
 from fleet.volumes import backups
+from fleet.volumes.pauses import Pauses
 from kernel.actor import Actor, handles
 from kernel.backups import Repository, Snapshot
 from kernel.errors import ArgosyError, BadRequest, Failed
-from kernel.ports import Rng, Room, VolumeError, Volumes
+from kernel.ports import Rng, Room, Space, VolumeError, Volumes
 from kernel.replicated import Replicated, Stored
 from transport.router import Router
 
+from . import volume_pauses
 from .blobs.kinds import VOLUME
 from .blobs.pieces import Piece, Position
 from .blobs.remote import RemoteStore
 from .blobs.transfer import Transfer
 from .operator.command import Command
-from .storage.messages import HOLD_S, MOUNTER, Hold, Release
+from .storage.messages import HOLD_S, MOUNTER, Connect, Hold, Release, Settle
+from .volume_pauses import Quiesce, Resume
 
 T = TypeVar("T")
 #: The name of the actor on every machine.
@@ -65,11 +69,18 @@ Action = Literal[
     "keep",
     "roll-back",
     "put-back",
+    "borrow",
+    "clone",
+    "set-aside",
+    "abandon",
 ]
 #: The actions on the mount of a replicated volume.
 _ON_MOUNT = ("copy-live", "copy-local", "copy-staged", "copy-back", "keep", "roll-back", "put-back")
+#: The actions on a replicated volume that need no mount.
+_ON_STORAGE = ("mount", "unmount", "clone", "set-aside", "abandon")
 #: The actions that need the volume's units to have stopped here, and those that belong to the stream of one ticket.
-_EXCLUSIVE, _OF_STREAM = ("send", "switch", "undo", "delete", "rename", *_ON_MOUNT[1:]), ("send", "stage", "finish")
+_EXCLUSIVE = ("send", "switch", "undo", "delete", "rename", "borrow", "set-aside", *_ON_MOUNT[1:])
+_OF_STREAM = ("send", "stage", "finish")
 
 
 class NotNow(ArgosyError):
@@ -89,7 +100,8 @@ class Mounted(Struct, frozen=True):
 
     volume: str
     stored: Stored
-    kept_as: str
+    kept_as: str  # empty if that data is given up
+    clone: str = ""
 
 
 class Step(Struct, frozen=True, tag=True):
@@ -136,9 +148,24 @@ class ChangeSnapshots(Struct, frozen=True, tag=True):
     volume: Stored
     take: str = ""
     delete: tuple[str, ...] = ()
+    lists: bool = True  # otherwise the answer is empty: measuring snapshots takes long
 
 
-Request = TakeTicket | Step | StreamPiece | ListBackups | ChangeSnapshots
+class Inspect(Struct, frozen=True, tag=True):
+    """Answer: :class:`Inspection`.  It changes nothing, so it needs no ticket."""
+
+    volume: str
+    operation: str = ""
+
+
+class Inspection(Struct, frozen=True):
+    """The disk of a volume, and whether it has the data that an operation has replaced."""
+
+    space: Space
+    keeps: bool
+
+
+Request = TakeTicket | Step | StreamPiece | ListBackups | ChangeSnapshots | Inspect | Quiesce | Resume
 
 
 class Progress(Struct, frozen=True):
@@ -152,6 +179,7 @@ class Progress(Struct, frozen=True):
     path: str = ""
     has_data: bool = False  # after a renaming
     warning: str | None = None  # about the snapshot; versions before 0.4.0 cannot tell
+    effort: int = 0  # grows while the step reads or writes anything
 
 
 @dataclass(slots=True)
@@ -180,9 +208,14 @@ class Workers:
 
     async def ask(self, machine: str, request: Request, kind: type[T], seconds: float) -> T:
         """The answer of a machine's worker."""
-        command = Command(WORKER, msgspec.to_builtins(request, builtin_types=(bytes,)))
-        answer = await self._actor.ask(self._ref(machine, WORKER), command, seconds)
+        answer = await self._actor.ask(self._ref(machine, WORKER), _command(request), seconds)
         return msgspec.convert(answer, kind, builtin_types=(bytes,))
+
+    async def ask_all(self, requests: Sequence[tuple[str, Request]], seconds: float) -> list[tuple[str, BaseException]]:
+        """Send requests to machines at once; returns the machines that have failed, each with its error."""
+        questions = [(self._ref(machine, WORKER), _command(request)) for machine, request in requests]
+        answers = zip(requests, await self._actor.ask_all(questions, seconds), strict=True)
+        return [(machine, answer) for (machine, _), answer in answers if isinstance(answer, BaseException)]
 
     async def backups(self, machine: str, repository: Repository, create: bool = False) -> list[Snapshot]:
         """The snapshots in a repository, as a machine sees them."""
@@ -191,6 +224,10 @@ class Workers:
     async def snapshots(self, machine: str, volume: Stored, take: str = "", delete: Iterable[str] = ()) -> Snapshots:
         """The snapshots of a replicated volume, after a machine has taken and deleted some."""
         return await self.ask(machine, ChangeSnapshots(volume, take, tuple(delete)), Snapshots, LIST_S)
+
+    async def inspect(self, machine: str, volume: str, operation: str = "") -> Inspection:
+        """The disk of a volume on a machine."""
+        return await self.ask(machine, Inspect(volume, operation), Inspection, LIST_S)
 
     def streams(self, machine: str, ticket: str) -> RemoteStore:
         """The stream that was opened on a machine with a ticket, as a source or a sink."""
@@ -205,6 +242,10 @@ class Workers:
         if ref is None:
             raise Failed(f"the actor {path} does not run on this machine")
         return ref
+
+
+def _command(request: Request) -> Command:
+    return Command(WORKER, msgspec.to_builtins(request, builtin_types=(bytes,)))
 
 
 class StreamStore:
@@ -236,11 +277,18 @@ class VolumeWorker(Actor):
     """Runs one step at a time on each volume."""
 
     def __init__(
-        self, machine: str, volumes: Volumes, rng: Rng, router: Router, replicated: Replicated | None = None
+        self,
+        machine: str,
+        volumes: Volumes,
+        rng: Rng,
+        router: Router,
+        replicated: Replicated | None = None,
+        pauses: Pauses | None = None,
     ) -> None:
         super().__init__()
         self._volumes = volumes
         self._replicated = replicated
+        self._pauses = pauses
         self._holding: set[str] = set()  # the operations whose volumes are mounted
         self._rng = rng
         self._others = Workers(self, router, machine)
@@ -255,7 +303,7 @@ class VolumeWorker(Actor):
             raise BadRequest(f"a request about a volume cannot be read: {error}") from None
         return msgspec.to_builtins(await self._answer(request), builtin_types=(bytes,))
 
-    async def _answer(self, request: Request) -> str | Progress | bytes | list[Snapshot] | Snapshots:
+    async def _answer(self, request: Request) -> str | Progress | bytes | list[Snapshot] | Snapshots | Inspection:
         if isinstance(request, TakeTicket):
             return self._new_ticket(request.volume)
         if isinstance(request, Step):
@@ -264,6 +312,10 @@ class VolumeWorker(Actor):
             return await self._piece(request)
         if isinstance(request, ChangeSnapshots):
             return await self._on_storage(lambda port: _change_snapshots(port, request))
+        if isinstance(request, Quiesce | Resume):
+            return await volume_pauses.answer(self, self._replicated, self._pauses, request)
+        if isinstance(request, Inspect):
+            return await self._call(lambda: _inspect(self._volumes, request))
         if request.machine:
             return await self._forward(request)
         return await self._call(lambda: self._volumes.snapshots(request.repository, request.create))
@@ -306,7 +358,9 @@ class VolumeWorker(Actor):
                     raise VolumeError(str(job.outcome))
                 return job.outcome
             if self.now() >= answer_at:
-                return Progress(is_done=False, size=self._volumes.fetched(step.volume))
+                return Progress(
+                    is_done=False, size=self._volumes.fetched(step.volume), effort=self._volumes.effort(step.volume)
+                )
             await self.sleep(_CHECK_S)
 
     def _begin(self, step: Step, key: tuple[str, ...]) -> _Job:
@@ -322,7 +376,7 @@ class VolumeWorker(Actor):
         def ended(progress: Progress | None, error: BaseException | None) -> None:
             job.outcome = error or progress
 
-        if step.mounted is not None and step.action in ("mount", "unmount", *_ON_MOUNT):
+        if step.mounted is not None and step.action in (*_ON_STORAGE, *_ON_MOUNT):
             self.start_task(self._run_on_mount(job, step, step.mounted))
         else:
             self._volumes.call(lambda: _execute(self._volumes, step), self.in_turn(ended))
@@ -336,6 +390,11 @@ class VolumeWorker(Actor):
             elif step.action == "unmount":
                 self._holding.discard(step.operation)
                 await self.ask(self.system.find(MOUNTER), Release(mounted.volume, step.operation), HOLD_S)
+            elif step.action == "set-aside":  # what the units have not synced belongs in the snapshot
+                if not await self.ask(self.system.find(MOUNTER), Settle(mounted.volume, mounted.stored), HOLD_S):
+                    raise VolumeError(f"volume {mounted.volume} is still in use")
+            elif step.action in _ON_STORAGE:
+                await self.ask(self.system.find(MOUNTER), Connect(), HOLD_S)
             job.outcome = await self._on_storage(lambda port: _execute_on_mount(self._volumes, port, step, mounted))
         except Exception as error:
             job.outcome = error
@@ -373,7 +432,7 @@ def _execute(volumes: Volumes, step: Step) -> Progress:
             return Progress(size=size, identity=identity)
         case "find":
             assert step.repository is not None
-            found = backups.choose_files(volumes.snapshots(step.repository), volume, step.snapshot)
+            found = files_for(volumes.snapshots(step.repository), volume, step.snapshot)
             return Progress(
                 size=volumes.snapshot_size(step.repository, found.id), snapshot=found.id, warning=backups.warning(found)
             )
@@ -392,6 +451,8 @@ def _execute(volumes: Volumes, step: Step) -> Progress:
             volumes.duplicate(volume, operation, step.copy_of, step.stamp)
         case "switch":
             volumes.switch(volume, operation, step.room.replaces)
+        case "borrow":
+            volumes.borrow(volume, operation, step.snapshot)
         case "undo":
             volumes.undo(volume, operation)
         case "clean":
@@ -409,6 +470,12 @@ def _execute(volumes: Volumes, step: Step) -> Progress:
 
 def _execute_on_mount(volumes: Volumes, storage: Replicated, step: Step, mounted: Mounted) -> Progress:
     stored = mounted.stored
+
+    def roll_back(name: str) -> None:
+        volumes.track(step.volume, lambda keep_going: storage.roll_back(stored, name, keep_going))
+
+    if step.action in ("copy-live", "copy-local", "copy-staged"):
+        storage.relax(stored)
     match step.action:
         case "mount":
             return Progress(size=storage.usage(stored).used)
@@ -418,15 +485,23 @@ def _execute_on_mount(volumes: Volumes, storage: Replicated, step: Step, mounted
             volumes.copy_to(step.volume, step.operation, storage.path(stored))
         case "copy-back":
             volumes.copy_from(step.volume, step.operation, storage.path(stored))
-        case "keep":
+        case "keep" | "set-aside" if mounted.kept_as:
             storage.take_snapshot(stored, mounted.kept_as)
+        case "clone":
+            storage.clone(stored._replace(snapshot=step.snapshot), mounted.clone)
+        case "abandon":
+            storage.abandon(Stored(mounted.clone))
         case "roll-back":
-            storage.roll_back(stored, step.snapshot)
-        case "put-back" if any(
-            one.name == mounted.kept_as for one in storage.snapshots(stored)
-        ):  # else it is unchanged
-            storage.roll_back(stored, mounted.kept_as)
+            roll_back(step.snapshot)
+        case "put-back" if mounted.kept_as in dict(storage.snapshots(stored)):  # else it is unchanged
+            roll_back(mounted.kept_as)
     return Progress()
+
+
+def _inspect(volumes: Volumes, request: Inspect) -> Inspection:
+    if request.operation and not volumes.keeps(request.volume, request.operation):
+        return Inspection(Space(0, 0), keeps=False)
+    return Inspection(volumes.space(request.volume), keeps=True)
 
 
 def _change_snapshots(storage: Replicated, request: ChangeSnapshots) -> Snapshots:
@@ -434,4 +509,4 @@ def _change_snapshots(storage: Replicated, request: ChangeSnapshots) -> Snapshot
         storage.delete_snapshot(request.volume, name)
     if request.take:
         storage.take_snapshot(request.volume, request.take)
-    return of_storage(storage.snapshots(request.volume))
+    return of_storage(storage.snapshots(request.volume) if request.lists else ())

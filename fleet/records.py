@@ -486,6 +486,17 @@ class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
     #: a restore in place that takes the volume's own data from one kind of storage to the other
     conversion: Literal["", "replicate", "localize"] = ""
     creates: StorageChoice | None = None  # the replicated volume is new
+    clone: str = ""  # the name in the storage of a snapshot's clone, which takes the place of ``stored``
+    discards: bool = False  # the data that the clone replaces gets no snapshot
+    keeps: bool = False  # the local data that it replaces stays for some days; see ``fleet/volumes/kept.py``
+    kept_bytes: int = 0
+    kept_until: float = 0.0  # 0 before it is done, and once that data is given up
+    spares: bool = False  # it must not fill the target's disk so far that kept data would be deleted
+    returns: str = ""  # the earlier restore whose kept data it brings back
+    dependents: tuple[str, ...] = ()  # services that are restarted when it is done, lest they keep stale caches
+    release: int = 0  # of ``application``: the rollback that it is a part of
+    rate: int = 0  # bytes per second, lately
+    advanced: float = 0.0  # when its machine last did some work, even if ``done_bytes`` did not grow
 
 
 # -- machines ---------------------------------------------------------------------------------------

@@ -10,6 +10,7 @@ from pathlib import Path
 from actors.ports import Ports
 from fleet.ingress.address import Address
 from runners.backup.port import HostBackups
+from runners.backup.unit_pauses import UnitPauses
 from runners.boot import SLOTS
 from runners.ceph.lazy import LazyVolumes
 from runners.ceph.servers.port import HostStorageServers
@@ -66,6 +67,7 @@ class HostPorts:
         self._volumes = MachineVolumes(self._containers.engine, loop, base=folder, cluster=membership.cluster)
         self._backups = HostBackups(folder, config.engine, membership.cluster)
         self._replicated = LazyVolumes(folder / "mounts")
+        self._pauses = UnitPauses(folder)
         self._storage_servers = HostStorageServers(folder)
         self._files = ShippedFiles(root_of(folder), self._processes.boot_id)
         self._events = SqliteArchive(folder / "events" / "events.db", machine)
@@ -96,6 +98,7 @@ class HostPorts:
             volumes=self._volumes,
             backups=self._backups,
             replicated=self._replicated.port,
+            pauses=self._pauses,
             storage_servers=self._storage_servers,
             files=self._files,
             meter=self._meter,

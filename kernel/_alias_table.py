@@ -296,6 +296,7 @@ NAMES = {
     "actors.operator.commands.versions:halt": "actors.stored_versions:halt",
     "actors.operator.commands.versions:replace_files": "actors.stored_versions:replace_files",
     "actors.operator.commands.versions:with_version": "actors.stored_versions:with_version",
+    "actors.operator.commands.volume_operations:restore": "actors.operator.commands.volume_restores:restore",
     "actors.operator.commands.volumes:BeginArguments": "actors.operator.verbs.volume:BeginArguments",
     "actors.operator.commands.volumes:CopyArguments": "actors.operator.verbs.volume:CopyArguments",
     "actors.operator.commands.volumes:FinishArguments": "actors.operator.verbs.volume:FinishArguments",

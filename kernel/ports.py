@@ -118,6 +118,13 @@ class Room(NamedTuple):
     is_private: bool = False  # whether it belongs where systemd keeps the state of dynamic users
 
 
+class Space(NamedTuple):
+    """The disk of a volume, in bytes."""
+
+    size: int
+    free: int
+
+
 class Volumes(Protocol):
     """This machine's volumes and their backups.  ``call`` runs the methods, unless they say "at once".
 
@@ -170,6 +177,14 @@ class Volumes(Protocol):
     def fetched(self, volume: str) -> int:
         """At once: the bytes that :meth:`fetch` has written."""
 
+    def effort(self, volume: str) -> int:
+        """At once: a number that grows while a copy reads or writes, even if :meth:`fetched` does not."""
+        return 0
+
+    def track(self, volume: str, copy: Callable[[Callable[[int], bool]], None]) -> None:
+        """Run another port's copy as if it were a :meth:`fetch`.  It reports its bytes, and learns whether to go on."""
+        copy(lambda _: True)
+
     def interrupt(self, volume: str) -> None:
         """At once: end the streams of a volume, and make a :meth:`fetch` fail."""
 
@@ -187,8 +202,20 @@ class Volumes(Protocol):
     def switch(self, volume: str, operation: str, replaces: bool) -> None:
         """Exchange the data of a volume for the staged data."""
 
+    def borrow(self, volume: str, operation: str, earlier: str) -> None:
+        """Stage the data that an earlier operation has replaced, without copying it."""
+        raise VolumeError(f"volume {volume} keeps no replaced data on this machine")
+
+    def keeps(self, volume: str, operation: str) -> bool:
+        """Whether the data that an operation has replaced is still there."""
+        return False
+
+    def space(self, volume: str) -> Space:
+        """The disk that has a volume and its staging directories."""
+        return Space(0, 0)
+
     def undo(self, volume: str, operation: str) -> None:
-        """Take back :meth:`switch`, however far it got."""
+        """Take back :meth:`switch` and :meth:`borrow`, however far they got."""
 
     def clean(self, volume: str, operation: str) -> None:
         """Delete the staging directory, with the data that was replaced."""
@@ -197,7 +224,7 @@ class Volumes(Protocol):
         """Leave the machine as it was before :meth:`prepare`."""
 
     def delete(self, volume: str) -> None:
-        """Remove a volume with its data, if it is there."""
+        """Remove a volume with its data, and with what restores have replaced in it."""
 
     def create(self, volume: str) -> None:
         """Create an empty volume, unless it exists."""

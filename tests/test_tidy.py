@@ -34,7 +34,7 @@ PACKAGES: dict[str, set[str]] = {
 PROTOCOL = re.compile(r"actors\.((?!agent)\w+\.messages|blobs\.pieces|operator\.(command|arguments|verb|verbs\.\w+))")
 #: The folders and modules of ``actors/``, from the bottom.  Each may import those before it.
 FLOORS = """
-    protocol ports pace unit_keys
+    protocol ports pace unit_keys volume_pauses
     replica raft_peer store_client
     record_index stored_units stored_versions fleet_indexes
     secret_keys repositories notify_urls lock_manager events blobs volume_worker agent images local
@@ -215,6 +215,7 @@ def test_no_file_is_unused() -> None:
         "runners.systemd.__main__",
         "runners.container_guard",
         "runners.sim.network",
+        "runners.sim.pauses",
         "runners.sim.processes",
         "runners.sim.replicated",
         "runners.sim.volumes",

@@ -26,12 +26,15 @@ from fleet.records import (
     STATES,
     UNITS,
     VERSIONS,
+    VOLUME_OPERATIONS,
     PlaceRecord,
     R,
     StateRecord,
+    VolumeOperation,
     key_of,
     name_in,
 )
+from fleet.volumes import operations
 from kernel._aliases import keep_old_names
 from transport.router import Router
 
@@ -55,7 +58,17 @@ class Releases(IndexedActor):
     """Advances the deployments of all applications, one step at a time, while this host leads."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (APPS,)
-    WHILE_BUSY: ClassVar[tuple[bytes, ...]] = (RELEASES, UNITS, ROLLOUTS, VERSIONS, STATES, PLACES, DONE, ALIVE)
+    WHILE_BUSY: ClassVar[tuple[bytes, ...]] = (
+        RELEASES,
+        UNITS,
+        ROLLOUTS,
+        VERSIONS,
+        STATES,
+        PLACES,
+        DONE,
+        ALIVE,
+        VOLUME_OPERATIONS,
+    )
     OBSERVE_S: ClassVar[float] = POLL_S
     gather_s = DEBOUNCE_S
 
@@ -148,11 +161,18 @@ class Releases(IndexedActor):
         seen = units.seen(name, sorted(parts))
         seen = self._timed(name, seen, is_stopping)
         images = self._images(name, record, new, seen) if record.deployment.phase is Phase.FETCHING else {}
-        step = release.step(record, release.Facts(new, old, seen, now, images, is_stopping))
-        if step.record == record and not step.edits:
+        keys = (key_of(VOLUME_OPERATIONS, one) for one in record.deployment.restores)
+        restores = {key: item for key in keys if (item := self.items(VOLUME_OPERATIONS).get(key)) is not None}
+        loaded = [VolumeOperation.load(item.value) for item in restores.values()]
+        busy = self._ending(seen) if restores else []
+        step = release.step(record, release.Facts(new, old, seen, now, images, is_stopping, loaded, busy))
+        if step.record == record and not step.edits and not step.proceeds:
             return None
         known = StoredVersions(units.stored, self.items(ROLLOUTS), self.items(VERSIONS))
         guards, steps = transaction(name, newest.number, step.edits, known, now)
+        for (key, item), operation in zip(restores.items(), loaded, strict=True) if step.proceeds else ():
+            guards.append(commands.modified_at(key, item.mod))
+            steps.append(commands.put(key, operations.proceed(operation).dump()))
         key, after = key_of(APPS, name), step.record
         steps.append(commands.put(key, after.dump()) if after is not None else commands.delete(key))
         dropped = record.kept - (after.kept if after is not None else set())
@@ -160,6 +180,13 @@ class Releases(IndexedActor):
         if after is not None and after.releases[-1].failure != newest.failure:
             logger.warning("release %d of %s has failed: %s", newest.number, name, after.releases[-1].failure)
         return [commands.modified_at(key, self.items(APPS)[key].mod), *guards], steps
+
+    def _ending(self, seen: dict[str, Seen]) -> list[str]:
+        """The stopped units that still have processes."""
+        stopped = (unit for one in seen.values() for unit, run in one.runs.items() if not run.is_launched)
+        return [
+            unit for unit in stopped if any(one.is_busy for one in self._records(StateRecord, STATES, unit).values())
+        ]
 
     def _is_stopping(self, name: str) -> bool:
         """Whether a unit with the application's prefix is still on a machine that it has to leave."""

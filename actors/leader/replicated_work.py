@@ -52,7 +52,7 @@ class Localizing(_ReplicatedWork):
         operation = self._operation
         if work is Work.CHECK:
             size = (await self._here("mount")).size
-            await self._here("prepare", Room(size))
+            await self._prepare(operation.volume, Room(size))
             return replace(operation, total_bytes=size)
         if work is Work.COPY:
             await self._mounted("copy-back", "unmount")
@@ -77,7 +77,7 @@ class Filling(_ReplicatedWork):
             return replace(operation, snapshot_id=operation.snapshot)
         if work is Work.CHECK:
             operation, found = await self._find(operation, operation.volume)
-            await self._here("prepare", Room(found.size))
+            await self._prepare(conversions.incoming(operation), Room(found.size))
             return replace(operation, total_bytes=found.size, snapshot_id=found.snapshot)
         if work is Work.COPY and not is_snapshot:
             await self._here("duplicate" if operation.copy_of else "fetch")
@@ -95,8 +95,25 @@ class Filling(_ReplicatedWork):
         return operation
 
 
+class Cloning(_ReplicatedWork):
+    """Returns a block volume to a snapshot.  It writes to neither: the record changes to the name of a clone."""
+
+    async def do(self, work: Work) -> VolumeOperation:
+        """Do the work; returns the operation with the results."""
+        operation = self._operation
+        if work is Work.COPY:
+            await self._here("clone")
+        elif work is Work.SWITCH:
+            await self._here("set-aside")
+        elif work is Work.TIDY_TARGET and operation.phase is VolumePhase.FAILED:
+            await self._here("abandon")
+        return replace(operation, snapshot_id=operation.snapshot)
+
+
 def work_of(operation: VolumeOperation) -> type[VolumeWork]:
     """What carries an operation out."""
     if operation.conversion:
         return Replicating if operation.conversion == "replicate" else Localizing
+    if operation.clone:
+        return Cloning
     return Filling if operation.stored else VolumeWork

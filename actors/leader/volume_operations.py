@@ -31,10 +31,12 @@ from ..repositories import open_repository
 from ..volume_worker import Workers
 from . import volume_records
 from .inventory import volume_operations as stored_operations
+from .kept_data import KeptData
 from .leader_actor import WRITE_S, LeaderActor, NotWritten, Round
 from .old_copies import OldCopies
 from .replicated_work import work_of
 from .volume_records import Stored
+from .volume_work import VolumeWork
 
 logger = logging.getLogger("argosy.volumes")
 
@@ -61,10 +63,12 @@ class VolumeOperations(LeaderActor):
         self.workers = Workers(self, router, machine)
         self._runs: dict[str, _Run] = {}
         self._old_copies = OldCopies(self, self.workers)
+        self._kept = KeptData(self, self.workers, self.wall)
 
     async def observe(self) -> None:
-        """Have the machines deal with their old copies."""
+        """Have the machines deal with their old copies, and with the data that restores have replaced."""
         self._old_copies.poll()
+        self._kept.poll()
 
     def on_lead(self) -> None:
         """The tasks of another term end by themselves."""
@@ -74,6 +78,7 @@ class VolumeOperations(LeaderActor):
         """Continue the work of the previous leader."""
         for key, item in self.items(VOLUMES).items():
             self._old_copies.note(key, item)
+        self._kept.note(VOLUME_OPERATIONS)
         self.wake()
 
     async def reconcile(self) -> Round:
@@ -89,12 +94,14 @@ class VolumeOperations(LeaderActor):
         for number, operation in enumerate(reversed(finished)):
             self._runs.pop(operation.id, None)
             is_old = number >= KEPT_MAX or self.wall() - operation.since > KEPT_S
-            if is_old and not (is_awaited(operation) and newest[operation.volume].id == operation.id):
+            is_needed = operation.kept_until or (is_awaited(operation) and newest[operation.volume].id == operation.id)
+            if is_old and not is_needed:
                 self.propose(commands.delete(key_of(VOLUME_OPERATIONS, operation.id)), term=self.term)
         return Round(again_s=FORGET_S)
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """An operation may have begun or ended."""
+        self._kept.note(key)
         if key.startswith(VOLUMES):
             self._old_copies.note(key, item)
         elif item is not None and key.startswith(VOLUME_OPERATIONS):
@@ -131,7 +138,7 @@ class _Run:
         self._term = actor.term
         self._alive: frozenset[str] | None = None
         self._alive_since = 0.0
-        self._attempts = 0
+        self._attempts = self._effort = 0
         self._reported = actor.now()
 
     async def carry_out(self) -> None:
@@ -149,7 +156,11 @@ class _Run:
         decision = operations.decide(stored.operation, stored.facts)
         if decision is Work.WAIT:
             is_for_units = stored.operation.phase is VolumePhase.STOPPING
-            return POLL_S if is_for_units or operations.awaits_client(stored.operation) else RETRY_S
+            return (
+                POLL_S
+                if is_for_units or stored.operation.release or operations.awaits_client(stored.operation)
+                else RETRY_S
+            )
         update = await self._attempt(stored, decision) if isinstance(decision, Work) else (stored, decision)
         if update is None:
             return RETRY_S
@@ -164,8 +175,13 @@ class _Run:
         try:
             reads_backup = operation.repository and work in (Work.CHECK, Work.COPY)
             repository = await open_repository(self._actor, operation.repository) if reads_backup else None
-            attempt = work_of(operation)(
-                operation, self._actor.workers, lambda size: self._report(work, size), repository, stored.room.ledger
+            self._effort = 0
+            attempt: VolumeWork = work_of(operation)(
+                operation,
+                self._actor.workers,
+                lambda size: self._report(work, size, attempt.effort),
+                repository,
+                stored.room.ledger,
             )
             learned = await attempt.do(work)
         except (NotWritten, _Outdated):
@@ -189,17 +205,22 @@ class _Run:
             return (stored, failure) if failure is not None else None
         return stored, operations.advance(learned if work is Work.CHECK else stored.operation, stored.facts)
 
-    async def _report(self, work: Work, size: int) -> None:
+    async def _report(self, work: Work, size: int, effort: int) -> None:
         """Confirm that the work is due, and store its progress from time to time."""
         stored = await self._still_due(work)
-        if (
-            work is Work.COPY
-            and size != stored.operation.done_bytes
-            and self._actor.now() - self._reported >= PROGRESS_S
-        ):
-            self._reported = self._actor.now()
-            with suppress(NotWritten):
-                await self._write(stored, Update(replace(stored.operation, done_bytes=size)))
+        operation, silent_s = stored.operation, self._actor.now() - self._reported
+        size = size if size and operations.is_copying(operation) else operation.done_bytes
+        if operation.phase.is_over or silent_s < PROGRESS_S:
+            return
+        if size != operation.done_bytes or effort != self._effort:
+            operation = operations.progressed(operation, size, stored.facts.now)
+        elif operation.rate and silent_s >= operations.RATE_S:
+            operation = replace(operation, rate=0)
+        else:
+            return
+        self._reported, self._effort = self._actor.now(), effort
+        with suppress(NotWritten):
+            await self._write(stored, Update(operation))
 
     async def _still_due(self, work: Work) -> Stored:
         stored = await self._read()

@@ -7,7 +7,9 @@ from dataclasses import dataclass, field
 from msgspec.structs import replace
 
 from brain import commands
+from brain.commands import Operation
 from brain.store import Item, Store, prefix_end
+from fleet.apps.records import APPS, AppRecord
 from fleet.records import (
     ALIVE,
     MACHINES,
@@ -16,6 +18,7 @@ from fleet.records import (
     UNITS,
     VOLUME_OPERATIONS,
     VOLUMES,
+    Desired,
     PlaceRecord,
     StateRecord,
     UnitRecord,
@@ -28,6 +31,8 @@ from fleet.records import (
 )
 from fleet.storage import conversions
 from fleet.storage.ledger import Ledger
+from fleet.storage.snapshots import SNAPSHOTS, Snapshots
+from fleet.storage.volumes import CLIENTS, USAGE, Clients, ReplicatedVolume
 from fleet.unitfile import parser
 from fleet.volumes import backups
 from fleet.volumes.operations import Facts, Update, holds
@@ -54,11 +59,35 @@ class Stored:
             changes.append(commands.put(key, copy.dump()) if copy is not None else commands.delete(key))
         if update.operation.phase is VolumePhase.DONE and not self.operation.phase.is_over:
             changes += [commands.put(key, record.dump()) for key, record in self._relocated_backups().items()]
+            changes += self._restarts()
+            if (replaced := conversions.record_of(self.operation, self.room.ledger)) is not None:
+                changes += self._inheritance(replaced)
         record = conversions.record_after(self.operation, update.operation, self.room.ledger)
         if record is not None and record != conversions.record_of(self.operation, self.room.ledger):
             guards += self.room.guards
             changes.append(storage_ledger.put_volume(self.operation.volume, record))
         return guards, changes
+
+    def _restarts(self) -> list[Operation]:
+        """New runs of the dependents that are to run."""
+        keys = (key_of(UNITS, unit) for unit in self.operation.dependents)
+        records = {key: UnitRecord.load(item.value) for key in keys if (item := self.items.get(key)) is not None}
+        launched = {key: record for key, record in records.items() if record.desired is Desired.LAUNCHED}
+        return [commands.put(key, replace(record, run=record.run + 1).dump()) for key, record in launched.items()]
+
+    def _inheritance(self, replaced: ReplicatedVolume) -> list[Operation]:
+        """Record the snapshot of the replaced data.  A clone also gets the clients that must still be fenced."""
+        operation, ledger = self.operation, self.room.ledger
+        name, known, changes = operation.clone or replaced.name, Snapshots(ledger.snapshots_of(replaced)), []
+        if conversions.keeps_snapshot(operation):
+            known = known.with_new(conversions.safety_snapshot(operation), ledger.used(replaced))
+        if operation.clone:
+            clients = self.items.get(key_of(CLIENTS, replaced.name))
+            changes.append(commands.put(key_of(CLIENTS, name), clients.value if clients else Clients().dump()))
+            changes += [commands.delete(key_of(prefix, replaced.name)) for prefix in (CLIENTS, USAGE, SNAPSHOTS)]
+            if (usage := ledger.usage.get(replaced.name)) is not None:
+                changes.append(commands.put(key_of(USAGE, name), usage.dump()))
+        return [*changes, commands.put(key_of(SNAPSHOTS, name), known.dump())] if known.entries else changes
 
     def _relocated_backups(self) -> dict[bytes, UnitRecord]:
         """The services that back the volumes up, where the target's engine keeps its data at another path."""
@@ -81,7 +110,9 @@ def read(store: Store, operation_id: str, now: float) -> Stored | None:
     operation = VolumeOperation.load(store.live[own].value)
     machines = sorted({operation.source, operation.target, *operation.leftovers} - {""})
     keys = {(machine, volume): key_of(VOLUMES, machine, volume) for machine in machines for volume in operation.volumes}
-    items = {key: store.live.get(key) for key in (own, *keys.values(), *map(_backup_key, operation.copied))}
+    related = [*map(_backup_key, operation.copied), *(key_of(UNITS, unit) for unit in operation.dependents)]
+    related += [key_of(CLIENTS, operation.stored)] if operation.clone else []
+    items = {key: store.live.get(key) for key in (own, *keys.values(), *related)}
     copies = {names: VolumeCopy.load(item.value) for names, key in keys.items() if (item := items[key]) is not None}
     alive = frozenset(machine for machine in machines if key_of(ALIVE, machine) in store.live)
     is_stopping = operation.phase is VolumePhase.STOPPING and operation.source in alive
@@ -100,8 +131,19 @@ def read(store: Store, operation_id: str, now: float) -> Stored | None:
         _is_held_by_other(store, operation),
         is_shared=is_shared,
         substitute=next(iter(others.items()), None),
+        is_abandoned=_is_abandoned(store, operation),
     )
     return Stored(operation, facts, items, room)
+
+
+def _is_abandoned(store: Store, operation: VolumeOperation) -> bool:
+    if not operation.release or not operation.is_held:
+        return False
+    item = store.live.get(key_of(APPS, operation.application))
+    app = AppRecord.load(item.value) if item is not None else None
+    if app is None or app.deployment is None:
+        return True
+    return operation.id not in app.deployment.restores or bool(app.releases[-1].failure)
 
 
 def _backup_key(volume: str) -> bytes:

@@ -7,9 +7,10 @@ from collections.abc import Awaitable, Callable
 from msgspec.structs import replace
 
 from fleet.records import VolumeOperation, VolumePhase
+from fleet.sizes import format_size
 from fleet.storage import conversions
 from fleet.storage.ledger import Ledger
-from fleet.volumes import backups
+from fleet.volumes import backups, kept
 from fleet.volumes.operations import Work, is_in_place
 from kernel.backups import Repository, Snapshot
 from kernel.errors import code_of
@@ -22,6 +23,8 @@ from ..volume_worker import POLL_S, Action, Mounted, Progress, Step, TakeTicket,
 
 #: Seconds to wait for a machine's answer.
 ANSWER_S = POLL_S + 4.0
+#: Steps that may take minutes with many files, and count as advancing for as long as their machine answers.
+_UNMEASURED = ("measure", "find", "finish", "switch")
 
 
 class VolumeWork:
@@ -42,6 +45,8 @@ class VolumeWork:
         self._repository = repository
         self._ledger = ledger
         self._copied = 0
+        #: grows whenever the machine is seen at work
+        self.effort = 0
 
     async def do(self, work: Work) -> VolumeOperation:
         """Do the work; returns the operation with the results."""
@@ -55,13 +60,17 @@ class VolumeWork:
             if work is Work.COPY and operation.kind == "move":
                 await self._copy(volume)
             elif work is Work.COPY:
-                await self._step(operation.target, volume, "duplicate" if operation.copy_of else "fetch")
+                if not operation.returns:
+                    await self._step(operation.target, volume, "duplicate" if operation.copy_of else "fetch")
             elif work is Work.SWITCH:
+                if operation.returns:
+                    await self._step(operation.target, volume, "borrow")
                 await self._step(operation.target, volume, "switch", Room(0, replaces=operation.replaces))
             elif work is Work.UNDO:
                 await self._step(operation.target, volume, "undo")
             elif work is Work.TIDY_TARGET:
-                await self._step(operation.target, volume, action)
+                if not operation.kept_until or not operation.replaces:
+                    await self._step(operation.target, volume, action)
             else:
                 await self._step(operation.source, volume, "delete")
         return operation
@@ -95,7 +104,9 @@ class VolumeWork:
                 await self._step(operation.source, volume, "create")
             operation, found = await self._find(operation, volume)
             room = Room(total + found.size, found.identity, operation.replaces, volume in operation.private)
-            prepared = await self._step(operation.target, volume, "prepare", room)
+            prepared = await self._prepare(volume, room)
+            if operation.keeps and operation.replaces:
+                operation = replace(operation, kept_bytes=(await self._step(operation.target, volume, "measure")).size)
             snapshot = found.snapshot
             if not volume.startswith("/") and not is_in_place(operation):
                 paths[volume] = prepared.path
@@ -105,10 +116,32 @@ class VolumeWork:
                 total += found.size
         return replace(operation, total_bytes=total, shared=tuple(shared), paths=paths, snapshot_id=snapshot)
 
+    async def _prepare(self, volume: str, room: Room) -> Progress:
+        """Check that new data fits on the target, without bringing the disk to where kept data is deleted."""
+        operation = self._operation
+        prepared = await self._step(operation.target, volume, "prepare", room)
+        if operation.spares and room.size and not prepared.is_shared:
+            space = (await self._workers.inspect(operation.target, volume)).space
+            if space.free - room.size < (reserve := 2 * kept.low_mark(space.size)):
+                raise VolumeError(
+                    f"on {operation.target_name}: {format_size(room.size)} are needed, {format_size(space.free)} are "
+                    f"free, and {format_size(reserve)} must stay free while the disk keeps data from before a restore; "
+                    "make room, for example with 'argosy volume snapshots VOLUME --delete NAME'"
+                    + kept.NO_KEEP
+                    * operation.keeps
+                )
+        return prepared
+
     async def _find(self, operation: VolumeOperation, volume: str) -> tuple[VolumeOperation, Progress]:
         """Measure the data for a volume; the operation gets a note if that is an unsafe backup."""
         if operation.kind == "move":
             return operation, await self._step(operation.source, volume, "measure")
+        if operation.returns and not is_in_place(operation):  # it is in its place there, so nothing is copied
+            return operation, await self._step(operation.target, volume, "measure")
+        if operation.returns:
+            if not (await self._workers.inspect(operation.target, volume, operation.returns)).keeps:
+                raise VolumeError(f"{operation.target_name} no longer has the data of {operation.snapshot}")
+            return operation, Progress(snapshot=operation.snapshot)
         if operation.copy_of:
             return operation, await self._step(operation.target, volume, "measure")
         if operation.kind == "import":
@@ -149,19 +182,24 @@ class VolumeWork:
     ) -> Progress:
         operation, progress = self._operation, Progress(is_done=False)
         ticket = ticket or await self._ticket(machine, volume)
-        snapshot = operation.snapshot_id or operation.snapshot
+        snapshot = operation.returns or operation.snapshot_id or operation.snapshot
         step = Step(volume, operation.id, action, operation.units, room, self._repository, snapshot, ticket)
         step = replace(step, copy_of=operation.copy_of, stamp=operation.stamp)
         if operation.stored:
             record = conversions.record_of(operation, self._ledger)
             stored = record.stored if record is not None else Stored(operation.stored)
-            step = replace(step, mounted=Mounted(operation.volume, stored, conversions.safety_snapshot(operation)))
+            kept_as = "" if operation.discards else conversions.safety_snapshot(operation)
+            step = replace(step, mounted=Mounted(operation.volume, stored, kept_as, operation.clone))
         while not progress.is_done:
-            await self._confirm(self._copied + progress.size)
+            await self._confirm(self._copied)
+            effort = progress.effort
             try:
                 progress = await self._workers.ask(machine, step, Progress, ANSWER_S)
             except Exception as error:
                 raise self._named(machine, error) from None
+            if not progress.is_done:
+                self._copied = max(self._copied, progress.size)
+                self.effort += progress.effort > effort or action in _UNMEASURED
         return progress
 
     def _named(self, machine: str, error: Exception) -> Exception:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import logging
+from contextlib import suppress
 
+from brain import commands
 from fleet.records import key_of
-from fleet.storage.volumes import REPLICATED, ReplicatedVolume
+from fleet.storage.volumes import REPLICATED, USAGE, ReplicatedVolume
 from kernel.actor import Ref, handles
 from kernel.errors import Missing
 from kernel.replicated import Replicated, Stored
@@ -30,7 +32,7 @@ class SnapshotLender(StoreClient):
         super().__init__(raft_ref)
         self._link = Link(self, machine, port)
         self._port = port
-        self._ends: dict[Stored, float] = {}
+        self._ends: dict[tuple[str, str], float] = {}  # by volume and snapshot: a restore changes the stored name
 
     @handles(LoanArguments)
     async def _on_request(self, request: LoanArguments) -> int | str:
@@ -48,23 +50,31 @@ class SnapshotLender(StoreClient):
         if request.action == "return":
             await self._delete(volume, snapshot)
             return ""
-        self._ends[snapshot] = self.now() + LOAN_S
-        self.start_task(self._expire(volume, snapshot, self._ends[snapshot]))
+        self._ends[volume, name] = self.now() + LOAN_S
+        self.start_task(self._expire(volume, snapshot, self._ends[volume, name]))
         if request.action == "mount":
             return str(await self.ask(self.system.find(MOUNTER), Hold(volume, LENDER, name), HOLD_S))
         if request.action == "take":
             await self._link.call(self._port.take_snapshot, record.stored, name)
+            self.start_task(self._announce(record.stored))
         return ""
+
+    async def _announce(self, volume: Stored) -> None:
+        """Have the leader count the snapshots now, so that others yield in time.  Agents may write only the usage."""
+        with suppress(Exception):  # it counts them every ten minutes anyway
+            if (item := await self._link.store.get(key := key_of(USAGE, volume.name))) is not None:
+                await self._link.store.write([commands.put(key, item.value)], [commands.modified_at(key, item.mod)])
 
     async def _expire(self, volume: str, snapshot: Stored, end: float) -> None:
         await self.sleep(LOAN_S)
         try:
-            if self._ends.get(snapshot) == end:
+            if self._ends.get((volume, snapshot.snapshot)) == end:
                 await self._delete(volume, snapshot)
         except Exception as error:  # the leader deletes it later
             logger.warning("the snapshot %s of a killed backup stays: %s", snapshot.label, error)
 
     async def _delete(self, volume: str, snapshot: Stored) -> None:
-        self._ends.pop(snapshot, None)
+        self._ends.pop((volume, snapshot.snapshot), None)
         await self.ask(self.system.find(MOUNTER), Release(volume, LENDER, snapshot.snapshot), HOLD_S)
         await self._link.call(self._port.delete_snapshot, snapshot._replace(snapshot=""), snapshot.snapshot)
+        await self._announce(snapshot)

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from kernel.replicated import Stored
+
 #: The actor's path.
 MOUNTER = "mounter"
 #: Seconds to wait for its answer.
@@ -31,6 +33,21 @@ class Release:
     volume: str
     holder: str
     snapshot: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Settle:
+    """Ask: write out and unmount a volume that nothing uses any more.  Answer: whether it is no longer attached."""
+
+    volume: str
+    stored: Stored
+
+
+@dataclass(frozen=True, slots=True)
+class UsersOf:
+    """Ask: the units of this machine that have these volumes.  Answer: their names; None if they are not known."""
+
+    volumes: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,19 +17,22 @@ from fleet.storage.status import STATUS, Health
 from fleet.storage.volumes import CLIENTS, REPLICATED, Client, Clients, ReplicatedVolume
 from kernel.actor import Ref, handles
 from kernel.errors import Missing
-from kernel.replicated import Attachment, Connection, Replicated, StorageError, Stored
+from kernel.replicated import Attachment, Connection, Replicated, StorageError, Stored, lineage
 
 from ..store_client import Mirror, StoreClient
 from . import chores, takeover
 from .access import follow_cluster, read_key, status_of
 from .link import POLL_S, Link
-from .messages import Connect, Hold, MountAbility, MountBroke, Release, VolumeUsers, WriteOut
+from .messages import Connect, Hold, MountAbility, MountBroke, Release, Settle, UsersOf, VolumeUsers, WriteOut
 
 logger = logging.getLogger("argosy.storage")
 
 #: Seconds between two looks at the attachments, at a volume's usage, and at this machine's access to the storage.
 LOOK_S, MEASURE_S, PROBE_S = 2.0, 5.0, 10.0
 TRIM_S = 6 * 3600.0
+#: Seconds after which a volume that has returned to a snapshot copies its data, so that its units start first; and
+#: between two looks for former images that can be deleted.
+CONSOLIDATE_AFTER_S, CONSOLIDATE_S = 60.0, 600.0
 #: Seconds for which a snapshot that an earlier host process has mounted waits for its holder.
 ADOPT_S = 60.0
 #: Probes in a row without an answer, while the storage serves others, after which the machine counts as cut off.
@@ -144,9 +147,10 @@ class Mounter(StoreClient):
     async def _mount(self, volume: str, stored: Stored) -> str:
         link = self._link
         found = await self._working(volume, stored)
-        if found is not None and found.is_mounted:
-            return self._port.path(stored)
+        if found is not None and found.is_mounted:  # a bulk copy may have been cut short
+            return await link.call(self._port.mount, stored) if found.is_relaxed else self._port.path(stored)
         if not stored.snapshot:
+            self._due.setdefault(("consolidate", stored), self.now() + CONSOLIDATE_AFTER_S)
             return await takeover.take_over(link, volume, stored)
         await link.call(self._port.attach, stored)
         return await link.call(self._port.mount, stored)
@@ -157,6 +161,17 @@ class Mounter(StoreClient):
         for stored in [stored for stored, holds in self._holds.items() if hold in holds]:
             self._holds[stored].discard(hold)
             await self._settle(message.volume, stored)
+
+    @handles(Settle)
+    async def _on_settle(self, message: Settle) -> bool:
+        await self._connect()
+        await self._settle(message.volume, message.stored)
+        return await self._link.attachment(message.stored) is None
+
+    @handles(UsersOf)
+    def _on_users_of(self, message: UsersOf) -> list[str] | None:
+        units = {unit for volume in message.volumes for unit in self._users.units.get(volume, ())}
+        return sorted(units) if self._users.is_complete else None
 
     @handles(WriteOut)
     async def _on_write_out(self, _: WriteOut) -> None:
@@ -299,6 +314,8 @@ class Mounter(StoreClient):
             if self._sizes.get(stored) != record.size:
                 self._begin("grow", stored, partial(self._grow, record))
             self._begin("measure", stored, partial(chores.measure, link, stored), MEASURE_S)
+            if lineage(stored.name)[1]:
+                self._begin("consolidate", stored, partial(link.call, self._port.consolidate, stored), CONSOLIDATE_S)
             if self.now() > self._began + TRIM_S:
                 self._begin("trim", stored, partial(link.call, self._port.trim, stored), TRIM_S)
 

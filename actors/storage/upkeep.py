@@ -3,30 +3,37 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
 from typing import ClassVar
 
 from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
-from fleet.apps import release
+from fleet.apps import release, way_back
 from fleet.apps.records import APPS, AppRecord, Phase
-from fleet.records import ALIVE, MACHINES, VOLUME_OPERATIONS, VolumeOperation, key_of, name_in
+from fleet.records import ALIVE, MACHINES, VOLUME_OPERATIONS, MachineRecord, VolumeOperation, key_of, name_in
 from fleet.sizes import format_size
-from fleet.storage import snapshots
+from fleet.storage import pressure, snapshots
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.ledger import Ledger
-from fleet.storage.snapshots import SNAPSHOTS, Snapshots
-from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, ReplicatedVolume
+from fleet.storage.pressure import Victim
+from fleet.storage.snapshots import SNAPSHOTS, Snapshots, VolumeSnapshot
+from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, Clients, ReplicatedVolume
+from fleet.volumes.kept import Reclamation
 from kernel.actor import Ref
+from kernel.errors import Failed
 from transport.router import Router
 
-from ..leader import storage_ledger
+from ..leader import kept_data, storage_ledger
 from ..leader.inventory import volume_operations
-from ..leader.leader_actor import LeaderActor, Round, Transaction
+from ..leader.leader_actor import WRITE_S, LeaderActor, Round, Transaction
 from ..ports import Ports
-from ..volume_worker import Workers
+from ..replica.messages import Query
+from ..volume_worker import LIST_S as ANSWER_S
+from ..volume_worker import ChangeSnapshots, Workers
+from . import moments
 
 logger = logging.getLogger("argosy.storage")
 
@@ -34,10 +41,12 @@ logger = logging.getLogger("argosy.storage")
 RETRY_S, LIST_S = 5.0, 600.0
 #: The most volumes whose snapshots one round lists.
 BATCH_MAX = 20
+#: Seconds for which a listing waits after a release or a restore, whose units need the storage first.
+_SETTLE_S = 10.0
 
 
 class VolumeUpkeep(LeaderActor):
-    """Follows only the storage's record until it is enabled."""
+    """Follows only the storage's record until it is enabled.  What waits for the storage has a task of its own."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (CLUSTER,)
     WHILE_BUSY: ClassVar[tuple[bytes, ...]] = (
@@ -57,7 +66,8 @@ class VolumeUpkeep(LeaderActor):
         self._workers = Workers(self, router, machine)
         self._due: dict[str, float] = {}  # by stored name: when its snapshots are listed next
         self._failures = 0  # each makes it ask another machine
-        self.gather_s = 0.1
+        self._working: set[str] = set()  # the subjects of the running tasks
+        self.gather_s = 0.05
 
     @property
     def is_busy(self) -> bool:
@@ -65,15 +75,18 @@ class VolumeUpkeep(LeaderActor):
         return CLUSTER in self.items(CLUSTER)
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
-        """After a restore or a release, a volume has another snapshot."""
+        """After a restore or a release, a volume has another snapshot.  So it has when a backup touches its usage."""
         if key.startswith(VOLUME_OPERATIONS) and item is not None:
-            self._due.pop(VolumeOperation.load(item.value).stored, None)
+            self._due[VolumeOperation.load(item.value).stored] = self.now() + _SETTLE_S
         elif key.startswith(SNAPSHOTS):
-            self._due.pop(name_in(SNAPSHOTS, key), None)
+            self._due[name_in(SNAPSHOTS, key)] = self.now() + _SETTLE_S
+        elif key.startswith(USAGE) and item is not None and before is not None and item.value == before.value:
+            if self._counts_at_once(name_in(USAGE, key)):
+                self._due.pop(name_in(USAGE, key), None)
         self.wake()
 
     async def reconcile(self) -> Round:
-        """Do the most urgent of the three."""
+        """Grow a volume, or begin what else is due."""
         ledger, guards = storage_ledger.of_items(self.items)
         if not self.is_busy or not ledger.volumes:
             return Round()
@@ -81,61 +94,154 @@ class VolumeUpkeep(LeaderActor):
             if (size := ledger.grown_size(record)) > record.size:
                 logger.info("volume %s is filling up, and grows to %s", volume, format_size(size))
                 return Round([(guards, [storage_ledger.put_volume(volume, replace(record, size=size))])])
-        changes = await self._serve_releases(ledger) or await self._expire(ledger)
-        return Round(changes, again_s=RETRY_S)
+        for key, item in self.items(APPS).items():
+            work = AppRecord.load(item.value).deployment if b'"snapshots_due"' in item.value else None
+            if work is not None and work.phase is Phase.FETCHING and work.snapshots:
+                self._begin(f"snapshots for {name_in(APPS, key)}", partial(self._serve_release, key, item, ledger))
+        self._begin("room", partial(self._make_room, ledger))
+        self._begin("expiry", self._expire)
+        return Round(again_s=RETRY_S)
 
-    async def _serve_releases(self, ledger: Ledger) -> list[Transaction]:
-        for key, item in list(self.items(APPS).items()):
-            app = AppRecord.load(item.value)
-            work, guard = app.deployment, commands.modified_at(key, item.mod)
-            if work is None or work.phase is not Phase.FETCHING or not (work.snapshots and work.snapshots_due):
-                continue
-            name = snapshots.name_for(snapshots.RELEASE, app.releases[-1].number, work.snapshots_due)
-            records = {volume: record for volume in work.snapshots if (record := ledger.active(volume))}
-            new = [one for one in records.values() if all(had.name != name for had in ledger.snapshots_of(one))]
-            if why := ledger.snapshot_shortage(new):
-                failed = release.fail(app, f"there is no room for snapshots: {why}")
-                return [([guard], [commands.put(key, failed.dump())])]
-            changes = []
-            for volume, record in records.items():
-                if (found := await self._change(volume, record, take=name)) is None:
-                    break
-                changes.append(storage_ledger.put_snapshots(record, found))
-            else:
-                done = replace(app, deployment=replace(work, snapshots=()))
-                return [*changes, ([guard], [commands.put(key, done.dump())])]
-        return []
+    def _begin(self, subject: str, work: Callable[[], Awaitable[None]]) -> None:
+        async def run() -> None:
+            try:
+                await work()
+                await self.events_taken()
+            except Exception as error:  # the storage or the store does not answer
+                logger.warning("the upkeep of replicated volumes has failed (%s): %s", subject, error)
+                self._failures += 1
+                await self.sleep(RETRY_S)
+            finally:
+                self._working.discard(subject)
 
-    async def _expire(self, ledger: Ledger) -> list[Transaction]:
+        if subject not in self._working:
+            self._working.add(subject)
+            self.start_task(run())
+
+    async def _serve_release(self, key: bytes, item: Item, ledger: Ledger) -> None:
+        """Each attempt has a name of its own: snapshots of two attempts would not fit each other."""
+        app, now, term = AppRecord.load(item.value), self._ports.clock.wall(), self.term
+        assert app.deployment is not None
+        yields, changes = app.deployment.snapshots_yield, list[commands.Operation]()
+        records = {volume: record for volume in app.deployment.snapshots if (record := ledger.active(volume))}
+        if yields and not pressure.has_room_to_yield(ledger, records, self._needed(ledger)):
+            after = release.with_snapshots(app, now, {}, "the replicated storage has no room for them")
+        elif why := ledger.snapshot_shortage(records.values()):
+            after = release.fail(app, f"there is no room for snapshots: {why}")
+        else:
+            name = snapshots.release_name(app.releases[-1].number, now, yields)
+            problem = await moments.take(self._workers, self._taker(), name, records, self._users(records.values()))
+            after, ledger = release.with_snapshots(app, now, dict.fromkeys(records, name), problem), self._ledger()
+            for record in filter(lambda one: one.name in ledger.created, records.values()):
+                known = Snapshots(ledger.snapshots_of(record)).with_new(name, ledger.used(record))
+                changes += storage_ledger.put_snapshots(record, known)[1]
+        await self._write(([commands.modified_at(key, item.mod)], [*changes, commands.put(key, after.dump())]), term)
+
+    async def _make_room(self, ledger: Ledger) -> None:
+        busy = self._busy()
+        victims = pressure.yielding(ledger, busy=busy, spared=self._spared(ledger)) if ledger.spare < 0 else []
+        if not victims:
+            starving, victims = pressure.reclaimed(ledger, busy)
+            now, why = self._ports.clock.wall(), f"the volume {starving} was about to fill up, and could not grow"
+            if deleted := [Reclamation(one.volume, one.snapshot.label, now, why) for one in victims]:
+                query = Query(lambda store: kept_data.reporting(store, deleted), True)
+                if not await self._write(await self.ask(self.raft_ref, query, WRITE_S), self.term):
+                    return
+        for victim in victims:
+            await self._delete(ledger.volumes[victim.volume], victim)
+
+    async def _delete(self, record: ReplicatedVolume, victim: Victim) -> None:
+        logger.warning("%s of %s is deleted early, to make room", victim.snapshot.label, victim.volume)
+        request = ChangeSnapshots(record.stored, delete=(victim.snapshot.name,), lists=False)
+        await self._workers.ask(self._taker(), request, Snapshots, ANSWER_S)
+        left = Snapshots(tuple(one for one in self._ledger().snapshots_of(record) if one.name != victim.snapshot.name))
+        await self._write(self._recording(record, left), self.term)
+
+    async def _expire(self) -> None:
+        ledger = self._ledger()
         records = {v: one for v, one in ledger.volumes.items() if one.is_active and one.name in ledger.created}
         self._due = {one.name: self._due.get(one.name, 0.0) for one in records.values()}
-        changes = []
         for volume in [volume for volume, one in records.items() if self._due[one.name] <= self.now()][:BATCH_MAX]:
-            record, known = records[volume], ledger.snapshots_of(records[volume])
-            self._due[record.name] = self.now() + LIST_S
-            if any(one.stored == record.name and not one.phase.is_over for one in volume_operations(self.items)):
+            ledger, record, app = self._ledger(), records[volume], self._application(volume)
+            if volume in self._busy() or ledger.active(volume) != record:
                 continue
-            old = snapshots.expired(known, self._ports.clock.wall(), self._live_release(volume))
-            if (found := await self._change(volume, record, delete=[one.name for one in old])) is None:
-                self._due[record.name] = self.now() + 12 * RETRY_S
-                break
+            self._due[record.name] = self.now() + 12 * RETRY_S  # after a failure
+            known, guards = ledger.snapshots_of(record), self._recording(record, Snapshots())[0]
+            old = snapshots.expired(known, self._ports.clock.wall(), app.current if app else 0, _way_back(app))
+            old += [one for one in known if app is not None and _is_stray(one, app)]
+            found = await self._workers.snapshots(self._taker(), record.stored, delete=[one.name for one in old])
+            self._due[record.name] = self.now() + LIST_S
             if found.entries != known:
-                changes.append(storage_ledger.put_snapshots(record, found))
-        return changes
+                await self._write((guards, self._recording(record, found)[1]), self.term)
 
-    def _live_release(self, volume: str) -> int:
+    def _recording(self, record: ReplicatedVolume, found: Snapshots) -> Transaction:
+        """The transaction that records a volume's snapshots, unless another does so first."""
+        guards, steps = storage_ledger.put_snapshots(record, found)
+        item = self.items(SNAPSHOTS).get(key := key_of(SNAPSHOTS, record.name))
+        return [*guards, commands.modified_at(key, item.mod if item is not None else 0)], steps
+
+    async def _write(self, transaction: Transaction, term: int) -> bool:
+        result = await self.change(commands.txn(*transaction), term=term)
+        await self.events_taken()
+        return bool(result["succeeded"])
+
+    # -- what the mirrors say -------------------------------------------------------------------
+
+    def _ledger(self) -> Ledger:
+        return storage_ledger.of_items(self.items).ledger
+
+    def _counts_at_once(self, stored: str) -> bool:
+        """Whether a backup's snapshot matters for the room: others would yield to it, or it is counted already."""
+        ledger = self._ledger()
+        own = ledger.snapshots.get(stored, Snapshots()).entries
+        return ledger.spare < ledger.free or any(one.cause == snapshots.BACKUP for one in own)
+
+    def _busy(self) -> set[str]:
+        return {one.volume for one in volume_operations(self.items) if one.stored and not one.phase.is_over}
+
+    def _application(self, volume: str) -> AppRecord | None:
         item = self.items(APPS).get(key_of(APPS, volume.partition(".")[0]))
-        return AppRecord.load(item.value).current if item is not None else 0
+        return AppRecord.load(item.value) if item is not None else None
 
-    async def _change(
-        self, volume: str, record: ReplicatedVolume, take: str = "", delete: Iterable[str] = ()
-    ) -> Snapshots | None:
-        """A volume's snapshots after a change; None if that has failed."""
+    def _needed(self, ledger: Ledger) -> set[str]:
+        """The snapshots from before the first of several failed releases."""
+        found = set[str]()
+        for volume, record in ledger.volumes.items():
+            app = self._application(volume)
+            found |= {one.name for one in snapshots.precious(ledger.snapshots_of(record), app.current if app else 0)}
+        return found
+
+    def _spared(self, ledger: Ledger) -> set[str]:
+        """Those, and each volume's latest from a release."""
+        of_releases = ([one for one in kept.entries if one.release] for kept in ledger.snapshots.values())
+        return self._needed(ledger) | {entries[-1].name for entries in of_releases if entries}
+
+    def _users(self, records: Iterable[ReplicatedVolume]) -> dict[str, str]:
+        items = (self.items(CLIENTS).get(key_of(CLIENTS, record.name)) for record in records)
+        found = {one.machine for item in items if item is not None for one in Clients.load(item.value).entries}
+        alive = (machine for machine in sorted(found) if key_of(ALIVE, machine) in self.items(ALIVE))
+        return {
+            machine: MachineRecord.load(self.items(MACHINES)[key_of(MACHINES, machine)].value).name for machine in alive
+        }
+
+    def _taker(self) -> str:
+        """The machine that is asked to change snapshots."""
         if not (machines := sorted(storage_ledger.mounters(self.items), key=lambda one: one != self._machine)):
-            return None
-        try:
-            return await self._workers.snapshots(machines[self._failures % len(machines)], record.stored, take, delete)
-        except Exception as error:
-            logger.warning("volume %s: its snapshots could not be changed: %s", volume, error)
-            self._failures += 1
-            return None
+            raise Failed("no machine can reach the replicated storage")
+        return machines[self._failures % len(machines)]
+
+
+def _way_back(app: AppRecord | None) -> set[str]:
+    undone = way_back.release_to_undo(app) if app is not None else None
+    return set(undone.before.copies.values()) if undone is not None and undone.before is not None else set()
+
+
+def _is_stray(snapshot: VolumeSnapshot, app: AppRecord) -> bool:
+    """Whether an attempt that was given up has taken it: perhaps so late that it has the release's changes."""
+    return any(
+        one.number == snapshot.release
+        and snapshot.time > one.began - 1
+        and snapshot.name not in one.before.copies.values()
+        for one in app.releases
+        if one.before is not None and one.before.time
+    )

@@ -117,11 +117,13 @@ def prepare(
     dry_run: bool,
     pull: bool,
     adopt: AdoptOptions = AdoptOptions(),
+    pushes: bool = False,
 ) -> tuple[DeployArguments, list[str]]:
     """The release with the versions of its shipped files, images and secrets, and notes about data for its plan.
 
     Data is copied, and secrets set, only when the release has passed all checks.  Files and secrets are sent
-    last: builds and imports may take longer than the cluster keeps what no unit names.  A dry run stores nothing.
+    last: builds and imports may take longer than the cluster keeps what no unit names.  A dry run stores nothing,
+    except for the images if it ``pushes``.
     """
     if (adopt.machines or adopt.project) and (older := older_machines(session)):  # an older host would ignore them
         die(f"--adopt-from and --adopt-project need Argosy {GUARDS_DATA}; upgrade {', '.join(older[:5])}", FAILED)
@@ -130,7 +132,7 @@ def prepare(
         session,
         shipment.read(units.files),
         project.name,
-        dry_run,
+        dry_run and not pushes,
         refresh=pull,
         secrets=project.secrets,
         sources=sources,
@@ -141,7 +143,7 @@ def prepare(
     kept += edits.written_notes(session, project.name, files)
     values = {scoped(project.name, name): value for name, value in project.secrets.items()}
     imports, checkout = imports_of(project, files), checkout_of(project)
-    search = search_of(project, imports, adopt)
+    search = msgspec.structs.replace(search_of(project, imports, adopt), is_preview=dry_run)
 
     def release(is_plan: bool) -> DeployArguments:
         if not is_plan:

@@ -47,7 +47,7 @@ def follow(session: ClientSession, name: str, number: int, is_quiet: bool) -> di
 def _follow(session: ClientSession, name: str, number: int, is_quiet: bool, goes_on: str) -> dict[str, Any]:
     source = click.get_current_context().find_root().get_parameter_source("timeout")
     deadline = time.monotonic() + session.timeout if source is click.core.ParameterSource.COMMANDLINE else float("inf")
-    token, has_failed = "", False
+    token, has_failed, warning = "", False, ""
     with _display(is_quiet) as display:
         while True:
             status = _status(session, name, token, min(POLL_S, max(0.0, deadline - time.monotonic())), goes_on)
@@ -55,6 +55,8 @@ def _follow(session: ClientSession, name: str, number: int, is_quiet: bool, goes
             if release is None:
                 die(f"{name} was removed and deployed again meanwhile", FAILED)
             token = status["token"]
+            if release.get("warning", "") not in ("", warning):  # hosts before 0.5.0 have no such key
+                warn(show.cell(f"warning: {(warning := release['warning'])}"))
             if release["reason"] and not has_failed and not is_quiet:
                 has_failed = True
                 warn(show.cell(f"release {number} of {name} has failed: {release['reason']}"))
@@ -63,7 +65,11 @@ def _follow(session: ClientSession, name: str, number: int, is_quiet: bool, goes
             canaries = [row["unit"] for row in status["services"] if row["state"] == "canary"]
             is_moving = any(row["state"] in ("starting", "updating") for row in status["services"])
             if release["ended"] or (canaries and not is_moving):
-                return release | {"canaries": canaries, "live": status["release"]}
+                return release | {
+                    "canaries": canaries,
+                    "live": status["release"],
+                    "way_back": status.get("way_back", ""),
+                }
             if time.monotonic() > deadline:
                 die(f"not done in time; {goes_on}", TIMED_OUT)
 

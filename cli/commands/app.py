@@ -11,6 +11,7 @@ import click
 from msgspec.structs import replace
 
 from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs.app import DataRollbackArguments
 from fleet.apps.records import ROLLBACK_STOPPED
 
 from ..apps.progress import SERVICE_COLUMNS, follow
@@ -19,7 +20,7 @@ from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, print_json, warn
 from . import complete
 from .lazy import LazyGroup
-from .options import answers, as_json_option, lists, no_block_option, pass_session
+from .options import answers, as_json_option, lists, no_block_option, no_keep_option, pass_session
 
 if TYPE_CHECKING:
     from ..apps.data import AdoptOptions
@@ -52,6 +53,8 @@ _RELEASE_COLUMNS: show.Columns = [
 def _origin(release: dict[str, Any]) -> str:
     if backup := release.get("backup"):  # hosts before 0.4.0 have no such key
         return f"from backup {backup[:8]}"
+    if undone := release.get("undoes"):
+        return f"rollback to {release['restores']}, with the data from before {undone}"
     return f"rollback to {release['restores']}" if release["restores"] else ""
 
 
@@ -145,6 +148,7 @@ def app_convert(path: Path, name: str, out: Path, **choices: Any) -> None:
 @project_options
 @adopt_options
 @pull_option
+@click.option("--push", is_flag=True, help="Also send the built and local images now, so that `deploy` need not.")
 @as_json_option
 @pass_session
 def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_json: bool, **choices: Any) -> None:
@@ -154,10 +158,12 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
     """
     from ..apps import loading
 
-    adopt = _adopt_choice(choices)
+    adopt, pushes = _adopt_choice(choices), choices.pop("push", False)
     try:
         project, units = loading.load(path, name, session=session, **choices)
-        release, imported = loading.prepare(session, project, units, bool(name), dry_run=True, pull=pull, adopt=adopt)
+        release, imported = loading.prepare(
+            session, project, units, bool(name), dry_run=True, pull=pull, adopt=adopt, pushes=pushes
+        )
         plan = session.call(app_verbs.PLAN.of(release))
     except SystemExit as ended:
         raise SystemExit(USAGE if ended.code == FAILED else ended.code) from None
@@ -171,7 +177,8 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
 @project_options
 @adopt_options
 @pull_option
-@click.option("--no-snapshot", is_flag=True, help="Run jobs without taking snapshots of replicated volumes first.")
+@click.option("--no-snapshot", is_flag=True, help="Take no snapshots of replicated volumes first.")
+@click.option("--backup", is_flag=True, help="Run `argosy app backup` first: the way back for local volumes.")
 @no_block_option
 @as_json_option
 @pass_session
@@ -186,8 +193,13 @@ def app_deploy(
     from ..apps import loading
 
     adopt, no_snapshot = _adopt_choice(choices), choices.pop("no_snapshot", False)
+    backs_up = choices.pop("backup", False)
     project, units = loading.load(path, name, session=session, **choices)
     release, imported = loading.prepare(session, project, units, bool(name), dry_run=False, pull=pull, adopt=adopt)
+    if backs_up and session.call(app_verbs.PLAN.of(release))["changes"]:
+        from .app_backups import back_up_now
+
+        release = replace(release, backed_up=back_up_now(session, project.name))
     plan = session.call(app_verbs.DEPLOY.of(replace(release, no_snapshot=no_snapshot)))
     plan["notes"] = loading.notes(project) + imported + plan.get("notes", [])
     _release(session, plan, no_block, as_json)
@@ -196,14 +208,41 @@ def app_deploy(
 @app.command("rollback")
 @click.argument("name", metavar="APP", shell_complete=complete.applications)
 @click.option("--to", default=0, type=click.IntRange(0), help="The number of a release; default: the one before.")
+@click.option("--data", is_flag=True, help="Also return its volumes to the moment before the release that is undone.")
+@click.option("--before", default=0, type=click.IntRange(0), help="With --data: the number of the release to undo.")
+@click.option("--leave", multiple=True, metavar="VOLUME", help="With --data: a volume that keeps its present data.")
+@no_keep_option
+@click.option("--yes", "-y", is_flag=True, help="In a terminal, do not ask before data is replaced.")
 @no_block_option
 @as_json_option
 @pass_session
-def app_rollback(session: ClientSession, name: str, to: int, no_block: bool, as_json: bool) -> None:
+def app_rollback(
+    session: ClientSession,
+    name: str,
+    to: int,
+    no_block: bool,
+    as_json: bool,
+    data: bool = False,
+    before: int = 0,
+    leave: tuple[str, ...] = (),
+    no_keep: bool = False,
+    yes: bool = False,
+) -> None:
     """Roll back to an earlier release, without running its jobs.
 
     During a deployment, roll that deployment back.
+
+    With --data, which only administrators may use, the application is stopped, and its volumes return to their state
+    before the bad release or the mistaken `argosy app restore`.  What was written since is kept for 7 days.
     """
+    if data:
+        from ..apps.rollbacks import begin_with_data
+
+        request = DataRollbackArguments(name, to, before, leave, no_keep)
+        _release(session, begin_with_data(session, request, yes), no_block, as_json)
+        return
+    if before or leave or no_keep:
+        die("--before, --leave and --no-keep need --data", USAGE)
     plan = session.call(app_verbs.ROLLBACK(name, to=to))
     if plan["rows"]:
         _release(session, plan, no_block, as_json)
@@ -213,6 +252,12 @@ def app_rollback(session: ClientSession, name: str, to: int, no_block: bool, as_
         plan | {"state": row.get("state", "rolling-back"), "reason": row.get("reason", "")},
         f"release {plan['release']} of {name} is {'being ' * no_block}rolled back",
     ).print(as_json)
+    if row.get("relapse"):
+        die(show.cell(_relapse(row)), FAILED)
+
+
+def _relapse(row: dict[str, Any]) -> str:
+    return f"the old release {row['live']} fails too ({row['relapse']}). {row['way_back']}"
 
 
 def _show_plan(plan: dict[str, Any]) -> None:
@@ -234,6 +279,18 @@ def _show_plan(plan: dict[str, Any]) -> None:
     click.echo(f"release {plan['release']} of {plan['app']}: {len(changed)} to change, {same} as they are")
 
 
+def _failure(name: str, number: int, row: dict[str, Any]) -> str:
+    reason = row["reason"]
+    if reason.endswith(ROLLBACK_STOPPED):
+        return f"release {number} was only partly rolled back: {reason}. {row['way_back']}".removesuffix(". ")
+    if row.get("relapse"):
+        return f"release {number} has failed ({reason}), and {_relapse(row)}"
+    if row.get("undoes"):
+        return f"the rollback has failed: {reason}; 'argosy app status {name}' shows what runs"
+    then = f"{name} has release {row['live']}" if row["live"] else "its units were destroyed"
+    return f"release {number} was rolled back, and {then}: {reason}"
+
+
 def _release(session: ClientSession, plan: dict[str, Any], no_block: bool, as_json: bool) -> None:
     """Show the plan of a release that has begun, and follow it."""
     name, number = plan["app"], plan["release"]
@@ -242,15 +299,9 @@ def _release(session: ClientSession, plan: dict[str, Any], no_block: bool, as_js
     row = follow(session, name, number, as_json) if plan["changes"] and not no_block else {}
     state = row.get("state", "deploying" if plan["changes"] else "current")
     if as_json:
-        print_json(plan | {"state": state, "reason": row.get("reason", "")})
+        print_json(plan | {"state": state, "reason": row.get("reason", ""), "relapse": row.get("relapse", "")})
     if state == "failed":
-        then = f"{name} has release {row['live']}" if row["live"] else "its units were destroyed"
-        outcome = (
-            "was only partly rolled back"
-            if row["reason"].endswith(ROLLBACK_STOPPED)
-            else f"was rolled back, and {then}"
-        )
-        die(show.cell(f"release {number} {outcome}: {row['reason']}"), FAILED)
+        die(show.cell(_failure(name, number, row)), FAILED)
     if row and not as_json and row["ended"]:
         click.echo(f"release {number} of {name} is live")
     elif row and not as_json:

@@ -14,6 +14,8 @@ from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.app_backup import RestoreArguments, RestorePlan, Task
 from fleet.apps.backups.catalog import AppBackup
+from fleet.apps.backups.parts import oldest_data
+from fleet.storage.snapshots import KEPT_S
 from fleet.volumes.backup_jobs import PAUSE_S, PAUSE_S_MAX
 from fleet.volumes.backup_policy import KEEP, PolicyChange
 from fleet.volumes.backups import without_password
@@ -27,7 +29,7 @@ from ..output.volume_progress import INTERRUPTED
 from ..session import FAILED, TIMED_OUT, UNREACHABLE, ClientSession, die, warn
 from . import complete
 from .backup_options import check_change, cluster_cell, keep_option, policy_options
-from .options import answers, lists, no_block_option, pass_session
+from .options import answers, lists, no_block_option, no_keep_option, pass_session
 
 #: Seconds for several machines to open a repository, for one poll, and between two.
 REPOSITORY_S, ANSWER_S, POLL_S = 300.0, 10.0, 0.5
@@ -35,7 +37,7 @@ REPOSITORY_S, ANSWER_S, POLL_S = 300.0, 10.0, 0.5
 _LOG_LINES = 1000
 _COLUMNS: show.Columns = [
     ("SNAPSHOT", "snapshot"),
-    ("TIME", lambda row: show.stamp(row["time"])),
+    ("TIME", lambda row: show.stamp(row["data_time"])),
     ("RELEASE", "release"),
     ("VOLUMES", lambda row: len(row["volumes"])),
     ("CLUSTER", cluster_cell),
@@ -97,6 +99,7 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
             "id": one.id,
             "app": name,
             "time": one.time,
+            "data_time": oldest_data(one),
             "release": one.release,
             "volumes": {volume: snapshot.id for volume, snapshot in one.volumes.items()},
             "safe": not one.unsafe,
@@ -122,6 +125,7 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
 @click.option(
     "--trust", is_flag=True, help="Also restore what reaches beyond the application, such as paths of machines."
 )
+@no_keep_option
 @click.option("--yes", "-y", is_flag=True, help="In a terminal, do not ask before data is replaced.")
 @no_block_option
 @answers
@@ -136,7 +140,7 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
     _warn_of_password(args.repository)
     plan = answer(session, verbs.PLAN_RESTORE.of(args), RestorePlan, REPOSITORY_S)
     backup = plan.backup
-    warn(f"backup {backup.id[:8]} has release {backup.release} of {args.name}, as of {show.stamp(backup.time)}")
+    warn(f"backup {backup.id[:8]} has release {backup.release} of {args.name}, as of {show.stamp(oldest_data(backup))}")
     if backup.unsafe:
         warn(f"it is unsafe ({backup.unsafe}): a database in it may start with wrong data, so check it")
     if backup.omits_data:
@@ -145,11 +149,43 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
         warn(warning)
     if replaces := (dict.fromkeys(backup.volumes, "its new machine") if args.overwrite else {}) | plan.replaces:
         volumes = ", ".join(f"{volume} on {machine}" for volume, machine in replaces.items())
-        warn(f"this deletes all that was written since then to {volumes}; no copy is kept")
+        if plan.keeps:
+            how = (
+                "'argosy volume snapshots VOLUME' lists it"
+                if args.data_only
+                else f"'argosy app rollback {args.name} --data' brings it back"
+            )
+            warn(f"this replaces all that was written since then to {volumes}")
+            warn(f"the present data is kept for {KEPT_S / 86400:g} days, and {how}")
+        else:
+            warn(f"this deletes all that was written since then to {volumes}; no copy is kept of local volumes")
         if not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
             die("nothing was restored", FAILED)
     task = answer(session, verbs.RESTORE.of(replace(args, snapshot=backup.id)), Task, REPOSITORY_S)
     return _outcome(session, task, no_block, f"{args.name} is {'being ' * no_block}restored")
+
+
+def back_up_now(session: ClientSession, name: str) -> str:
+    """Make a backup in the repository of the last one, and return its id; exits unless that succeeds."""
+
+    def newest() -> list[AppBackup]:
+        return [one for one in answer(session, verbs.BACKUPS(name, ""), list[AppBackup], REPOSITORY_S) if one.is_own][
+            -1:
+        ]
+
+    try:
+        before = [one.id for one in newest()]
+    except SystemExit:
+        warn(f"nothing was deployed; --backup needs the repository of an earlier 'argosy app backup {name} REPOSITORY'")
+        raise
+    task = _follow(session, answer(session, verbs.BACKUP(name), Task, REPOSITORY_S), "nothing was deployed")
+    made = [one for one in newest() if one.id not in before] if task.state != "failed" else []
+    if not made:
+        die(f"nothing was deployed, because {task.unit} has made no backup: {task.reason or 'see its log'}", FAILED)
+    if made[0].unsafe:
+        warn(f"backup {made[0].id[:8]} is unsafe ({made[0].unsafe})")
+    warn(f"backup {made[0].id[:8]} is made; 'argosy app rollback {name} --data' returns to it")
+    return made[0].id
 
 
 def _warn_of_password(repository: str) -> None:

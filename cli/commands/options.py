@@ -18,6 +18,9 @@ directory = click.option(
     "--dir", "folder", default=default_dir, show_default=".argosy", help="Where the local cluster keeps its state."
 )
 group_option = click.option("--group", default="", help="A lock group; 'default' if not given.")
+no_keep_option = click.option(
+    "--no-keep", is_flag=True, help="Give up the data that is replaced, if there is no room to keep it."
+)
 no_block_option = click.option("--no-block", is_flag=True, help="Do not wait until it is done.")
 pass_session = click.make_pass_decorator(ClientSession)
 F = TypeVar("F", bound=Callable[..., Any])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 import time
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
@@ -16,7 +17,9 @@ from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import backup as backup_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs import volume as volume_verbs
+from actors.operator.verbs.volume import RestoreArguments
 from fleet.sizes import format_size
+from fleet.storage.snapshots import KEPT_S, is_name
 from fleet.unitfile import syntax
 from fleet.volumes import backups
 from fleet.volumes.backup_jobs import PAUSE_S, PAUSE_S_MAX, BackupJob, Flaw
@@ -32,7 +35,7 @@ from ..output.show import Answer, Columns, Table
 from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die, warn
 from . import complete
 from .backup_options import check_change, cluster_cell, keep_option, policy_options
-from .options import answers, lists, no_block_option, pass_session
+from .options import answers, lists, no_block_option, no_keep_option, pass_session
 
 if TYPE_CHECKING:
     from actors.operator.commands.volume_operations import OperationRow
@@ -131,6 +134,7 @@ def volume_move(session: ClientSession, name: str, machine: str, source: str, no
     fails, the units start again where they were.
     """
     row = volume_progress.read(session.call(volume_verbs.START_MOVE(volume=name, machine=machine, source=source)))
+    _warn_of(row)
     if no_block:
         return _begun(row)
     cancels = row.canceled  # it is a move to the machine that has the volume
@@ -153,6 +157,7 @@ def volume_replicate(session: ClientSession, name: str, shared: bool, size: str,
     they start again with the local data.  Commits become slower.
     """
     row = volume_progress.read(session.call(volume_verbs.REPLICATE(name, shared, _bytes(size) if size else 0)))
+    _warn_of(row)
     return _begun(row) if no_block else _ended(volume_progress.follow(session, row), [f"{name} is replicated"])
 
 
@@ -190,10 +195,10 @@ def volume_resize(session: ClientSession, name: str, size: str) -> Answer:
 @lists
 @pass_session
 def volume_snapshots(session: ClientSession, name: str, delete: str) -> Answer:
-    """List the snapshots of a replicated volume, the newest last.
+    """List the earlier states that a volume can return to, the newest last.
 
-    One is taken before each release that runs a job, and before each restore.  `argosy volume restore --snapshot`
-    returns to it.
+    Every restore keeps the data that it replaces.  A replicated volume also gets a snapshot before each release that
+    changes an image or runs a job.  `argosy volume restore --snapshot` returns to one.
     """
     if delete:
         session.call(volume_verbs.DELETE_SNAPSHOT(name, delete), REPOSITORY_S)
@@ -340,6 +345,8 @@ def volume_dump(session: ClientSession, name: str, repository: str | None, snaps
 )
 @_source_option
 @click.option("--overwrite", is_flag=True, help="With --machine: replace files that are in the volume's place there.")
+@no_keep_option
+@click.option("--yes", "-y", is_flag=True, help="In a terminal, do not ask before another volume's backup is restored.")
 @no_block_option
 @answers
 @pass_session
@@ -352,33 +359,57 @@ def volume_restore(
     source: str,
     overwrite: bool,
     no_block: bool,
+    no_keep: bool = False,
+    yes: bool = False,
 ) -> Answer:
-    """Replace the data of a volume with a backup, or with a snapshot of a replicated volume.
+    """Replace the data of a volume with a backup, or with one of its snapshots.
 
-    The units that use it are stopped once the whole backup has arrived, and start with it.  The cluster completes the
-    restore without this command; if it fails, they keep running with the old data.  REPOSITORY is by default the one of
-    the last `argosy volume backup`.
+    The units that use it are stopped once the whole backup has arrived, and start with it; the services that depend on
+    them are restarted.  The replaced data is kept for 7 days, as a snapshot.  The cluster completes the restore without
+    this command; if it fails, the units keep running with the old data.
+
+    REPOSITORY is by default the one of the last `argosy volume backup`.  The id of an application's backup stands for
+    this volume's part of it.
     """
-    restore = volume_verbs.RESTORE(
-        volume=name,
-        repository=repository or "",
-        snapshot=snapshot,
-        machine=machine or "",
-        source=source,
-        overwrite=overwrite,
-    )
-    row = volume_progress.read(session.call(restore))
+    request = RestoreArguments(name, repository or "", snapshot, machine or "", source, overwrite, no_keep=no_keep)
+    row = volume_progress.read(session.call(volume_verbs.RESTORE.of(_announced(session, request, yes))))
     if row.kept_as:
-        warn(f"the present data is kept: 'argosy volume restore {name} --snapshot {row.kept_as}' returns to it")
+        how = f"'argosy volume restore {name} --snapshot {row.kept_as}' brings it back"
+        warn(f"the present data is kept for {KEPT_S / 86400:g} days: {how}")
     elif overwrite or not machine:
         warn(
             f"data that the backup replaces is deleted; until it has arrived, 'argosy volume cancel {name}' keeps that"
         )
-    for warning in row.warnings:
-        warn(f"warning: {warning}")
+    if row.dependents:
+        warn(f"the services that depend on it are restarted too: {', '.join(row.dependents)}")
+    _warn_of(row)
     if no_block:
         return _begun(row)
     return _ended(volume_progress.follow(session, row), [f"{name} is restored"])
+
+
+def _announced(session: ClientSession, request: RestoreArguments, yes: bool) -> RestoreArguments:
+    """Say whose data a restore brings, and of when, before it begins; returns the request for exactly that data."""
+    try:
+        found = session.try_call(volume_verbs.PLAN_RESTORE.of(request), REPOSITORY_S)
+    except RemoteError as error:
+        if not is_unknown_verb(error):
+            die(f"{error}; the data is unchanged", outcome_of(error).exit)
+        return request
+    except (ClientTimeout, UnreachableError) as error:
+        die(f"the backup could not be looked up: {error}", UNREACHABLE)
+    what = request.snapshot if is_name(request.snapshot) else f"backup {found['snapshot'][:8]}"
+    warn(f"{what} has the data of {found['volume']} as of {_utc(found['time'])}")
+    if found["volume"] != request.volume:
+        warn(f"warning: that is another volume's data, and it will replace that of {request.volume}")
+        if not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
+            die("nothing was restored", FAILED)
+    return request if request.snapshot == "latest" else replace(request, snapshot=found["snapshot"])
+
+
+def _warn_of(row: OperationRow) -> None:
+    for warning in row.warnings:
+        warn(f"warning: {warning}")
 
 
 def _backups(session: ClientSession, name: str, repository: str, machine: str) -> list[Snapshot]:

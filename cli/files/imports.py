@@ -65,14 +65,18 @@ def import_folders(
     ``imports``: by the volumes' names in the cluster.  ``files``: the units that will use them.
     ``homes``: the machines of those that belong beside existing data.  ``synced``: those that get later edits.
     """
-    known = {row["volume"]: row for row in session.call(volume_verbs.LIST())} if imports else {}
+    known = (
+        {row["volume"]: row for row in session.call(volume_verbs.LIST()) if row["state"] != "importing"}
+        if imports
+        else {}
+    )
     notes, sizes, synced = [], {}, synced or {}
     for volume, folder in imports.items():
         if volume in known:
             place = known[volume]["machine"] or "the replicated storage"
             edits = ", and gets only your edits" * (volume in synced)
             notes.append(f"{folder} is not imported: the volume {volume} exists on {place}{edits}")
-        elif (size := _measure(folder, volume)) is not None:
+        elif (size := _measure(folder, volume, dry_run)) is not None:
             once = ", once" * (volume not in synced)
             notes.append(f"{folder} ({format_size(size)}) is imported into the new volume {volume}{once}")
             sizes[volume] = size
@@ -83,7 +87,7 @@ def import_folders(
     return notes
 
 
-def _measure(folder: Path, volume: str) -> int | None:
+def _measure(folder: Path, volume: str, dry_run: bool = False) -> int | None:
     """The bytes in a folder; None if it is empty.  Exits unless all of it can be read, and nothing writes to it."""
     size, is_empty, folders, writers = 0, True, [str(folder)], open_for_writing()
     try:
@@ -100,8 +104,13 @@ def _measure(folder: Path, volume: str) -> int | None:
                         size += info.st_size
                         if pid := writers.get((info.st_dev, info.st_ino)):
                             cause = f"process {pid} has {entry.path} open for writing; stop it first"
-                            die(f"{folder} cannot be imported into the volume {volume}: {cause}", FAILED)
+                            if not dry_run:
+                                die(f"{folder} cannot be imported into the volume {volume}: {cause}", FAILED)
+                            warn(f"{folder} cannot be imported yet: {cause}")
+                            writers = {}
     except OSError as error:
+        if dry_run and isinstance(error, FileNotFoundError) and error.filename != str(folder):  # it is in use
+            return size
         remedy = "run the command as a user who can read it, or move the folder away to start with an empty volume"
         die(
             f"{folder} cannot be imported into the volume {volume}: {error.filename}: {error.strerror}; {remedy}", USAGE
@@ -132,8 +141,8 @@ def _fill(session: ClientSession, row: OperationRow, folder: Path, size: int, ma
         row = _wait(session, row, lambda now: now.phase != "checking")
         if row.phase != "failed":
             warn(f"importing {folder} ({format_size(size)}) into the volume {row.volume} on {row.machine}")
-            with _nearest(session, row.machine) as nearest:
-                _send(nearest, row.id, folder, marks)
+            with _nearest(session, row.machine) as nearest, volume_progress.sending(row.volume, size) as show:
+                _send(nearest, row.id, folder, marks, show)
     except BaseException as error:
         with suppress(RemoteError, ClientTimeout, UnreachableError):  # the leader then ends it by itself
             session.try_call(volume_verbs.CANCEL(row.volume), volume_progress.ANSWER_S)
@@ -164,7 +173,13 @@ def _wait(session: ClientSession, row: OperationRow, is_reached: Callable[[Opera
     return row
 
 
-def _send(session: ClientSession, operation: str, folder: Path, marks: bytes = b"") -> None:
+def _send(
+    session: ClientSession,
+    operation: str,
+    folder: Path,
+    marks: bytes = b"",
+    show: Callable[[int], None] = lambda _: None,
+) -> None:
     """Send a folder as a tar stream, and end the stream only if tar has read all of it, unchanged."""
     command = ["tar", "--create", "--numeric-owner", "--file=-", "."]
     variables = os.environ | {"COPYFILE_DISABLE": "1"}  # macOS would add a file ._NAME for extended attributes
@@ -184,7 +199,7 @@ def _send(session: ClientSession, operation: str, folder: Path, marks: bytes = b
             while data := ahead.result():
                 ahead = reader.submit(tar.stdout.read, VOLUME.piece_bytes_max)
                 ticket = session.try_call(volume_verbs.IMPORT_PIECE(operation, ticket, offset, data), seconds)
-                offset += len(data)
+                show(offset := offset + len(data))
         if tar.returncode or stamp_of(str(folder), None) != before:
             errors.seek(0)
             said = errors.read(500).decode(errors="replace").strip() or "it has changed meanwhile"

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
 from rich.console import Console, ConsoleOptions, RenderableType
-from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn, TimeRemainingColumn
+from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn, TimeRemainingColumn, TransferSpeedColumn
 from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
@@ -65,8 +65,15 @@ def transfer(what: str, total: int) -> Iterator[Callable[[int], None]]:
 @contextmanager
 def phases() -> Iterator[Callable[[str, int, int], None]]:
     """A progress bar on standard error, which is given what happens, the bytes done, and all bytes (0: unknown)."""
-    columns = (TextColumn("{task.description}", markup=False), BarColumn(), DownloadColumn())
+    figures = (DownloadColumn(), TransferSpeedColumn(), TimeRemainingColumn())
+    columns = (TextColumn("{task.description}", markup=False), BarColumn(), *figures)
     errors = _Console(file=terminal_of(sys.stderr) or sys.stderr, highlight=False, emoji=False)
     with Progress(*columns, console=errors, transient=True) as bar:
         task = bar.add_task("", total=None)
-        yield lambda what, done, total: bar.update(task, description=what, completed=done, total=total or None)
+
+        def draw(what: str, done: int, total: int) -> None:
+            if what != bar.tasks[0].description:  # each phase has a rate of its own
+                bar.reset(task, description=what, completed=done)
+            bar.update(task, completed=done, total=total or None)
+
+        yield draw

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 
 #: Seconds between two questions, and to wait for one answer.
 POLL_S, ANSWER_S = 0.25, 8.0
+#: Seconds between two lines about a copy, where there is no terminal for a bar.
+LINE_S = 30.0
 #: The exit status after Ctrl-C, as a shell gives it.
 INTERRUPTED = 130
 
@@ -49,7 +51,7 @@ def follow(session: ClientSession, row: OperationRow) -> OperationRow:
                 display(row)
                 time.sleep(POLL_S)
                 newer = _ask(session, row, deadline)
-                if (newer.phase, newer.done_bytes) != (row.phase, row.done_bytes):
+                if (newer.phase, newer.done_bytes, newer.advanced) != (row.phase, row.done_bytes, row.advanced):
                     deadline = time.monotonic() + session.timeout
                 row = newer
                 if time.monotonic() >= deadline:
@@ -83,9 +85,8 @@ def _ask(session: ClientSession, row: OperationRow, deadline: float) -> Operatio
 
 
 def _leave(row: OperationRow, why: str, status: int) -> NoReturn:
-    goes_on = (
-        f"the cluster goes on: 'argosy volume list' shows how far it is, 'argosy volume cancel {row.volume}' ends it"
-    )
+    ending = f", 'argosy volume cancel {row.volume}' ends it" if row.may_cancel else ""
+    goes_on = f"the cluster goes on: 'argosy volume list' shows how far it is{ending}"
     die(f"{why}; {row.volume}: {row.summary}" + ("" if _is_over(row) else f"; {goes_on}"), status)
 
 
@@ -97,14 +98,15 @@ def _doing(row: OperationRow) -> str:
 
 @contextmanager
 def _display(volume: str) -> Iterator[Callable[[OperationRow], None]]:
-    """A bar in a terminal; otherwise a line for each phase.  Both go to standard error."""
+    """A bar in a terminal; otherwise a line for each phase, and now and then for a copy.  Both go to standard error."""
     if not sys.stderr.isatty():
-        said = [""]
+        said, due = "", 0.0
 
         def say(row: OperationRow) -> None:
-            if _doing(row) != said[0]:
-                said[0] = _doing(row)
-                print(f"{volume}: {said[0]}", file=sys.stderr, flush=True)
+            nonlocal said, due
+            if _doing(row) != said or (row.rate and time.monotonic() >= due):
+                print(f"{volume}: {row.summary if _doing(row) == said else _doing(row)}", file=sys.stderr, flush=True)
+                said, due = _doing(row), time.monotonic() + LINE_S
 
         yield say
         return
@@ -112,3 +114,15 @@ def _display(volume: str) -> Iterator[Callable[[OperationRow], None]]:
 
     with phases() as draw:
         yield lambda row: draw(f"{volume}: {_doing(row)}", row.done_bytes, row.total_bytes)
+
+
+@contextmanager
+def sending(volume: str, total: int) -> Iterator[Callable[[int], None]]:
+    """In a terminal, a bar for the bytes that this command has sent to a volume."""
+    if not sys.stderr.isatty():
+        yield lambda _: None
+        return
+    from .screen import phases
+
+    with phases() as draw:
+        yield lambda done: draw(f"{volume}: sending", min(done, total), total)

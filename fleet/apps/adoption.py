@@ -18,6 +18,7 @@ from ..records import VolumePhase
 from ..scheduling.placement import Placements, lasting_refusal
 from ..unitfile.spec import UnitSpec
 from .data_search import Copy, Search
+from .precautions import Precautions
 from .project import scoped
 from .replication import Replication
 from .storage import Use, groups, mounts, uses
@@ -50,6 +51,7 @@ class Adoption:
     warnings: list[str] = field(default_factory=list)
     refusals: list[str] = field(default_factory=list)
     replication: Replication = field(default_factory=Replication)
+    precautions: Precautions = field(default_factory=Precautions)
 
 
 class _Candidate(NamedTuple):
@@ -359,7 +361,12 @@ class Adopter:
         for user in one.finding.users:
             if one.source.startswith("/") and (one.use.only_reads_path or not user.writes):
                 continue
-            if user.is_running:
+            if user.is_running and self._search.is_preview:
+                self._result.warnings.append(
+                    f"the container {user.name} uses {self._where(one)}; stop it before you deploy, for example with "
+                    "'docker compose stop'"
+                )
+            elif user.is_running:
                 how = "stop it first, for example with 'docker compose stop'"
                 self._result.refusals.append(f"the container {user.name} uses {self._where(one)}; {how}")
             else:

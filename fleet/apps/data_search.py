@@ -25,6 +25,8 @@ class Search(Struct, frozen=True, omit_defaults=True):
     expects_project: bool = False
     #: the imports that have only hidden files, such as ``.gitkeep``
     placeholders: tuple[str, ...] = ()
+    #: nothing will be copied or deployed yet, so Compose may still be running
+    is_preview: bool = False
 
     @property
     def projects(self) -> tuple[str, ...]:

@@ -79,6 +79,16 @@ class Change(StrEnum):
     DESTROY = "destroy"
 
 
+class Moment(Record, frozen=True, omit_defaults=True):
+    """The copies of an application's volumes from just before a release, to which ``app rollback --data`` returns."""
+
+    live: int = 0  # the release that had written the data
+    time: float = 0.0
+    #: by volume: a snapshot, or the data that a restore has kept
+    copies: dict[str, str] = {}
+    problem: str = ""  # why there are none, or why they may not fit each other
+
+
 class Release(Record, frozen=True, omit_defaults=True):
     """An entry in the history of an application."""
 
@@ -92,6 +102,10 @@ class Release(Record, frozen=True, omit_defaults=True):
     culprit: str = ""  # the unit that failed
     is_given_up: bool = False  # it has failed, and the live release was deployed again
     backup: str = ""  # the id of the backup that it restores
+    before: Moment | None = None
+    backed_up: str = ""  # the id of the backup that was made for it
+    undoes: int = 0  # of a rollback with data: the release from before which it has the data
+    relapse: str = ""  # it has failed, and this is how the live release has failed afterwards
 
     @property
     def is_proven(self) -> bool:
@@ -148,6 +162,10 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     #: the replicated volumes that still need a snapshot, and since when nothing else is waited for
     snapshots: tuple[str, ...] = ()
     snapshots_due: float = 0.0
+    snapshots_yield: bool = False  # it runs no job, and goes on without them if it must
+    #: of a rollback with data: the operations on its volumes, until they are done; and since when it stops the units
+    restores: tuple[str, ...] = ()
+    stopping_since: float = 0.0
 
 
 class Checkout(Record, frozen=True, omit_defaults=True):

@@ -16,8 +16,9 @@ from kernel._aliases import keep_old_names
 
 from ..deploy.health import Run, settling_time
 from ..deploy.rollout import TRIAL_S, failure_of
-from ..records import Desired, RolloutKind, RolloutPhase, RolloutPolicy
-from . import handover, synced
+from ..records import Desired, RolloutKind, RolloutPhase, RolloutPolicy, VolumeOperation, VolumePhase
+from ..volumes.operations import STOP_WAIT_S, is_waiting
+from . import handover, relapses, synced
 from .parts import Seen
 from .records import (
     RELEASES_KEPT,
@@ -26,6 +27,7 @@ from .records import (
     Change,
     Contents,
     Deployment,
+    Moment,
     Part,
     Phase,
     Progress,
@@ -38,13 +40,15 @@ from .records import (
 EDITS_MAX, EDIT_CHARS_MAX = 30, 256 * 1024
 #: Seconds after which a release fails whose images have not arrived.
 FETCH_S = 1800.0
-#: Seconds after which a release fails whose volumes have no snapshots.
-SNAPSHOT_S = 300.0
+#: Seconds after which a release fails whose volumes have no snapshots, and after which one without jobs goes on.
+SNAPSHOT_S, SKIP_SNAPSHOT_S = 300.0, 20.0
 #: Automatic restarts after which a unit has failed: an updated one, and a new one, which may be waiting for others.
 RESTARTS_MAX, FIRST_RESTARTS_MAX = 5, 10
 #: The most seconds that a unit gets to recover once a service is healthy that it has not waited for.
 RECOVERY_S_MAX = 60.0
 CANCELED = "an operator asked for it"
+#: How ``Release.failure`` ends if a rollback has restored only some volumes.
+HALF_RESTORED = "other volumes were restored, so the application stays stopped; repeat the command"
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +102,7 @@ class Step:
 
     record: AppRecord | None
     edits: Sequence[Edit] = ()
+    proceeds: bool = False  # the restores of a rollback may replace the data now
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,6 +116,9 @@ class Facts:
     #: by unit: why its machine cannot have the new image; empty once it has it, None while it fetches it
     images: Mapping[str, str | None]
     is_stopping: bool = False  # a destroyed unit has not ended yet
+    #: of a rollback with data: the operations on its volumes, and the stopped units that have not ended yet
+    restores: Sequence[VolumeOperation] = ()
+    busy: Sequence[str] = ()
 
 
 class _Failure(Exception):
@@ -138,6 +146,8 @@ def begin(
     if record.deployment is not None:
         inherited.update(_unreturned(record.deployment.progress))
         record = _ended(record, release.began)
+    if record.current:
+        release = replace(release, before=replace(release.before or Moment(), live=record.current))
     deployment = Deployment(
         Phase.FETCHING,
         waits,
@@ -170,6 +180,14 @@ def fail(record: AppRecord, why: str, culprit: str = "") -> AppRecord:
     )
     deployment = replace(record.deployment, phase=Phase.RETURNING, progress=progress, is_canceled=why == CANCELED)
     return replace(record, releases=(*earlier, release), deployment=deployment)
+
+
+def with_snapshots(record: AppRecord, time: float, copies: dict[str, str], problem: str = "") -> AppRecord:
+    """The record once its release has its snapshots, or goes on without them."""
+    assert record.deployment is not None
+    *earlier, release = record.releases
+    release = replace(release, before=Moment(record.current, round(time, 3), copies, problem))
+    return replace(record, releases=(*earlier, release), deployment=replace(record.deployment, snapshots=()))
 
 
 def step(record: AppRecord, facts: Facts) -> Step:
@@ -213,6 +231,8 @@ class _Turn:
     def _fetch(self) -> Step:
         """Place the new units without starting them, and wait until every machine has its images."""
         facts, changes = self._facts, self._release.changes
+        if self._deployment.stopping_since:
+            return self._restore_data()
         if halts := [Halt(name) for name in self._deployment.inherited if facts.seen[name].active is not None]:
             self._add(halts)
             return self._step()
@@ -241,15 +261,65 @@ class _Turn:
             return self._step()
         if self._deployment.snapshots:
             return self._await_snapshots()
+        if self._deployment.restores:
+            return self._restore_data()
         self._deployment = replace(self._deployment, phase=Phase.ROLLING)
         return self._roll()
 
     def _await_snapshots(self) -> Step:
         self._deployment = replace(self._deployment, snapshots_due=self._deployment.snapshots_due or self._now)
-        if self._now - self._deployment.snapshots_due <= SNAPSHOT_S:
+        waited_s = self._now - self._deployment.snapshots_due
+        if self._deployment.snapshots_yield and waited_s > SKIP_SNAPSHOT_S:
+            why = f"the storage did not answer within {SKIP_SNAPSHOT_S:g} s"
+            return Step(with_snapshots(self._record, self._now, {}, why))
+        if waited_s <= SNAPSHOT_S:
             return self._step()
         why = f"no snapshot of {self._deployment.snapshots[0]} was taken within {SNAPSHOT_S:g} s"
         return Step(fail(self._record, f"{why}; see 'argosy storage status', or deploy with --no-snapshot"))
+
+    def _restore_data(self) -> Step:
+        """Stop the application once all data is ready, put that in place, and only then start anything."""
+        operations = self._facts.restores
+        if len(operations) < len(self._deployment.restores):  # the mirror is behind
+            return self._step()
+        failed = [one for one in operations if one.phase is VolumePhase.FAILED]
+        why = "; ".join(f"{one.volume}: {one.reason}" for one in failed[:1])
+        if all(one.is_held for one in operations):
+            if failed:
+                return Step(fail(self._record, f"{why}; no data was replaced"))
+            return self._stop_all() if all(map(is_waiting, operations)) else self._step()
+        if not all(one.phase.is_over for one in operations):
+            return self._step()
+        if len(failed) == len(operations):
+            return Step(fail(self._record, f"{why}; no data was replaced"))
+        if failed:  # neither release may run on data of two moments
+            return Step(_ended(fail(self._record, f"{why}; {HALF_RESTORED}"), self._now))
+        self._record = replace(self._record, current=self._release.restores)  # a failure must not bring the other back
+        self._deployment = replace(self._deployment, phase=Phase.ROLLING, restores=(), stopping_since=0.0)
+        return self._step()
+
+    def _stop_all(self) -> Step:
+        self._deployment = replace(self._deployment, stopping_since=self._deployment.stopping_since or self._now)
+        for name in self._release.changes:
+            part, seen = self._facts.new.parts.get(name), self._own(name)
+            if seen.active is not None:
+                edits: list[Edit] = [Halt(name)]
+            elif part is None:
+                edits = self._deletions([name])
+            else:
+                running = (
+                    u for u, run in seen.runs.items() if run.is_launched and not (part.is_job and run.state.well)
+                )
+                edits = [Put(unit, part, Desired.LOADED) for unit in running]
+            if edits:
+                self._change(name, edits, Stage.PLACED, Stage.PLACED)
+        if (busy := self._facts.busy) and self._now - self._deployment.stopping_since > STOP_WAIT_S:
+            raise _Failure(busy[0], f"it did not stop within {STOP_WAIT_S / 60:.0f} minutes; no data was replaced")
+        if self._edits or busy or self._facts.is_stopping:
+            return self._step()
+        release = replace(self._release, before=replace(self._release.before or Moment(), time=self._now))
+        self._record = replace(self._record, releases=(*self._record.releases[:-1], release))
+        return Step(self._step().record, proceeds=True)
 
     def _roll(self) -> Step:
         """Advance each part whose turn it is; the release is live when all are done."""
@@ -451,14 +521,20 @@ class _Turn:
                 self._undo(name, seen)
         if left:
             return self._step()
+        facts, failure = self._facts, self._release.failure
         if stuck:
-            failure = f"{self._release.failure}; the rollback of {', '.join(stuck[:5])} {ROLLBACK_STOPPED}"
-            releases = (*self._record.releases[:-1], replace(self._release, failure=failure))
-            self._record = replace(self._record, releases=releases)
+            failure = f"{failure}; the rollback of {', '.join(stuck[:5])} {ROLLBACK_STOPPED}"
+            relapse = f"{stuck[0]}: {last.reason if (last := facts.seen[stuck[0]].rollout) else ''}"
+        elif (verdict := relapses.find(facts.old, facts.seen, self._progress, self._now)) is None:
+            return self._step()
         else:
-            facts = self._facts
-            stale = synced.restarts(facts.new, facts.old, facts.seen, self._progress, self._release.began)
+            relapse, stale = (
+                verdict,
+                synced.restarts(facts.new, facts.old, facts.seen, self._progress, self._release.began),
+            )
             self._add([Put(unit, part, again=True) for unit, part in stale.items()])
+        releases = (*self._record.releases[:-1], replace(self._release, failure=failure, relapse=relapse))
+        self._record = replace(self._record, releases=releases)
         return self._end()
 
     def _is_stuck(self, name: str) -> bool:

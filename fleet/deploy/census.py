@@ -30,6 +30,8 @@ class Target:
     is_pending: bool = False
     #: its machine has yet to confirm that it stays up; the passing of time proves nothing if that has gone silent
     is_young: bool = False
+    #: it is not healthy, and has been restarted again and again
+    is_looping: bool = False
 
 
 class Census(Mapping[str, Target]):

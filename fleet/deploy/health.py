@@ -18,6 +18,8 @@ from .census import Target
 
 #: Seconds for which a unit may be unhealthy, blocked or refused by all machines before its release fails.
 TROUBLE_S = 5.0
+#: Automatic restarts after which a version that a rollback brings back does not work either.
+LOOP_RESTARTS = 5
 #: Seconds for which a new unit must run before its release counts as live, and one with a health check.
 SETTLE_S, CHECKED_SETTLE_S = 2.0, 0.5
 
@@ -103,7 +105,14 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
     )
     is_pending = not (is_healthy or has_failed or is_troubled or state.restarts)
     target = Target(
-        wanted.hash, is_healthy, has_failed, _reason(state), state.since, is_pending=is_pending, is_young=state.is_young
+        wanted.hash,
+        is_healthy,
+        has_failed,
+        _reason(state),
+        state.since,
+        is_pending=is_pending,
+        is_young=state.is_young,
+        is_looping=not is_healthy and state.restarts >= LOOP_RESTARTS,
     )
     return Run(
         target if is_launched else Target(wanted.hash, True),

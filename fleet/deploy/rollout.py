@@ -218,7 +218,9 @@ class _Survey:
         if target.well:
             self._healthy.add(name)
         is_excused = target.well or (target.is_pending and name in self._healthy)
-        if target.failed or (not is_excused and self._now - at > self.record.policy.deadline):
+        if target.is_looping and not target.failed and _is_return(self.record):  # its deadline would add nothing
+            self._lost[name] = f"it keeps restarting: {target.reason}"
+        elif target.failed or (not is_excused and self._now - at > self.record.policy.deadline):
             self._lost[name] = failure_of(target, self.record.policy)
         return name in self._lost
 

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from ..records import StorageChoice, VolumeOperation
 from ..sizes import format_size
+from ..volumes import kept
 from ..volumes.operations import DONE, FAILED, holds
 from ..volumes.usage import STATE_ROOT
 from . import choices, snapshots
@@ -37,6 +38,18 @@ def safety_snapshot(operation: VolumeOperation) -> str:
     return snapshots.name_for(snapshots.RESTORE, operation.id[:6].lower(), operation.began)
 
 
+def keeps_snapshot(operation: VolumeOperation) -> bool:
+    """Whether it takes the :func:`safety_snapshot`."""
+    return bool(operation.stored) and operation.creates is None and not operation.conversion and not operation.discards
+
+
+def kept_as(operation: VolumeOperation) -> str:
+    """The name under which a restore keeps the data that it replaces, local or replicated; empty if it does not."""
+    if keeps_snapshot(operation):
+        return safety_snapshot(operation)
+    return next((one.snapshot.name for one in kept.of_operation(operation)), "")
+
+
 def refusal(operation: VolumeOperation, ledger: Ledger) -> str:
     """Why the storage cannot take the data that the check has measured; empty if it can."""
     volume, record = operation.volume, record_of(operation, ledger)
@@ -46,11 +59,12 @@ def refusal(operation: VolumeOperation, ledger: Ledger) -> str:
         return ledger.creation_refusal([_pending(operation, ledger)])
     if record is None or operation.conversion:
         return ""
-    if operation.total_bytes > record.size:
+    if operation.total_bytes > record.size and operation.repository:
         how = f"'argosy volume resize {volume} {format_size(needed_for(operation.total_bytes))}' first"
         return f"the backup has {format_size(operation.total_bytes)}, and the volume {format_size(record.size)}; {how}"
-    why = ledger.snapshot_shortage([record])
-    return why and f"there is no room for a snapshot of the present data: {why}"
+    read = [one for one in ledger.snapshots_of(record) if one.name == operation.snapshot]
+    why = "" if operation.discards else ledger.snapshot_shortage([record], read)
+    return why and f"there is no room for a snapshot of the present data: {why}" + kept.NO_KEEP * bool(operation.clone)
 
 
 def record_after(before: VolumeOperation, after: VolumeOperation, ledger: Ledger) -> ReplicatedVolume | None:
@@ -64,8 +78,9 @@ def record_after(before: VolumeOperation, after: VolumeOperation, ledger: Ledger
         after.phase is DONE and after.conversion == "localize"
     ):
         return replace(record, state=VolumeState.DELETING, held_by="")
-    state = VolumeState.ACTIVE if after.phase is DONE else record.state
-    return replace(record, state=state, held_by=after.id if holds(after) else "")
+    if after.phase is DONE:
+        return replace(record, name=after.clone or record.name, state=VolumeState.ACTIVE, held_by="")
+    return replace(record, held_by=after.id if holds(after) else "")
 
 
 def _pending(operation: VolumeOperation, ledger: Ledger) -> ReplicatedVolume:

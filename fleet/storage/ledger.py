@@ -30,8 +30,17 @@ class Ledger:
 
     @property
     def free(self) -> int:
-        """The bytes that are promised to nothing."""
+        """The bytes that are promised to nothing, or only to snapshots that yield."""
         return free_room(self.cluster, self.volumes.values(), self.snapshots.values()) if self.cluster else 0
+
+    @property
+    def spare(self) -> int:
+        """The bytes that can be had without deleting a snapshot; negative while some have yet to yield."""
+        return self.free - sum(one.size for kept in self.snapshots.values() for one in kept.entries if one.yields)
+
+    def used(self, record: ReplicatedVolume) -> int:
+        """The bytes that a new snapshot of a volume counts with; one that was never measured counts as full."""
+        return self.usage[record.name].used if record.name in self.usage else record.size
 
     def active(self, volume: str) -> ReplicatedVolume | None:
         """The record of a volume whose units have their data in the storage."""
@@ -55,9 +64,9 @@ class Ledger:
             "'argosy volume snapshots VOLUME --delete NAME' and 'argosy volume localize' make room"
         )
 
-    def snapshot_shortage(self, records: Collection[ReplicatedVolume]) -> str:
-        """Why there is no room for a snapshot of each volume; one that was never measured counts as full."""
-        return self.shortage(sum(self.usage[one.name].used if one.name in self.usage else one.size for one in records))
+    def snapshot_shortage(self, records: Collection[ReplicatedVolume], read: Collection[VolumeSnapshot] = ()) -> str:
+        """Why there is no room for a snapshot of each volume.  Those that are ``read`` meanwhile cannot yield."""
+        return self.shortage(sum(map(self.used, records)) + sum(one.size for one in read if one.yields))
 
     def size_for(self, data: int, wanted: int) -> int:
         """The size of a new volume for so many bytes: twice as much if the room allows that."""

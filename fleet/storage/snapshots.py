@@ -6,7 +6,7 @@ A name says why and when a snapshot was taken, so the record only mirrors what t
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from datetime import UTC, datetime
 
 from kernel.replicated import StoredSnapshot
@@ -18,12 +18,16 @@ from .cluster import STORAGE
 SNAPSHOTS = STORAGE + b"snapshots/"
 
 RELEASE, RESTORE, BACKUP = "before-release", "before-restore", "backup"
-#: How many snapshots of a volume are kept from releases, and as many from restores; and for how many seconds.
+#: How many snapshots of a volume are kept from before jobs, new images and restores, each; and for how many seconds.
 KEPT_MAX, KEPT_S = 3, 7 * 24 * 3600.0
+#: Restores belong to one series while no more seconds lie between two.
+SERIES_S = 24 * 3600.0
 #: A backup deletes its snapshot.  If its machine is lost, that happens after so many seconds.
 BACKUP_S = 2 * 24 * 3600.0
 
 _TIME = "%Y%m%dT%H%M%SZ"
+#: Follows the number of a release that only changes images.  Version 0.4.0 takes it for a part of the label.
+_YIELDS = "i"
 _NAME = re.compile(rf"(?P<label>(?P<cause>{RELEASE}|{RESTORE}|{BACKUP})-[0-9a-z]+)-(?P<time>\d{{8}}T\d{{6}}Z)")
 
 
@@ -41,6 +45,17 @@ class VolumeSnapshot(Record, frozen=True):
         """When it is deleted at the latest."""
         return self.time + (BACKUP_S if self.cause == BACKUP else KEPT_S)
 
+    @property
+    def yields(self) -> bool:
+        """Whether it is deleted as soon as anything else needs its room."""
+        return self.cause == RELEASE and label_of(self.name).endswith(_YIELDS)
+
+    @property
+    def release(self) -> int:
+        """The release before which it was taken; 0 if it has another cause."""
+        number = label_of(self.name).rpartition("-")[2].removesuffix(_YIELDS)
+        return int(number) if self.cause == RELEASE and number.isdigit() else 0
+
 
 class Snapshots(Record, frozen=True):
     """The snapshots of a volume, the newest last."""
@@ -49,13 +64,24 @@ class Snapshots(Record, frozen=True):
 
     @property
     def size(self) -> int:
-        """The bytes with which they count against the storage's room."""
-        return sum(one.size for one in self.entries)
+        """The bytes of the storage's room that nothing else can have."""
+        return sum(one.size for one in self.entries if not one.yields)
+
+    def with_new(self, name: str, size: int) -> Snapshots:
+        """The record with a snapshot that has just been taken, until the storage has measured it."""
+        return of_storage(
+            StoredSnapshot(*one) for one in ({name: size} | {e.name: e.size for e in self.entries}).items()
+        )
 
 
 def name_for(cause: str, subject: int | str, time: float) -> str:
     """The name of a new snapshot; ``subject``: the number of a release, or an id."""
     return f"{cause}-{subject}-{datetime.fromtimestamp(time, UTC).strftime(_TIME)}"
+
+
+def release_name(number: int, time: float, yields: bool) -> str:
+    """The name of a snapshot before a release."""
+    return name_for(RELEASE, f"{number}{_YIELDS * yields}", time)
 
 
 def of_storage(found: Iterable[StoredSnapshot]) -> Snapshots:
@@ -64,7 +90,8 @@ def of_storage(found: Iterable[StoredSnapshot]) -> Snapshots:
     for name, size in found:
         if match := _NAME.fullmatch(name):
             time = datetime.strptime(match["time"], _TIME).replace(tzinfo=UTC).timestamp()
-            entries.append(VolumeSnapshot(name, match["label"], match["cause"], time, size))
+            label = match["label"].removesuffix(_YIELDS) if match["cause"] == RELEASE else match["label"]
+            entries.append(VolumeSnapshot(name, label, match["cause"], time, size))
     return Snapshots(tuple(sorted(entries, key=lambda one: (one.time, len(one.name), one.name))))
 
 
@@ -87,17 +114,25 @@ def choose(entries: Sequence[VolumeSnapshot], volume: str, wanted: str) -> Volum
     raise ValueError(f"{volume} has no snapshot {wanted[:100]}; it has {others or 'none'}")
 
 
-def expired(entries: Sequence[VolumeSnapshot], now: float, live: int = 0) -> list[VolumeSnapshot]:
-    """The snapshots that are too old or too many.
-
-    The first one after the ``live`` release goes only with age: those of further attempts have what it has damaged.
-    """
-    numbers = {one.name: one.label.rpartition("-")[2] for one in entries if one.cause == RELEASE}
-    spared = next((name for name, number in numbers.items() if number.isdigit() and int(number) > live), "")
-    surplus = [
-        one
-        for cause in (RELEASE, RESTORE)
-        for one in [one for one in entries if one.cause == cause][:-KEPT_MAX]
-        if one.name != spared
+def expired(
+    entries: Sequence[VolumeSnapshot], now: float, live: int = 0, spared: Container[str] = ()
+) -> list[VolumeSnapshot]:
+    """The snapshots that are too old or too many.  The :func:`precious` ones and those ``spared`` go only with age."""
+    kinds = [(RELEASE, False), (RELEASE, True), (RESTORE, False)]
+    surplus = [one for kind in kinds for one in [one for one in entries if (one.cause, one.yields) == kind][:-KEPT_MAX]]
+    kept = precious(entries, live)
+    return [
+        one for one in entries if one.expires <= now or (one in surplus and one not in kept and one.name not in spared)
     ]
-    return [one for one in entries if one.expires <= now or one in surplus]
+
+
+def precious(entries: Sequence[VolumeSnapshot], live: int = 0) -> list[VolumeSnapshot]:
+    """The snapshots from before a first attempt; those of further attempts have what it has damaged.
+
+    These are the first after the ``live`` release, of each kind, and the first of each series of restores.
+    """
+    later = [one for one in entries if one.release > live]
+    firsts = [one for yields in (False, True) for one in [one for one in later if one.yields == yields][:1]]
+    restores = [one for one in entries if one.cause == RESTORE]
+    pairs = zip([None, *restores], restores, strict=False)
+    return firsts + [one for before, one in pairs if before is None or one.time - before.time > SERIES_S]

@@ -37,6 +37,9 @@ def _of_restore(failure: Trouble) -> Trouble:
         failure,
         app=app,
         summary=f"the restore of the application {app} has failed",
-        remedy=f"Give it up with '{argosy('unit', 'destroy', failure.unit)}', or remove the cause and repeat it",
+        remedy=(
+            f"If {app} has the data that you want, dismiss this with '{argosy('unit', 'destroy', failure.unit)}'. "
+            "Otherwise remove the cause and repeat the restore, which replaces all that was written since the backup"
+        ),
         fix=argosy("app", "restore", app, "REPOSITORY"),
     )

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
+from ..apps import way_back
 from ..apps.records import AppRecord
-from ..apps.release import CANCELED
+from ..apps.release import CANCELED, HALF_RESTORED
 from ..records import RolloutPhase, RolloutRecord
 from .trouble import Kind, Severity, Subject, Trouble, argosy, deploy_again, id_of
 
 #: Seconds for which a failure counts after it was undone: its author may have given the change up.
 UNDONE_S = 86400.0
+#: Seconds after a rollback in which a failure of the live release is put down to the release that was undone.
+_RELAPSE_S = 600.0
 
 
 def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | None] | None:
@@ -18,7 +23,7 @@ def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | N
     ]
     if not settled or not (last := settled[-1]).failure or last.is_given_up:
         return None
-    until = last.ended + UNDONE_S if last.ended and record.current else None
+    until = last.ended + UNDONE_S if last.ended and record.current and not last.relapse else None
     if until is not None and now >= until:
         return None
     outcome = f"release {record.current} is live" if record.current else "no release is live"
@@ -38,6 +43,31 @@ def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | N
         details=argosy("app", "status", name),
     )
     return trouble, until
+
+
+def with_relapse(trouble: Trouble, record: AppRecord, failing: str, now: float) -> Trouble | None:
+    """The trouble of :func:`of_app`, given how a service of the live release is ``failing`` now, if one is."""
+    last = record.releases[-1]
+    if not last.failure or not last.ended or not record.current:
+        return trouble
+    if last.failure.endswith(HALF_RESTORED):
+        fix = argosy("app", "rollback", trouble.app, "--data")
+        summary = f"{trouble.app} is stopped, because a rollback has restored only some of its volumes"
+        return replace(
+            trouble, severity=Severity.CRITICAL, summary=summary, remedy="Remove the cause, and repeat it", fix=fix
+        )
+    if not failing or not (last.relapse or now < last.ended + _RELAPSE_S):
+        return trouble if now < last.ended + UNDONE_S else None
+    remedy, fix = way_back.advice(trouble.app, record, now)
+    return replace(
+        trouble,
+        id=id_of(Kind.RELEASE_FAILED, trouble.app, str(last.number), "relapse"),  # so that it is notified, too
+        severity=Severity.CRITICAL,
+        summary=f"release {last.number} of {trouble.app} has failed, and the old release {record.current} fails too",
+        reason=f"{failing}; release {last.number}: {last.failure}",
+        remedy=remedy,
+        fix=fix,
+    )
 
 
 def of_rollout(unit: str, record: RolloutRecord, now: float) -> tuple[Trouble, float | None] | None:

@@ -5,21 +5,23 @@
     import:   as a restore of a volume that no machine has, but from a client, or from another volume of the target
     replicate, localize:  restores in place from one kind of storage to the other; the second in the order of a move
 
-New data is written to a staging directory, and old data is deleted only after ``done``.  Every phase before may end in
-``failed``, which releases the volumes on the machine that had them, so that their units start there again.  Only a
-restore in place touches the old data, in ``switching``: it waits for a machine that is lost then, and reaches
-``failed`` through ``undoing``.  See docs/decisions/20-volume-operations.md.
+New data is written to a staging directory or a clone, and old data is deleted only after ``done``, or kept.  Every
+phase before may end in ``failed``, which releases the volumes on the machine that had them, so that their units start
+there again.  Only a restore in place without a clone touches the old data, in ``switching``: it waits for a machine
+that is lost then, and reaches ``failed`` through ``undoing``.  See docs/decisions/20-volume-operations.md.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from datetime import timedelta
 from enum import Enum
 
 from msgspec.structs import replace
 
 from ..records import VOLUME_UNITS_MAX, VolumeCopy, VolumeOperation, VolumePhase
 from ..sizes import format_size
+from ..storage import snapshots
 from . import old_copies
 from .usage import contains
 
@@ -34,6 +36,8 @@ CLIENT_WAIT_S = 90.0
 #: Seconds for which a staged restore waits for the rest of its application.
 HELD_S = 24 * 3600.0
 CANCELED = "it was canceled"
+#: Seconds over which the rate of a copy is averaged.
+RATE_S = 10.0
 
 CHECKING, STOPPING, COPYING, SWITCHING, UNDOING, DONE, FAILED = VolumePhase
 _ORDER = {"move": (CHECKING, STOPPING, COPYING, SWITCHING), "restore": (CHECKING, COPYING, STOPPING, SWITCHING)}
@@ -60,6 +64,8 @@ class Facts:
     is_shared: bool = False
     #: the id and name of a machine that can mount it instead of a lost target
     substitute: tuple[str, str] | None = None
+    #: whether the rollback that it is a part of has failed or ended
+    is_abandoned: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +96,7 @@ def title(operation: VolumeOperation) -> str:
 
 def overwrites(operation: VolumeOperation) -> bool:
     """Whether it changes the data that is in use, which must be put back after a failure."""
-    return is_in_place(operation) and not operation.conversion
+    return is_in_place(operation) and not operation.conversion and not operation.clone
 
 
 def holds(operation: VolumeOperation) -> bool:
@@ -128,7 +134,31 @@ def proceed(operation: VolumeOperation) -> VolumeOperation:
 
 def received(operation: VolumeOperation, size: int, is_staged: bool, now: float) -> VolumeOperation:
     """An import after a sign of life from its client; ``is_staged``: all data is on the target's disk."""
-    return replace(operation, phase=STOPPING if is_staged else COPYING, since=now, done_bytes=size)
+    return replace(progressed(operation, size, now), phase=STOPPING if is_staged else COPYING, since=now)
+
+
+def progressed(operation: VolumeOperation, size: int, now: float) -> VolumeOperation:
+    """An operation whose machine is at work, and has copied so many bytes in this phase."""
+    seconds = now - max(operation.advanced, operation.since)
+    rate = float(operation.rate)
+    if seconds > 0 and size >= operation.done_bytes:
+        latest = (size - operation.done_bytes) / seconds
+        rate += (latest - rate) * (min(1.0, seconds / RATE_S) if rate else 1.0)
+    return replace(operation, done_bytes=size, rate=round(rate), advanced=round(now, 3))
+
+
+def is_copying(operation: VolumeOperation) -> bool:
+    """Whether its phase moves bytes.  Staged data goes into a replicated volume only once the units have stopped."""
+    if operation.clone or operation.returns or is_waiting(operation):
+        return False
+    writes_late = bool(operation.stored) and operation.conversion != "localize"
+    return operation.phase is COPYING or (writes_late and operation.phase is SWITCHING)
+
+
+def seconds_left(operation: VolumeOperation) -> float | None:
+    """How long the copy of this phase will take at its present rate; None if that is not known."""
+    left = operation.total_bytes - operation.done_bytes
+    return round(left / operation.rate, 1) if is_copying(operation) and operation.rate and left >= 0 else None
 
 
 def decide(operation: VolumeOperation, facts: Facts) -> Update | Work:
@@ -155,8 +185,10 @@ def advance(operation: VolumeOperation, facts: Facts) -> Update:
     if operation.phase is COPYING and operation.is_held:
         return Update(replace(operation, is_staged=True, since=facts.now, done_bytes=operation.total_bytes))
     order = _ORDER[title(operation)]
-    following = replace(operation, phase=order[order.index(operation.phase) + 1], since=facts.now)
-    if operation.phase is COPYING:
+    following = replace(operation, phase=order[order.index(operation.phase) + 1], since=facts.now, rate=0)
+    if is_copying(following):
+        following = replace(following, done_bytes=0)
+    elif operation.phase is COPYING:
         following = replace(following, done_bytes=operation.total_bytes)
     if following.phase is not STOPPING:
         return Update(following)
@@ -210,7 +242,7 @@ def _take_over(operation: VolumeOperation, facts: Facts) -> Update | None:
 
 def _obstacle(operation: VolumeOperation, facts: Facts) -> str:
     """Why an operation has to end; empty if it can go on."""
-    if operation.canceled and may_cancel(operation):
+    if (operation.canceled and may_cancel(operation)) or (facts.is_abandoned and operation.is_held):
         return CANCELED
     for volume in () if facts.is_shared and not operation.creates else operation.volumes:
         copy = facts.copies.get((operation.source, volume))
@@ -248,6 +280,7 @@ def _end(operation: VolumeOperation, facts: Facts, reason: str) -> Update:
 def _complete(operation: VolumeOperation, facts: Facts) -> Update:
     """The volumes belong to the target.  A restore on another machine deletes nothing: the source may be newer."""
     done = replace(operation, phase=DONE, since=facts.now, leftovers=(operation.target,))
+    done = replace(done, done_bytes=done.total_bytes, kept_until=(facts.now + snapshots.KEPT_S) * done.keeps)
     copies = _released(operation, facts)
     if facts.is_shared:
         local = VolumeCopy(operation.target_name, operation.units[-VOLUME_UNITS_MAX:])
@@ -330,6 +363,8 @@ def activity(operation: VolumeOperation) -> str:
     """A description of an operation's current phase."""
     if is_waiting(operation):
         return f"waiting for the rest of {operation.application}"
+    if operation.phase is SWITCHING and is_copying(operation):
+        return "comparing and completing the copy" if operation.conversion else "writing to the replicated storage"
     return {
         STOPPING: "stopping the units",
         SWITCHING: "putting the data in place",
@@ -338,7 +373,10 @@ def activity(operation: VolumeOperation) -> str:
 
 
 def _progress(operation: VolumeOperation) -> str:
-    if operation.phase is not COPYING:
+    if not is_copying(operation):
         return ""
     done = min(operation.done_bytes, operation.total_bytes)
-    return f", {format_size(done)} of {format_size(operation.total_bytes)}"
+    text = f", {format_size(done)} of {format_size(operation.total_bytes)}"
+    if (left := seconds_left(operation)) is not None:
+        text += f", {format_size(operation.rate)}/s, {timedelta(seconds=round(left))} left"
+    return text

@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from kernel.backups import Repository, Snapshot
 from kernel.findings import Finding, Findings, Question
-from kernel.ports import Room, VolumeError, Volumes
+from kernel.ports import Room, Space, VolumeError, Volumes
 from kernel.replicated import Stored
 from kernel.sim import SimMachine
 
@@ -18,6 +18,8 @@ from .replicated import SimStorage
 T = TypeVar("T")
 #: Bytes of one piece of a stream, and seconds of one step.
 PIECE_BYTES, STEP_S = 4, 0.05
+#: Bytes of a machine's disk.
+DISK_BYTES = 100 << 30
 
 
 @dataclass(slots=True)
@@ -72,6 +74,8 @@ class SimVolumes(Volumes):
         return True
 
     def prepare(self, volume: str, operation: str, room: Room) -> bool:
+        if room.source == f"{self._machine.name}:{volume}":
+            return False
         if self._data.get(volume) and not room.replaces:
             raise VolumeError(f"volume {volume}: there is other data in its place; move that away first")
         return True
@@ -136,15 +140,31 @@ class SimVolumes(Volumes):
                 raise VolumeError("the staged data is missing")
             self._data[old], self._data[volume] = self._data.get(volume, b""), self._data.pop(new)
 
+    def borrow(self, volume: str, operation: str, earlier: str) -> None:
+        if f"{operation}:{volume}:from" not in self._data:
+            if not self.keeps(volume, earlier):
+                raise VolumeError("the data that was kept is no longer there")
+            self._data[f"{operation}:{volume}:from"] = earlier.encode()
+            self._data[f"{operation}:{volume}:new"] = self._data.pop(f"{earlier}:{volume}:old")
+
+    def keeps(self, volume: str, operation: str) -> bool:
+        return f"{operation}:{volume}:old" in self._data
+
+    def space(self, volume: str) -> Space:
+        return Space(DISK_BYTES, DISK_BYTES - sum(map(len, self._data.values())))
+
     def undo(self, volume: str, operation: str) -> None:
         old = self._data.pop(f"{operation}:{volume}:old", None)
+        if earlier := self._data.pop(f"{operation}:{volume}:from", b"").decode():
+            borrowed = self._data.pop(f"{operation}:{volume}:new") if old is None else self._data[volume]
+            self._data[f"{earlier}:{volume}:old"] = borrowed
         if old:
             self._data[volume] = old
         elif old is not None:
             del self._data[volume]
 
     def clean(self, volume: str, operation: str) -> None:
-        for kind in ("new", "old"):
+        for kind in ("new", "old", "from"):
             self._data.pop(f"{operation}:{volume}:{kind}", None)
 
     def discard(self, volume: str, operation: str) -> None:
@@ -152,7 +172,8 @@ class SimVolumes(Volumes):
         self.clean(volume, operation)
 
     def delete(self, volume: str) -> None:
-        self._data.pop(volume, None)
+        for name in [name for name in self._data if name == volume or f":{volume}:" in name]:
+            del self._data[name]
 
     def create(self, volume: str) -> None:
         self._data.setdefault(volume, b"")

@@ -28,18 +28,18 @@ from fleet.volumes.backups import STAGING_PREFIX
 from fleet.volumes.usage import STATE_ROOT
 from kernel.backups import Repository, Snapshot
 from kernel.findings import Findings, Question
-from kernel.ports import Room, VolumeError
+from kernel.ports import Room, Space, VolumeError
 
 from ..containers import engine_volumes, folders
 from ..containers.engine import Engine, EngineUnavailable, Refused
 from ..restic import layout
-from . import restic
+from . import restic, traffic
 from .attributes import set_attributes
 from .duplicates import copy_folder
 from .mounted import mirror
 from .paths import NoVolume, VolumeDirectory, VolumeLocator, path_of, remove_entry, size_of
 from .search import search
-from .staging import NotStaged, Staging, check_empty, copy_attributes, entries
+from .staging import NotStaged, Staging, check_empty, copy_attributes, entries, remove_all
 from .stamps import stamp_of
 
 T = TypeVar("T")
@@ -96,20 +96,30 @@ class _Fetch:
     """A backup, or the copy of another volume, that is being written."""
 
     size: int = 0
+    effort: int = 0
     is_interrupted: bool = False
     measure_at: float = 0.0
+    is_sealing: bool = False  # it waits for the machine's own disk, which no counter shows
+    _allocated: int = 0
+    _moved: int = 0
 
     def keep_going(self, folder: int) -> bool:
-        """Whether to continue.  Also measures what has arrived, using at most a tenth of the time."""
+        """Whether to continue.  Also measures what has arrived, using at most a tenth of the time.
+
+        restic allocates a file before it writes it, so the bytes that it has written count if they are fewer.
+        """
         began = time.monotonic()
         if began >= self.measure_at:
-            self.size = size_of(folder)
+            self._allocated = size_of(folder)
             self.measure_at = began + 10 * (time.monotonic() - began)
-        return not self.is_interrupted
+        written = sum(one.written for one in traffic.below())
+        return self.reached(min(self._allocated, written or self._allocated))
 
     def reached(self, size: int) -> bool:
         """Whether to continue, after so many bytes."""
-        self.size = max(self.size, size)
+        moved = sum(map(sum, traffic.below()))
+        self.effort += max(0, moved - self._moved)  # it falls when a program ends
+        self.size, self._moved = max(self.size, size), moved
         return not self.is_interrupted
 
 
@@ -273,10 +283,20 @@ class MachineVolumes:
                 _set_root(folder, backup.root, staging)
                 if saved is not None:
                     set_attributes(folder, saved.attributes)
+            fetch.is_sealing = True
             staging.seal(part)
 
     def fetched(self, volume: str) -> int:
         return self._fetches.get(volume, _Fetch()).size
+
+    def effort(self, volume: str) -> int:
+        fetch = self._fetches.get(volume, _Fetch())
+        fetch.effort += fetch.is_sealing
+        return fetch.effort
+
+    def track(self, volume: str, copy: Callable[[Callable[[int], bool]], None]) -> None:
+        with self._fetching(volume) as fetch:
+            copy(fetch.reached)
 
     def interrupt(self, volume: str) -> None:
         self._fetches.get(volume, _Fetch()).is_interrupted = True
@@ -316,6 +336,7 @@ class MachineVolumes:
             self._locator.check_unused(source)
             if stamp and stamp_of(path_of(old.folder)) != stamp:
                 raise VolumeError(f"volume {source} was changed meanwhile; stop what writes to it, and try again")
+            fetch.is_sealing = True
             staging.seal(part)
 
     def copy_to(self, volume: str, operation: str, mount: str, is_live: bool = False) -> None:
@@ -332,7 +353,8 @@ class MachineVolumes:
         with self._fetching(volume) as fetch, self._staging(volume, operation) as staging:
             if not staging.is_complete:
                 part = staging.resume()
-                mirror(mount, f"{path_of(staging.folder)}/{part}", fetch.reached)
+                mirror(mount, f"{path_of(staging.folder)}/{part}", fetch.reached, makes_holes=True)  # CephFS hides them
+                fetch.is_sealing = True
                 staging.seal(part)
 
     @contextmanager
@@ -363,6 +385,26 @@ class MachineVolumes:
             self._locator.check_unused(volume)
             staging.switch(replaces)
 
+    def borrow(self, volume: str, operation: str, earlier: str) -> None:
+        with self._staging(volume, operation) as staging:
+            staging.borrow(earlier)
+
+    def keeps(self, volume: str, operation: str) -> bool:
+        # without the volume's lock, which a copy holds for hours
+        with (
+            suppress(NoVolume, NotStaged),
+            _reported(volume),
+            self._locator.open(volume) as directory,
+            Staging.open(directory, operation) as staging,
+        ):
+            return staging.keeps_data
+        return False
+
+    def space(self, volume: str) -> Space:
+        with _reported(volume), self._locator.open(volume) as directory:
+            disk = shutil.disk_usage(path_of(directory.folder))
+        return Space(disk.total, disk.free)
+
     def undo(self, volume: str, operation: str) -> None:
         with suppress(NoVolume, NotStaged), self._staging(volume, operation) as staging:
             staging.undo()
@@ -385,6 +427,7 @@ class MachineVolumes:
             self._locator.check_unused(volume)
             for name in os.listdir(directory.folder):
                 remove_entry(name, directory.folder)
+            remove_all(directory)
             self._locator.remove(volume, directory)
 
     def create(self, volume: str) -> None:

@@ -8,16 +8,20 @@ the progress of a switch, so each method can be repeated after a crash::
     ready, old        the volume's entries are on their way to ``old``
     ready, replaced   they are all there; the entries of ``ready`` are on their way to the volume
     done, replaced    the volume has the new data
+
+A restore leaves the directory in that last state for some days.  To undo the restore, another operation takes
+``replaced`` as its own ``ready``, and notes in an entry ``from-OPERATION`` where to return it after a failure.
 """
 
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import stat
 import subprocess
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 
 from fleet.volumes.backups import STAGING_PREFIX
 from kernel.ports import VolumeError
@@ -28,6 +32,7 @@ from .paths import VolumeDirectory, open_folder, path_of, remove_entry
 _PART, _READY, _OLD, _REPLACED, _DONE = "part-", "ready", "old", "replaced", "done"
 #: Marks a volume that was created for this operation.
 _CREATED = "created"
+_FROM = "from-"
 
 
 class NotStaged(VolumeError):
@@ -73,6 +78,11 @@ class Staging:
         return self._has(_READY) or self._has(_DONE)
 
     @property
+    def keeps_data(self) -> bool:
+        """Whether it has all that the volume had before the switch."""
+        return self._has(_DONE) and self._has(_REPLACED)
+
+    @property
     def has_created_volume(self) -> bool:
         """Whether the machine had no such volume before."""
         return self._has(_CREATED)
@@ -101,6 +111,18 @@ class Staging:
             subprocess.run(["sync", "--file-system", path_of(self.folder)], check=True)
             self._rename(part, _READY)
 
+    def borrow(self, earlier: str) -> None:
+        """Take the data that an earlier operation has replaced as the new data."""
+        if self.is_complete:
+            return
+        with Staging.open(self.directory, earlier) as other:
+            if not other.keeps_data:
+                raise VolumeError("the data that was kept is no longer there")
+            if not self._has(_FROM + earlier):
+                os.mkdir(_FROM + earlier, dir_fd=self.folder)
+                os.fsync(self.folder)
+            _move(_REPLACED, other.folder, _READY, self.folder)
+
     def switch(self, replaces: bool) -> None:
         """Exchange the volume's entries, owner and mode for the staged ones."""
         if self._has(_DONE):
@@ -124,7 +146,7 @@ class Staging:
         self._rename(_READY, _DONE)
 
     def undo(self) -> None:
-        """Revert :meth:`switch`, however far it got."""
+        """Revert :meth:`switch` and :meth:`borrow`, however far they got."""
         if self._has(_DONE):
             self._rename(_DONE, _READY)
         if self._has(_REPLACED):
@@ -137,6 +159,10 @@ class Staging:
                 copy_attributes(old, self.directory.folder)
             os.rmdir(_OLD, dir_fd=self.folder)
             os.fsync(self.folder)
+        for name in os.listdir(self.folder):
+            if name.startswith(_FROM) and self._has(_READY):
+                with suppress(NotStaged), Staging.open(self.directory, name.removeprefix(_FROM)) as other:
+                    _move(_READY, self.folder, _REPLACED, other.folder)
 
     def remove(self) -> None:
         """Delete the directory with all that is in it."""
@@ -157,6 +183,13 @@ class Staging:
     def _rename(self, old: str, new: str) -> None:
         os.rename(old, new, src_dir_fd=self.folder, dst_dir_fd=self.folder)
         os.fsync(self.folder)
+
+
+def remove_all(directory: VolumeDirectory) -> None:
+    """Delete the staging directories beside a volume."""
+    for name in os.listdir(directory.parent):
+        if re.fullmatch(rf"{re.escape(STAGING_PREFIX)}[^\W_]+-{re.escape(directory.name)}", name):
+            remove_entry(name, directory.parent)
 
 
 def entries(folder: int) -> list[str]:
@@ -180,6 +213,12 @@ def copy_attributes(source: int, target: int) -> None:
     set_attributes(target, attributes_of(source))  # also removes those that the source lacks
     shutil.copystat(path_of(source), path_of(target))
     os.fsync(target)
+
+
+def _move(name: str, source: int, new_name: str, target: int) -> None:
+    os.rename(name, new_name, src_dir_fd=source, dst_dir_fd=target)
+    os.fsync(target)
+    os.fsync(source)
 
 
 def _move_entries(source: int, target: int) -> None:

@@ -28,6 +28,7 @@ from fleet.records import AGENTS, ENDPOINTS, STATES, EndpointRecord, StateRecord
 from kernel.sim import Faults, SimDispatcher, SimMachine, World
 from runners.sim.ledger import ProcessLedger
 from runners.sim.network import SimNetwork
+from runners.sim.pauses import SimPauses
 from runners.sim.processes import SimContainers, SimProcesses, Workloads
 from runners.sim.replicated import SimReplicated, SimStorage
 from runners.sim.volumes import SimVolumes
@@ -247,7 +248,9 @@ class Fleet:
         )  # type: ignore
         ports = replace(ports, files=SimFolders(machine, self.folders.setdefault(machine.name, {})))
         machine.storage = self.storage
-        ports = replace(ports, replicated=SimReplicated(machine, self.storage))
+        ports = replace(
+            ports, replicated=SimReplicated(machine, self.storage), pauses=SimPauses(machine, self.storage.paused)
+        )
         if self.etcd is not None and machine.name in self.members:
             ports = replace(ports, etcd=SimEtcd(self.etcd, machine, self.world.random, self.world.faults.loss))
         if self.images_of is not None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import chdir, contextmanager
+from contextlib import AbstractContextManager, chdir, contextmanager
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -27,10 +27,11 @@ SERVICE = "[Service]\nExecStart=/bin/serve\n"
 class Shell:
     """Runs ``argosy`` as root on the first machine."""
 
-    def __init__(self, world: World, size: int, agents: int = 0) -> None:
+    def __init__(self, world: World, size: int, agents: int = 0, fleet: Fleet | None = None) -> None:
         self.world = world
-        self.fleet = Fleet(1, size, world, agents=agents)
-        self.fleet.start()
+        self.fleet = fleet or Fleet(1, size, world, agents=agents)
+        if fleet is None:
+            self.fleet.start()
         self.fleet.do("cluster.status")
         #: Sits between client and host, to imitate another version of either.
         self.relay: Callable[[str, dict[str, Any]], Any] = self.ask
@@ -67,8 +68,19 @@ class Shell:
 
 @contextmanager
 def open_shell(size: int = 1, agents: int = 0) -> Iterator[Shell]:
-    with World(1, Faults()) as world, pytest.MonkeyPatch.context() as patch:
-        shell = Shell(world, size, agents)
+    with World(1, Faults()) as world, _connected(Shell(world, size, agents)) as shell:
+        yield shell
+
+
+def in_front_of(fleet: Fleet) -> AbstractContextManager[Shell]:
+    """The command line for a cluster that runs already."""
+    return _connected(Shell(fleet.world, 0, fleet=fleet))
+
+
+@contextmanager
+def _connected(shell: Shell) -> Iterator[Shell]:
+    world = shell.world
+    with pytest.MonkeyPatch.context() as patch:
 
         def try_ask(_: ClientSession, verb: str, timeout: float | None = None, **args: Any) -> Any:
             world.run(0.05)  # so that a command which polls sees progress

@@ -13,7 +13,7 @@ from fleet.apps.backups.tasks import RESTORES, BackupTask, RestoreRecord
 from fleet.apps.records import APPS, AppRecord
 from fleet.records import key_of
 from fleet.troubles.trouble import argosy
-from fleet.version import BACKS_UP_APPLICATIONS, HAS_BACKUP_POLICIES
+from fleet.version import BACKS_UP_APPLICATIONS, HAS_BACKUP_POLICIES, UNDOES_RESTORES
 from fleet.volumes import backups
 from fleet.volumes.backup_policy import PolicyChange
 from kernel.errors import BadRequest, Failed, Missing
@@ -83,7 +83,8 @@ async def plan_restore(call: Call, args: RestoreArguments) -> RestorePlan:
     present = {volume: copy.machine for (volume, machine), copy in copies if call.fleet.is_alive(machine)}
     replaces = {volume: present[volume] for volume in backup.volumes if volume in present}
     warnings = [*catalog.about_origin(snapshots, args.name, backup), *_warnings(call.fleet, args.name, backup, address)]
-    return RestorePlan(backup, replaces, warnings)
+    keeps = not args.no_keep and not call.fleet.lacking(UNDOES_RESTORES)
+    return RestorePlan(backup, replaces, warnings, keeps)
 
 
 def _warnings(fleet: FleetMirror, name: str, backup: AppBackup, address: str) -> Iterator[str]:
@@ -116,7 +117,7 @@ async def restore(call: Call, args: RestoreArguments) -> Task:
         raise Failed(f"{name} is being changed; wait for that, or end it with 'argosy app rollback {name}'")
     newest = app.releases[-1].number if app is not None else 0
     options = machine, args.overwrite, args.partial, args.data_only, args.trust
-    request = RestoreRecord(backup.id, call.caller, newest, round(call.wall(), 3), *options)
+    request = RestoreRecord(backup.id, call.caller, newest, round(call.wall(), 3), *options, no_keep=args.no_keep)
     return await app_tasks.launch(call, texts, commands.put(key, request.dump()))
 
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.commands import Compare, Operation
-from fleet.apps import adoption, storage
+from fleet.apps import adoption, precautions, storage
 from fleet.apps.adoption import Adopter, Adoption, Survey
 from fleet.apps.data_search import Search
 from fleet.apps.records import Contents
@@ -68,6 +68,8 @@ async def plan_data(
     result.notes += limits.shortened(replication.notes, MESSAGES_MAX)
     result.warnings += replication.warnings
     result.refusals += replication.refusals
+    existing = {volume for spec in live for volume in spec.volumes if state.volumes.copies(volume)}
+    result.precautions = precautions.of_release(specs, live, ledger, existing)
     if result.refusals:
         raise Failed("\n".join(limits.shortened(result.refusals, MESSAGES_MAX)))
     result.warnings = limits.shortened(storage.warnings(specs, live, state.volumes) + result.warnings, MESSAGES_MAX)

@@ -25,24 +25,26 @@ from fleet.apps.records import (
     Change,
     Checkout,
     Contents,
+    Moment,
     Part,
     Phase,
     Release,
     release_key,
 )
 from fleet.apps.restart_with import stamped
-from fleet.records import RolloutPhase, key_of
+from fleet.records import RolloutPhase, VolumeOperation, VolumePhase, key_of
 from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements, lasting_refusal
-from fleet.storage.snapshots import RELEASE
+from fleet.storage import conversions
 from fleet.unitfile import diff, first_versions, names, parser
 from fleet.unitfile.dialect import unmarked
-from fleet.version import HAS_APPLICATIONS, REPAIRS_RELEASES
+from fleet.version import HAS_APPLICATIONS, REPAIRS_RELEASES, UNDOES_RESTORES
 from fleet.volumes.usage import Volumes
 from fleet.volumes.writes import second_writers
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader import storage_ledger
-from ...leader.inventory import placements
+from ...leader.inventory import placements, volume_operations
+from ...leader.leader_actor import Transaction
 from ...pace import Pace
 from ...stored_units import StoredUnits
 from ..app_rights import check_release
@@ -87,6 +89,15 @@ class AppPlan(Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
+class DataRestores:
+    """The part of a rollback that concerns data: planned operations, and what stores them."""
+
+    undoes: int
+    operations: list[VolumeOperation]
+    transaction: Transaction
+
+
+@dataclass(frozen=True, slots=True)
 class _Draft:
     """A checked release, and what it was compared with."""
 
@@ -116,7 +127,8 @@ class _Draft:
     @property
     def snapshot_refusal(self) -> str:
         """Why its replicated volumes can get no snapshots; empty if they can."""
-        why = self.room.ledger.snapshot_shortage(self.data.replication.existing.values()) if self.room else ""
+        existing = self.data.replication.existing.values()
+        why = self.room.ledger.snapshot_shortage(existing) if self.room and self.runs_job else ""
         return why and f"there is no room for the snapshots before its job: {why}; or deploy with --no-snapshot"
 
     @property
@@ -138,7 +150,11 @@ async def plan(call: Call, args: DeployArguments) -> AppPlan:
     """Show what ``app.deploy`` would change."""
     files, new = await _read(call, args, is_plan=True)
     return await _plan(
-        call, await _draft(call, args.name, files, new, args.search), files, no_snapshot=args.no_snapshot
+        call,
+        await _draft(call, args.name, files, new, args.search),
+        files,
+        no_snapshot=args.no_snapshot,
+        is_backed_up=bool(args.backed_up),
     )
 
 
@@ -146,31 +162,54 @@ async def deploy(call: Call, args: DeployArguments) -> AppPlan:
     """Begin a release with these files, unless the application has them."""
     files, new = await _read(call, args)
     return await _begin(
-        call, args.name, files, new, search=args.search, checkout=args.checkout, no_snapshot=args.no_snapshot
+        call,
+        args.name,
+        files,
+        new,
+        search=args.search,
+        checkout=args.checkout,
+        no_snapshot=args.no_snapshot,
+        backed_up=args.backed_up[:64],
     )
 
 
 async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
     """Begin a release with the contents of an earlier one; during a release, undo that."""
     name, fleet = args.name, call.fleet
-    for _ in range(EDIT_TRIES):
-        await catch_up(call, name)
-        record, key = find_app(fleet, name), key_of(APPS, name)
-        if args.to or record.deployment is None or record.deployment.phase in (Phase.PRUNING, Phase.REMOVING):
-            break
-        guard = commands.modified_at(key, fleet.items(APPS)[key].mod)
-        if revision := await call.transaction(
-            [guard], [commands.put(key, release.fail(record, release.CANCELED).dump())]
-        ):
-            await fleet.catch_up(APPS, revision)
-            return AppPlan(name, record.releases[-1].number, [], 0, [])
-    else:
-        raise Failed(f"{name} is changing too fast; nothing was changed, try again")
+    await catch_up(call, name)
+    if not args.to and (canceled := await cancel(call, name)):
+        return AppPlan(name, canceled, [], 0, [])
+    record = find_app(fleet, name)
     call.fleet.require(HAS_APPLICATIONS)
     number = _earlier(fleet, name, record, args.to)
     old = contents(fleet, name, number)
     await require_stored(call, old.texts())
     return await _begin(call, name, await _files_of(call, old), old, restores=number)
+
+
+async def cancel(call: Call, name: str) -> int:
+    """Roll the release back that is being deployed; returns its number, or 0 if there is none."""
+    fleet, key = call.fleet, key_of(APPS, name)
+    for _ in range(EDIT_TRIES):
+        record = find_app(fleet, name)
+        if record.deployment is None or record.deployment.phase in (Phase.PRUNING, Phase.REMOVING):
+            return 0
+        if record.deployment.stopping_since and not record.releases[-1].failure:
+            raise Failed(f"it is too late to cancel: the data of {name} is being replaced; see 'argosy volume list'")
+        guard = commands.modified_at(key, fleet.items(APPS)[key].mod)
+        if revision := await call.transaction(
+            [guard], [commands.put(key, release.fail(record, release.CANCELED).dump())]
+        ):
+            await fleet.catch_up(APPS, revision)
+            return record.releases[-1].number
+        await catch_up(call, name)
+    raise Failed(f"{name} is changing too fast; nothing was changed, try again")
+
+
+async def begin_with_data(call: Call, name: str, number: int, data: DataRestores) -> AppPlan:
+    """Begin a release with the contents of an earlier one, which stops the application and replaces its data."""
+    old = contents(call.fleet, name, number)
+    return await _begin(call, name, await _files_of(call, old), old, restores=number, data=data)
 
 
 async def read_restored(call: Call, name: str, saved: Contents) -> Contents:
@@ -307,7 +346,13 @@ def _refuse_large(known: StoredUnits, files: CheckedFiles, replicas: Mapping[str
 
 
 async def _draft(
-    call: Call, name: str, files: CheckedFiles, new: Contents, search: Search | None, volumes: Volumes | None = None
+    call: Call,
+    name: str,
+    files: CheckedFiles,
+    new: Contents,
+    search: Search | None,
+    volumes: Volumes | None = None,
+    stops_all: bool = False,
 ) -> _Draft:
     """Compare a release with the application as it is now; raises whatever prevents it."""
     fleet = call.fleet
@@ -338,6 +383,7 @@ async def _draft(
             raise Failed(f"{unit} is being rolled out ({active.phase}); see 'argosy unit rollout {unit}'")
         if unit not in changes and (unit not in old.parts or old.parts[unit] != new.parts[unit]):
             changes[unit] = Change.UPDATE  # it was given this file by hand, and the release takes note of that
+    changes = dict.fromkeys(new.parts if stops_all else (), Change.START) | changes
     refuse_other_names(known, files)
     changing = handover.pending(new, old, seen)
     handovers.refuse_older_machines(fleet, changing)
@@ -348,7 +394,8 @@ async def _draft(
         await check_release(call, name, new, [unit for unit in changes if unit in new.parts])
     claiming = {unit: part.content for file, part in new.parts.items() for unit in (file, *part.units)}
     reservation = await reserve(call, claiming, own) if changes else None
-    waits = parts.order(new, changes, seen, record is None or not record.current, {one.giver for one in changing})
+    stopping = changes.keys() if stops_all else {one.giver for one in changing}
+    waits = parts.order(new, changes, seen, stops_all or record is None or not record.current, stopping)
     given = [unit for unit in waits if changes[unit] in (Change.CREATE, Change.UPDATE) and not is_timer(unit)]
     machines = await _qualified(call, {unit: new.parts[unit] for unit in given}, volumes)
     room = await call.read(storage_ledger.read, linearizable=False)
@@ -409,28 +456,41 @@ async def _begin(
     checkout: Checkout | None = None,
     request: RestoreRecord | None = None,
     no_snapshot: bool = False,
+    backed_up: str = "",
+    data: DataRestores | None = None,
 ) -> AppPlan:
-    no_snapshot = no_snapshot or bool(restores) or request is not None  # those run no jobs
+    replaces_data = request is not None or data is not None  # then what is replaced is kept instead
     for _ in range(EDIT_TRIES):
         if request is None:
             refuse_during_restore(call.fleet, name)
-        draft = await _draft(call, name, files, new, search)
-        answer = await _plan(call, draft, files, bool(restores), no_snapshot)
+        draft = await _draft(call, name, files, new, search, stops_all=data is not None)
+        answer = await _plan(
+            call, draft, files, bool(restores), no_snapshot or replaces_data, bool(backed_up) or replaces_data
+        )
+        if not draft.is_new and data is not None:
+            raise Failed(f"another command is changing {name}; see 'argosy app status {name}'")
         if not draft.is_new:
             await _give_up(call, draft)
             return answer
-        if answer.snapshots and (why := draft.snapshot_refusal):
+        if answer.snapshots and not restores and (why := draft.snapshot_refusal):
             raise Failed(why)
-        entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores)
+        entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores, backed_up=backed_up)
         if request is not None:
-            entry = replace(entry, who=request.who, backup=request.backup)
+            entry = replace(entry, who=request.who, backup=request.backup, before=_moment(_restored(call.fleet, name)))
+        if data is not None:
+            entry = replace(entry, undoes=data.undoes, before=_moment(data.operations))
         rolling_back = [unit for unit, one in draft.seen.items() if one.active is not None and not one.is_foreign]
         begun = release.begin(
             draft.record, entry, draft.waits, _fetch_on(call.fleet, draft, answer.rows), rolling_back, answer.snapshots
         )
-        key = key_of(APPS, name)
-        begun = replace(begun, checkout=checkout or begun.checkout)
+        key, work = key_of(APPS, name), begun.deployment
+        assert work is not None
+        work = replace(work, snapshots_yield=bool(answer.snapshots) and (bool(restores) or not draft.runs_job))
         guards, steps = homes_transaction(call, draft.data)
+        if data is not None:
+            work = replace(work, restores=tuple(one.id for one in data.operations))
+            guards, steps = guards + data.transaction[0], steps + data.transaction[1]
+        begun = replace(begun, checkout=checkout or begun.checkout, deployment=work)
         guards += [commands.modified_at(key, draft.revision)]
         guards += draft.room.guards if draft.room is not None and draft.data.replication.records else []
         steps += [commands.put(key, begun.dump()), commands.put(release_key(name, draft.number), new.dump())]
@@ -445,6 +505,22 @@ async def _begin(
     raise Failed(f"too many concurrent changes to {name}; nothing was changed")
 
 
+def _restored(fleet: FleetMirror, name: str) -> list[VolumeOperation]:
+    """The operations of ``app restore`` since the last release; of several attempts, the first for each volume."""
+    record = fleet.find(AppRecord, APPS, name)
+    since = record.releases[-1].began if record is not None else 0.0
+    own = [one for one in volume_operations(fleet.items) if one.application == name and not one.release]
+    return list(
+        {one.volume: one for one in reversed(own) if one.phase is VolumePhase.DONE and one.began > since}.values()
+    )
+
+
+def _moment(restores: list[VolumeOperation]) -> Moment | None:
+    """The data that these operations replace."""
+    copies = {one.volume: kept for one in restores if (kept := conversions.kept_as(one))}
+    return Moment(time=min(one.since for one in restores), copies=copies) if copies else None
+
+
 async def _give_up(call: Call, draft: _Draft) -> None:
     """Whoever deploys the live release again has withdrawn the one that failed, so that is no trouble any more."""
     record, key = draft.record, key_of(APPS, draft.name)
@@ -456,7 +532,12 @@ async def _give_up(call: Call, draft: _Draft) -> None:
 
 
 async def _plan(
-    call: Call, draft: _Draft, files: CheckedFiles, is_rollback: bool = False, no_snapshot: bool = False
+    call: Call,
+    draft: _Draft,
+    files: CheckedFiles,
+    is_rollback: bool = False,
+    no_snapshot: bool = False,
+    is_backed_up: bool = False,
 ) -> AppPlan:
     """The rows of a plan: one for each file, with the machines of its units."""
     fleet, pace, rows = call.fleet, Pace(call.actor), {}
@@ -488,11 +569,11 @@ async def _plan(
     ]
     data = draft.data
     notes = [*(f"note: {note}" for note in data.notes), *(f"warning: {warning}" for warning in data.warnings)]
-    snapshots = tuple(data.replication.existing) if draft.runs_job and not no_snapshot else ()
-    if snapshots:
-        how = f"'argosy volume restore VOLUME --snapshot {RELEASE}-{draft.number}' returns to it"
-        notes.append(f"note: the release runs a job, so it first takes a snapshot of {', '.join(snapshots)}; {how}")
-        warnings += filter(None, [draft.snapshot_refusal])
+    runs_job, snapshots = draft.runs_job and not is_rollback, tuple[str, ...]()
+    if draft.room is not None and not no_snapshot and (runs_job or not fleet.lacking(UNDOES_RESTORES)):
+        snapshots = data.precautions.snapshots(draft.room.ledger, runs_job)
+    notes += data.precautions.lines(draft.name, draft.number, snapshots, runs_job, is_backed_up or is_rollback)
+    warnings += filter(None, [draft.snapshot_refusal] if snapshots and runs_job else [])
     homes = {volume: fleet.machine_name(machine) for volume, machine in data.homes.items()}
     return AppPlan(
         draft.name,

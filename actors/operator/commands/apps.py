@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import prefix_end
+from fleet.apps import way_back
 from fleet.apps.backups import tasks
 from fleet.apps.parts import Seen
 from fleet.apps.project import scoped
@@ -83,6 +84,9 @@ class ReleaseRow(Struct):
     reason: str
     culprit: str
     backup: str = ""  # that it has restored
+    undoes: int | None = None  # of a rollback with data: the release from before which it has the data
+    warning: str = ""  # about the snapshots that it was to take
+    relapse: str = ""  # how the live release has failed after this one was rolled back
 
 
 class AppStatus(AppRow):
@@ -96,6 +100,7 @@ class AppStatus(AppRow):
     memory_bytes: int | None = None
     survival: Survival = Survival()  # of the loss of any one machine
     schedules: list[ScheduleRow] = []
+    way_back: str = ""  # after a failed release: what to do if the data no longer fits the live one
 
 
 # -- showing -----------------------------------------------------------------------------------------
@@ -136,6 +141,8 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     status = AppStatus(
         name, row.release, row.state, row.units, row.healthy, row.detail, services, instances, history, token
     )
+    if record.releases[-1].failure and record.current:
+        status.way_back = "{}: '{}'".format(*way_back.advice(name, record, call.wall()))
     status.schedules = schedules(fleet, filter(is_timer, units))
     if cpus := [one.cpu for one in instances if one.cpu is not None]:
         status.cpu = round(sum(cpus), 4)
@@ -178,9 +185,19 @@ def _releases(record: AppRecord) -> list[ReleaseRow]:
             one.failure,
             one.culprit,
             one.backup,
+            one.undoes or None,
+            _about_snapshots(one),
+            one.relapse,
         )
         for one in record.releases
     ]
+
+
+def _about_snapshots(release: Release) -> str:
+    if release.before is None or not release.before.problem:
+        return ""
+    outcome = "has snapshots, but" if release.before.copies else "has no snapshots, because"
+    return f"'app rollback --data' cannot undo release {release.number}: it {outcome} {release.before.problem}"
 
 
 def _services(fleet: FleetMirror, name: str, record: AppRecord) -> list[ServiceRow]:
@@ -236,6 +253,8 @@ def _stage(unit: str, change: Change, deployment: Deployment, seen: Seen, part: 
     stage = deployment.progress[unit].stage if unit in deployment.progress else None
     if deployment.phase is Phase.RETURNING:
         return "" if stage is None else "undone" if stage is Stage.RETURNED else "rolling-back"
+    if deployment.phase is Phase.FETCHING and deployment.restores:
+        return "restoring" if deployment.stopping_since else "waiting"
     if deployment.phase is not Phase.ROLLING:
         return ("fetching" if part.has_image else "waiting") if deployment.phase is Phase.FETCHING else ""
     if seen.active is not None:
@@ -248,6 +267,8 @@ def _stage(unit: str, change: Change, deployment: Deployment, seen: Seen, part: 
 
 def _about_stage(unit: str, stage: str, deployment: Deployment, seen: Seen, part: Part) -> str:
     """What a part is waiting for; the ordinary steps of a start are not worth a word."""
+    if stage == "waiting" and deployment.restores:
+        return "for its data; 'argosy volume list' shows how far that is"
     if stage == "waiting":
         if first := [other for other in deployment.waits.get(unit, ()) if not _has_passed(deployment, other)]:
             return f"for {', '.join(first[:5])}"
@@ -274,6 +295,9 @@ def _summary(fleet: FleetMirror, name: str, record: AppRecord, services: list[Se
     elif ailing := [row for row in services if row.healthy < row.units or row.state == "missing"]:
         is_stopped = all(row.state in ("stopped", "completed", "idle") for row in services)
         state, detail = "stopped" if is_stopped else "degraded", ", ".join(f"{r.unit}: {r.state}" for r in ailing[:3])
+        detail += f"; it has been failing since release {newest.number} was rolled back" * bool(
+            newest.relapse and not is_stopped
+        )
     else:
         state = "running"
     return AppRow(name, record.current, state, units, healthy, detail)

@@ -10,10 +10,11 @@ from msgspec.structs import replace
 
 from fleet.records import LOCKS, MACHINES, UnitRecord, name_in
 from fleet.storage.status import STATUS
-from fleet.troubles import distributions, machines, storage, units
+from fleet.troubles import distributions, machines, reclaimed, storage, units
 from fleet.troubles.trouble import TEXT_CHARS_MAX, Kind, Trouble, Troubles, urgency
 from fleet.unitfile import parser
 from fleet.updates.rounds import ROUND
+from fleet.volumes.kept import RECLAIMED, Reclaimed
 from kernel.errors import ArgosyError, BadRequest
 
 from ...leader import storage_ledger
@@ -28,6 +29,7 @@ from ..conditions import conditions
 from ..troubles.index import TroubleIndex
 from ..troubles.ingress import IngressTroubles
 from ..troubles.losses import with_lost_volumes
+from ..troubles.relapses import with_relapses
 from ..verbs import trouble as trouble_verbs
 from ..verbs.trouble import LIMIT_MAX, TroublesArguments
 
@@ -109,7 +111,9 @@ class _Survey:
             return
         await self._read_index(status)
         await self._add_reasons(status.leader == call.host.machine)
-        self._found = await with_lost_volumes(call, self._found)
+        self._found = with_relapses(fleet, await with_lost_volumes(call, self._found), call.wall())
+        if Kind.VOLUME_FULL in self._kinds:
+            await self._check_reclaimed()
         ledger, seen = storage_ledger.of_items(fleet.items).ledger, status_of(fleet.items(STATUS).get(STATUS))
         self._found += storage.of_storage(call.host.cluster, ledger, seen)
         if (reboots := round_of(fleet.items(ROUND).get(ROUND))).failure:
@@ -163,6 +167,15 @@ class _Survey:
         if untried:
             self._found = [trouble for trouble in self._found if trouble.id not in untried]
             self._skip([Kind.UNIT_UNPLACED], "units are being placed")
+
+    async def _check_reclaimed(self) -> None:
+        try:
+            item = await self._call.read(lambda store: store.live.get(RECLAIMED), linearizable=False)
+        except ArgosyError as error:
+            self._skip([Kind.VOLUME_FULL], f"the store could not be read: {error}")
+            return
+        if item is not None:
+            self._found += reclaimed.of_reclaimed(Reclaimed.load(item.value), self._call.wall())
 
     async def _check_locks(self) -> None:
         try:

@@ -22,22 +22,21 @@ from fleet.records import (
     key_of,
 )
 from fleet.scheduling.placement import Placements
-from fleet.storage import conversions, snapshots
-from fleet.storage.ledger import Ledger
+from fleet.storage import choices, conversions, snapshots
 from fleet.storage.volumes import ReplicatedVolume
+from fleet.unitfile.spec import UnitSpec
 from fleet.version import OPERATES_VOLUMES
-from fleet.volumes import backups, operations, plans
+from fleet.volumes import dependents, kept, operations, plans
 from fleet.volumes.operations import RUNNING_MAX, is_in_place, may_cancel
+from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader import inventory, storage_ledger
-from ...repositories import open_repository
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import FleetView, view_of
-from ..verbs.volume import OperationArguments, RestoreArguments, StartMoveArguments, VolumeArguments
+from ..verbs.volume import OperationArguments, StartMoveArguments, VolumeArguments
 from .explanations import in_short
-from .volume_backups import repository_of
 from .volumes import all_copies, commit_change, find_copy, refuse_busy, running_on
 
 #: Attempts to store a change while others change the same keys.
@@ -76,7 +75,12 @@ class OperationRow(Struct):
     failing: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()  # about units that may run twice
     is_waiting: bool = False  # for the other volumes of its application
-    kept_as: str = ""  # the snapshot that keeps what the restore of a replicated volume replaces
+    kept_as: str = ""  # the snapshot that keeps what a restore replaces
+    rate: int = 0  # bytes per second
+    seconds_left: float | None = None
+    advanced: float = 0.0  # changes for as long as its machine is seen at work
+    may_cancel: bool = True
+    dependents: tuple[str, ...] = ()  # the services that are restarted with its units
 
 
 async def move(call: Call, args: StartMoveArguments) -> OperationRow:
@@ -96,56 +100,6 @@ async def move(call: Call, args: StartMoveArguments) -> OperationRow:
         how = f"'argosy volume restore {volume} --machine {fleet.machine_name(target)}' uses a backup"
         raise Failed(f"{copy.machine} is lost, so {volume} cannot be read there; {how}")
     return await begin_operation(call, draft_operation(call, "move", volume, source, target))
-
-
-async def restore(call: Call, args: RestoreArguments) -> OperationRow:
-    """Begin to restore a volume, or find the same restore under way."""
-    fleet, volume = call.fleet, args.volume
-    ledger, _ = await call.read(storage_ledger.read)
-    if snapshots.is_name(args.snapshot):
-        return await _restore_snapshot(call, args, ledger)
-    address = repository_of(fleet, volume, args.repository)
-    try:
-        backups.check_snapshot(args.snapshot)
-    except ValueError as error:
-        raise BadRequest(f"--snapshot: {error}") from None
-    if record := ledger.active(volume):
-        draft = await draft_replicated(call, volume, record, "" if args.application else args.machine)
-    else:
-        draft = _draft_local_restore(call, args)
-    await open_repository(call.actor, address)
-    draft = replace(draft, repository=address, snapshot=args.snapshot)
-    return await begin_operation(call, replace(draft, application=args.application, is_held=bool(args.application)))
-
-
-async def _restore_snapshot(call: Call, args: RestoreArguments, ledger: Ledger) -> OperationRow:
-    if (record := ledger.active(args.volume)) is None:
-        raise Missing(f"{args.volume} is no replicated volume, so it has no snapshot {args.snapshot[:100]}")
-    try:
-        chosen = snapshots.choose(ledger.snapshots_of(record), args.volume, args.snapshot)
-    except ValueError as error:
-        raise Missing(str(error)) from None
-    draft = await draft_replicated(call, args.volume, record, args.machine)
-    return await begin_operation(call, replace(draft, snapshot=chosen.name))
-
-
-def _draft_local_restore(call: Call, args: RestoreArguments) -> VolumeOperation:
-    fleet, volume = call.fleet, args.volume
-    homes = [machine for name, machine in all_copies(fleet) if name == volume]
-    target = fleet.find_machine(args.machine) if args.machine else ""
-    if not homes and not target:
-        raise Missing(f"no machine has a volume {volume}; --machine names one to restore it on")
-    if len(homes) > 1 and not args.source:
-        there = ", ".join(sorted(map(fleet.machine_name, homes)))
-        raise BadRequest(f"volume {volume} is on {there}: --from names the one whose data the backup replaces")
-    source = find_copy(fleet, volume, args.source)[0] if homes else ""
-    if not target and not fleet.is_alive(source):
-        raise Failed(f"{volume} is on {fleet.machine_name(source)}, which is lost; --machine names another machine")
-    draft = draft_operation(call, "restore", volume, source, target or source)
-    if args.storage is not None and not source:
-        require_mounter(fleet, target)
-        draft = conversions.creating(draft, args.storage)
-    return replace(draft, replaces=args.overwrite or is_in_place(draft), awaited=not source)
 
 
 async def draft_replicated(call: Call, volume: str, record: ReplicatedVolume, wanted: str) -> VolumeOperation:
@@ -211,8 +165,12 @@ async def begin_operation(call: Call, draft: VolumeOperation) -> OperationRow:
         for other in running_on(fleet, draft.volume):
             if _request(other) == _request(draft) and not other.canceled and draft.kind != "import":
                 return await _row(call, other)
-        async with view_of(call) as view:
-            operation = _planned(fleet, view, draft)
+        if sum(not operations.is_waiting(one) for one in _running(fleet)) >= RUNNING_MAX:
+            refuse_busy([one for one in _running(fleet) if draft.volume in one.volumes])
+            raise Failed(
+                f"operations_max: {RUNNING_MAX} volumes are being moved or restored; 'argosy volume list' shows them"
+            )
+        operation = await plan_operation(call, draft)
         guard = commands.modified_at(LAST_VOLUME_OPERATION, last.mod if last is not None else 0)
         record = commands.put(key_of(VOLUME_OPERATIONS, operation.id), operation.dump())
         if revision := await call.transaction(
@@ -221,6 +179,12 @@ async def begin_operation(call: Call, draft: VolumeOperation) -> OperationRow:
             await fleet.catch_up(VOLUME_OPERATIONS, revision)
             return await _row(call, operation)
     raise Failed("other operations on volumes are beginning right now; try again")
+
+
+async def plan_operation(call: Call, draft: VolumeOperation) -> VolumeOperation:
+    """An operation with its volumes and units; it may be stored while ``LAST_VOLUME_OPERATION`` stays the same."""
+    async with view_of(call) as view:
+        return _planned(call.fleet, view, draft)
 
 
 def _request(operation: VolumeOperation) -> tuple[str, ...]:
@@ -239,18 +203,17 @@ class _Wanted:
         return record is not None and record.desired is not Desired.INACTIVE
 
 
-def _planned(fleet: FleetMirror, view: FleetView, draft: VolumeOperation) -> VolumeOperation:
-    stored = inventory.volume_operations(fleet.items)
-    # One that waits for a lost machine gives way to a restore on another.
-    running = [one for one in stored if not one.phase.is_over]
-    running = [
+def _running(fleet: FleetMirror) -> list[VolumeOperation]:
+    """The unfinished operations.  One that waits for a lost machine gives way to a restore on another."""
+    running = (one for one in inventory.volume_operations(fleet.items) if not one.phase.is_over)
+    return [
         one for one in running if one.stored or not is_in_place(one) or may_cancel(one) or fleet.is_alive(one.target)
     ]
+
+
+def _planned(fleet: FleetMirror, view: FleetView, draft: VolumeOperation) -> VolumeOperation:
+    stored, running = inventory.volume_operations(fleet.items), _running(fleet)
     refuse_busy([one for one in running if draft.volume in one.volumes])
-    if sum(not operations.is_waiting(one) for one in running) >= RUNNING_MAX:
-        raise Failed(
-            f"operations_max: {RUNNING_MAX} volumes are being moved or restored; 'argosy volume list' shows them"
-        )
     if draft.target not in view.state.machines:
         raise Failed(f"{draft.target_name} is lost")
     if draft.kind == "restore" and view.state.volumes.kind(draft.volume) == "shared":
@@ -269,8 +232,16 @@ def _planned(fleet: FleetMirror, view: FleetView, draft: VolumeOperation) -> Vol
     # Its position in the order of operations must not depend on this host's clock.
     began = max([draft.began, *(one.began + 0.001 for one in stored)])
     movable = {volume for unit in plan.units for volume in view.state.units[unit].movable_volumes}
+    is_restore = operations.title(draft) == "restore" and not draft.application
+    stale = _dependents(view, draft.volume, plan.units) if is_restore else []
+    notes = [
+        f"restart {', '.join(stale[dependents.DEPENDENTS_MAX :][:5])} and other dependents yourself: there are too many"
+    ]
     return replace(
         draft,
+        dependents=tuple(stale[: dependents.DEPENDENTS_MAX]),
+        notes=(*draft.notes, *notes * (len(stale) > dependents.DEPENDENTS_MAX)),
+        spares=draft.keeps or any(one.kept_until and one.kept_bytes and one.target == draft.target for one in stored),
         volumes=plan.volumes,
         copied=plan.copied,
         units=plan.units,
@@ -279,6 +250,23 @@ def _planned(fleet: FleetMirror, view: FleetView, draft: VolumeOperation) -> Vol
         began=began,
         sets_aside=draft.source not in ("", draft.target) and movable.issuperset(plan.copied),
     )
+
+
+def _dependents(view: FleetView, volume: str, units: tuple[str, ...]) -> list[str]:
+    """Many Compose files declare no dependency on their database; then all other services count."""
+    users = [view.state.units[unit] for unit in units]
+    others = [
+        spec for spec in view.state.units.values() if (spec.related or spec.application) and not spec.name.is_template
+    ]
+    found = dependents.of(users, others)
+    if not found and choices.holds_database(volume, users):
+        applications = {spec.application for spec in users} - {""}
+        found = [spec for spec in others if spec.application in applications and _may_be_client(spec)]
+    return sorted({spec.name.full for spec in found}.difference(units))
+
+
+def _may_be_client(spec: UnitSpec) -> bool:
+    return spec.type != "oneshot" and not any(choices.holds_database(volume, [spec]) for volume in spec.volumes)
 
 
 async def cancel(call: Call, args: VolumeArguments) -> OperationRow:
@@ -325,6 +313,7 @@ async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
     fleet = call.fleet
     home = operation.target if operation.phase is VolumePhase.DONE else operation.source
     units = operation.units if operation.phase.is_over and fleet.is_alive(home) else ()
+    units += operation.dependents if units and operation.phase is VolumePhase.DONE else ()
     lost = {
         unit: name
         for (name, machine), copy in all_copies(fleet).items()
@@ -333,7 +322,6 @@ async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
     }
     starting, failing = _not_running(fleet, [unit for unit in units if unit not in lost])
     waiting = [f"{unit} waits for {lost[unit]}, which is on a lost machine" for unit in units if unit in lost]
-    keeps = operation.stored and operations.overwrites(operation)
     return OperationRow(
         id=operation.id,
         volume=operation.volume,
@@ -350,10 +338,28 @@ async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
         canceled=operation.canceled,
         cleaning=any(map(fleet.is_alive, operation.leftovers)),
         starting=tuple(await in_short(call, starting[:_EXPLAINED_MAX])),
-        warnings=_second_copies(fleet, operation),
+        warnings=_second_copies(fleet, operation) + _ended_copies(fleet, operation),
         failing=tuple(await in_short(call, failing[:_EXPLAINED_MAX])),
         is_waiting=operations.is_waiting(operation),
-        kept_as=snapshots.label_of(conversions.safety_snapshot(operation)) if keeps else "",
+        kept_as=snapshots.label_of(conversions.kept_as(operation)),
+        rate=operation.rate if operations.is_copying(operation) else 0,
+        seconds_left=operations.seconds_left(operation),
+        advanced=operation.advanced,
+        may_cancel=may_cancel(operation),
+        dependents=operation.dependents,
+    )
+
+
+def _ended_copies(fleet: FleetMirror, operation: VolumeOperation) -> tuple[str, ...]:
+    """A warning if a local volume that is deleted on its machine keeps data from before a restore."""
+    if operation.phase.is_over or operations.title(operation) not in ("move", "replicate"):
+        return ()
+    stored = inventory.volume_operations(fleet.items)
+    return tuple(
+        f"{volume} loses {one.snapshot.label}, its data from before a restore; 'argosy volume cancel {volume}' keeps it"
+        for volume in operation.copied
+        for one in kept.of_volume(stored, volume)
+        if one.is_staged and one.machine == operation.source
     )
 
 
@@ -390,3 +396,6 @@ def _not_running(fleet: FleetMirror, units: list[str]) -> tuple[list[str], list[
         elif not any(state.is_well(record.run_id) for state in states):
             starting.append(unit)
     return starting, failing
+
+
+keep_old_names(globals())

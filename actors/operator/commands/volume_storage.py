@@ -8,21 +8,23 @@ from msgspec.structs import replace
 from brain import commands
 from fleet.records import VOLUMES, key_of
 from fleet.sizes import format_size
-from fleet.storage import choices, conversions, snapshots
+from fleet.storage import choices, conversions
 from fleet.storage.ledger import Ledger
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume, VolumeState
 from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.volume_storage import SIZE_MAX, SIZE_MIN
 from fleet.version import REPLICATES_STORAGE
 from fleet.volumes import old_copies, usage, writers
+from fleet.volumes.kept import Kept
 from kernel.errors import BadRequest, Failed, Missing
 
-from ...leader import storage_ledger
+from ...leader import kept_data, storage_ledger
 from ...volume_worker import Workers
 from ..call import Call
 from ..fleet_view import view_of
 from ..verbs.volume import ReplicateArguments, ResizeArguments, SnapshotsArguments, VolumeArguments
 from .volume_operations import OperationRow, begin_operation, draft_operation, draft_replicated, require_mounter
+from .volume_restores import choose_snapshot, kept_of, snapshots_of
 from .volumes import all_copies, commit_change, find_copy, refuse_busy, running_on
 
 
@@ -118,7 +120,9 @@ async def delete(call: Call, args: VolumeArguments) -> None:
 async def list_snapshots(call: Call, args: VolumeArguments) -> list[SnapshotRow]:
     """A volume's snapshots, the newest last."""
     ledger, _ = await call.read(storage_ledger.read)
-    entries = ledger.snapshots_of(_record(ledger, args.volume))
+    entries = snapshots_of(call.fleet, ledger, args.volume)
+    if not entries and not any(name == args.volume for name, _ in all_copies(call.fleet)):
+        _record(ledger, args.volume)
     newest = {one.label: one for one in entries}
     return [
         SnapshotRow(one.label if newest[one.label] is one else one.name, one.time, one.expires, one.size)
@@ -129,15 +133,25 @@ async def list_snapshots(call: Call, args: VolumeArguments) -> list[SnapshotRow]
 async def delete_snapshot(call: Call, args: SnapshotsArguments) -> None:
     """Delete a snapshot before its time."""
     ledger, _ = await call.read(storage_ledger.read)
-    record = _record(ledger, args.volume)
     refuse_busy(running_on(call.fleet, args.volume))
-    try:
-        chosen = snapshots.choose(ledger.snapshots_of(record), args.volume, args.snapshot)
-    except ValueError as error:
-        raise Missing(str(error)) from None
+    chosen = choose_snapshot(call.fleet, ledger, args.volume, args.snapshot)
+    if (record := ledger.active(args.volume)) is None:
+        await _delete_kept(call, next(one for one in kept_of(call.fleet, args.volume) if one.snapshot == chosen))
+        return
     workers = Workers(call.actor, call.host.router, call.host.machine)
     left = await workers.snapshots(require_mounter(call.fleet), record.stored, delete=[chosen.name])
     await commit_change(call, args.volume, *storage_ledger.put_snapshots(record, left))
+
+
+async def _delete_kept(call: Call, kept: Kept) -> None:
+    operation = kept.operation
+    if not kept.is_staged:
+        where = f"still in the place of {operation.volume} on {operation.source_name}"
+        raise Failed(f"{kept.snapshot.label} is {where}, where Argosy deletes nothing; remove it on that machine")
+    if (transaction := await call.read(lambda store: kept_data.giving_up(store, operation.id))) is None:
+        raise Failed(f"volume {operation.volume} is being changed right now; try again")
+    await commit_change(call, operation.volume, *transaction)
+    await call.actor.events_taken()
 
 
 async def _specs(call: Call) -> list[UnitSpec]:

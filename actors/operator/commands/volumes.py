@@ -90,10 +90,19 @@ def refuse_busy(operations: list[VolumeOperation]) -> None:
         raise Failed(f"volume {volume} is busy ({volume_operations.summary(operation)}); {how}")
 
 
+class CopyProgress(Struct):
+    """How far the copy of an operation's present phase is; ``rate``: in bytes per second."""
+
+    done_bytes: int
+    total_bytes: int
+    rate: int
+    seconds_left: float | None
+
+
 class VolumeRow(Struct):
     """A volume on a machine.
 
-    ``state``: ready, old, lost, moving, converting, restoring or missing; ``moving_to``: the name of its next machine;
+    ``state``: ready, old, lost, moving, converting, restoring, importing or missing; ``moving_to``: the name of its next machine;
     ``operation``: a move or restore that is under way, or the last one if that has failed.
     """
 
@@ -106,6 +115,7 @@ class VolumeRow(Struct):
     kind: str = "local"  # or block, or shared
     size: int | None = None  # bytes, of a replicated one
     used: int | None = None
+    copy: CopyProgress | None = None
 
 
 def list_volumes(call: Call, _: Arguments) -> list[VolumeRow]:
@@ -117,7 +127,10 @@ def list_volumes(call: Call, _: Arguments) -> list[VolumeRow]:
         newest[operation.volume] = operation
     known = {volume for volume, _ in copies}
     absent = [
-        one for one in newest.values() if one.volume not in known and one.awaited and one.phase is not VolumePhase.DONE
+        one
+        for one in newest.values()
+        if one.volume not in known and one.phase is not VolumePhase.DONE
+        if one.awaited or (one.kind == "import" and not one.phase.is_over)
     ]
     rows = [_row(fleet, *key, copy, last.get(key)) for key, copy in sorted(copies.items())]
     for volume in sorted({name_in(REPLICATED, key) for key in fleet.items(REPLICATED)} - known):
@@ -127,13 +140,22 @@ def list_volumes(call: Call, _: Arguments) -> list[VolumeRow]:
             rows.append(VolumeRow(volume, "", state, "", [], text))
     _add_storage(fleet, rows)
     for one in absent:
-        state = "missing" if one.phase.is_over else "restoring"
+        state = "missing" if one.phase.is_over else _activity(one)
         rows.append(VolumeRow(one.volume, one.target_name, state, "", [], volume_operations.summary(one)))
+    copying = {volume: one for one in newest.values() if volume_operations.is_copying(one) for volume in one.copied}
+    for row in rows:
+        if (now := copying.get(row.volume)) is not None:
+            done = min(now.done_bytes, now.total_bytes)
+            row.copy = CopyProgress(done, now.total_bytes, now.rate, volume_operations.seconds_left(now))
     return rows
 
 
 def _activity(operation: VolumeOperation) -> str:
-    return "converting" if operation.conversion else "moving" if operation.kind == "move" else "restoring"
+    return (
+        "converting"
+        if operation.conversion
+        else {"move": "moving", "import": "importing"}.get(operation.kind, "restoring")
+    )
 
 
 def _add_storage(fleet: FleetMirror, rows: list[VolumeRow]) -> None:

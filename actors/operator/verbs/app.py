@@ -32,6 +32,7 @@ class DeployArguments(FilesArguments, frozen=True):
     search: Search | None = None
     checkout: Checkout | None = None
     no_snapshot: bool = False
+    backed_up: str = ""  # the id of a backup that has just been made for this release
 
     def named_application(self) -> str:
         """The application in the arguments."""
@@ -51,6 +52,14 @@ class RollbackArguments(AppArguments, frozen=True):
     to: int = 0
 
 
+class DataRollbackArguments(RollbackArguments, frozen=True):
+    """``before``: the release to undo, instead of ``to``.  ``leave``: volumes that keep their present data."""
+
+    before: int = 0
+    leave: tuple[str, ...] = ()
+    no_keep: bool = False
+
+
 class WaitArguments(AppArguments, frozen=True):
     """``within``: seconds to wait until it is done."""
 
@@ -68,6 +77,8 @@ class RemoveArguments(WaitArguments, frozen=True):
 PLAN = Verb("app.plan", DeployArguments)
 DEPLOY = Verb("app.deploy", DeployArguments)
 ROLLBACK = Verb("app.rollback", RollbackArguments)
+PLAN_DATA_ROLLBACK = Verb("app.plan-data-rollback", DataRollbackArguments)
+DATA_ROLLBACK = Verb("app.data-rollback", DataRollbackArguments)
 RESTART = Verb("app.restart", WaitArguments)
 REMOVE = Verb("app.remove", RemoveArguments)
 LIST = Verb("app.list", Arguments)

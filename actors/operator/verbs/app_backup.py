@@ -42,6 +42,7 @@ class RestoreArguments(RepositoryArguments, frozen=True):
     partial: bool = False
     data_only: bool = False
     trust: bool = False
+    no_keep: bool = False
 
 
 class RestorePlan(Struct, frozen=True):
@@ -50,6 +51,7 @@ class RestorePlan(Struct, frozen=True):
     backup: AppBackup
     replaces: dict[str, str]
     warnings: list[str] = []
+    keeps: bool = False  # the data that is replaced stays for some days
 
 
 class Task(Struct, frozen=True):

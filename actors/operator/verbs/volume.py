@@ -91,6 +91,7 @@ class RestoreArguments(Arguments, frozen=True):
     overwrite: bool = False
     application: str = ""  # whose restore decides when the staged data is put in place
     storage: StorageChoice | None = None  # of a volume that does not exist; by default it becomes a local one
+    no_keep: bool = False  # give up the data that is replaced, where keeping it needs room
 
 
 class ReplicateArguments(Arguments, frozen=True):
@@ -159,6 +160,7 @@ LIST = Verb("volume.list", Arguments)
 FORGET = Verb("volume.forget", VolumeArguments)
 START_MOVE = Verb("volume.start-move", StartMoveArguments)
 RESTORE = Verb("volume.restore", RestoreArguments)
+PLAN_RESTORE = Verb("volume.plan-restore", RestoreArguments)
 REPLICATE = Verb("volume.replicate", ReplicateArguments)
 LOCALIZE = Verb("volume.localize", VolumeArguments)
 RESIZE = Verb("volume.resize", ResizeArguments)

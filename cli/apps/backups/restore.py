@@ -156,7 +156,15 @@ class _Restore:
         """Bring a volume's backup to its machine, beside the present data; returns the id of the operation."""
         snapshot, overwrite = self._backup.volumes[volume].id, self._request.overwrite
         command = volume_verbs.RESTORE(
-            volume, self._address, snapshot, machine, "", overwrite, self._name, checked.storage.get(volume)
+            volume,
+            self._address,
+            snapshot,
+            machine,
+            "",
+            overwrite,
+            self._name,
+            checked.storage.get(volume),
+            self._request.no_keep,
         )
         row = answer(self._session, command, OperationRow)
         logger.info("copying %s to %s", volume, row.machine)
@@ -175,6 +183,8 @@ class _Restore:
             if time.monotonic() > report_at:
                 report_at += PROGRESS_S
                 logger.info("%s: %s", row.volume, row.summary)
+            if row.phase == VolumePhase.DONE and row.kept_as:
+                logger.info("%s: the data that was replaced is kept as the snapshot %s", row.volume, row.kept_as)
             for note in row.notes if row.phase == VolumePhase.DONE else ():
                 logger.warning("warning: %s: %s", row.volume, note)
             return "" if row.is_waiting or row.phase == VolumePhase.DONE else row.activity

@@ -53,6 +53,7 @@ class RestoreRecord(Record, frozen=True, omit_defaults=True):
     data_only: bool = False
     trust: bool = False
     stopped: tuple[str, ...] = ()  # the units to start again if it ends before any data is replaced
+    no_keep: bool = False
 
 
 def backup_unit(application: str, is_extra: bool = False) -> str:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
+from types import SimpleNamespace
+
 import pytest
 from click.testing import CliRunner
 
@@ -45,6 +48,25 @@ def test_a_terminal_gets_a_bar() -> None:
 def test_a_timeout_says_that_the_cluster_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
     done = move(monkeypatch, COPYING, timeout=0.01)
     assert done.exit_code == 4 and "the cluster goes on" in done.stderr and "volume cancel pgdata" in done.stderr
+
+
+def test_a_copy_that_advances_is_never_called_stalled_and_a_pipe_learns_how_far_it_is(monkeypatch) -> None:
+    """Comparing files adds no bytes."""
+    clock = itertools.count(step=5)
+    monkeypatch.setattr(
+        "cli.output.volume_progress.time", SimpleNamespace(monotonic=lambda: next(clock), sleep=lambda _: None)
+    )
+    late = {
+        **COPYING,
+        "phase": "switching",
+        "summary": "1M of 2M, 1K/s, 0:17:04 left",
+        "rate": 1024,
+        "may_cancel": False,
+    }
+    done = move(monkeypatch, *({**late, "advanced": float(second)} for second in range(20)), DONE, timeout=60)
+    assert done.exit_code == 0 and "pgdata: 1M of 2M, 1K/s, 0:17:04 left" in done.stderr
+    stalled = move(monkeypatch, late, timeout=60)
+    assert stalled.exit_code == 4 and "no progress for 60 s" in stalled.stderr and "cancel" not in stalled.stderr
 
 
 @pytest.mark.parametrize(

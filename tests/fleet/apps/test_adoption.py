@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from fleet.apps import adoption, identity
 from fleet.apps.adoption import Adopter, Adoption, Survey
@@ -15,13 +16,19 @@ from kernel.findings import ComposeMount, Finding, Findings, User
 SEARCH = Search("shop", keys={"shop.rows": "old_rows"}, services={"db": "shop-db"}, required=("photos",))
 
 
-def decide(mount: str, *answers: Findings, units: tuple[str, ...] = ("db",), older: tuple[str, ...] = ()) -> Adoption:
+def decide(
+    mount: str,
+    *answers: Findings,
+    units: tuple[str, ...] = ("db",),
+    older: tuple[str, ...] = (),
+    search: Search = SEARCH,
+) -> Adoption:
     tie = "WithVolumes=shop.path-srv" * mount.startswith("/")
     text = dialect.marked(f"[Container]\nImage=app:1\nVolume={mount}\n[X-Argosy]\nApplication=shop\n{tie}\n")
     specs = [parser.load_shared(f"shop-{unit}.service", text) for unit in units]
     survey = Survey({f"m{number}": answer for number, answer in enumerate(answers, 1)}, older=older)
     state = Placements({machine: Candidate(machine, machine) for machine in survey.answers})
-    return Adopter("shop", SEARCH, survey, state).decide(specs, adoption.new_uses(specs, []))
+    return Adopter("shop", search, survey, state).decide(specs, adoption.new_uses(specs, []))
 
 
 def test_machines_that_share_an_engine_have_one_candidate() -> None:
@@ -64,6 +71,13 @@ def test_a_folder_that_only_the_machine_has_does_not_start_empty() -> None:
 def test_an_older_machine_may_have_an_external_volume() -> None:
     found = decide("photos:/data", Findings(), older=("m2",))
     assert not found.refusals and "m2 could not be searched" in found.warnings[-1]
+
+
+def test_a_plan_only_warns_while_compose_still_runs() -> None:
+    answer = Findings({"shop_old_rows": Finding("a", users=(User("shop-db-1"),))})
+    found = decide("shop.rows:/data", answer, search=replace(SEARCH, is_preview=True))
+    assert found.copies and not found.refusals and "stop it before you deploy" in found.warnings[0]
+    assert "stop it first" in decide("shop.rows:/data", answer).refusals[0]
 
 
 def test_a_global_service_is_no_second_writer() -> None:

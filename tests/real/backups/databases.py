@@ -141,7 +141,7 @@ class Bank:
         """Restore a backup; returns what is wrong with it."""
         done = self.hosts.argosy("volume", "restore", VOLUME, "--snapshot", snapshot)
         assert f"{VOLUME} is restored" in done.stdout, done.stderr
-        assert "data that the backup replaces is deleted" in done.stderr
+        assert "the present data is kept" in done.stderr
         try:
             return self.damage(committed) if self.await_start() else "it does not start"
         except docker.errors.APIError:

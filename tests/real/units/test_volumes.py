@@ -168,9 +168,13 @@ def test_a_volume_is_backed_up_and_restored(shop: Shop) -> None:
         shop.ok("volume", "restore", VOLUME, repository, "--snapshot", first["snapshot"]) == f"{VOLUME} is restored\n"
     )
     wait_for_rows(data, 2)
-    assert os.listdir(data) == ["rows"] and shop.folders("h2") == ["shop"]
+    assert os.listdir(data) == ["rows"] and len(shop.folders("h2")) == 2
     assert len(shop.json("volume", "backups", VOLUME)) == 2
-    assert f"volume.restore snapshot {first['snapshot']}; volume {VOLUME}: done" in shop.ok("access", "log")
+    assert f"volume.restore snapshot {first['id']}; volume {VOLUME}: done" in shop.ok("access", "log")
+    (kept,) = shop.json("volume", "snapshots", VOLUME)
+    shop.ok("volume", "restore", VOLUME, "--snapshot", kept["snapshot"], "--no-keep")
+    assert os.listdir(data) != ["rows"]
+    wait_until("the kept data to be gone", lambda: shop.folders("h2") == ["shop"])
 
 
 def test_the_doctor_follows_backups_from_a_new_empty_volume_to_one_that_was_emptied(shop: Shop) -> None:

@@ -178,6 +178,38 @@ def test_an_interrupted_switch_can_be_finished_or_undone(
     assert tree(old) == wanted and os.listdir(old.parent) == ["data"]
 
 
+@pytest.mark.parametrize("then", ["finish", "discard"])
+@pytest.mark.parametrize("renames", range(9))
+def test_replaced_data_comes_back_or_stays_kept_wherever_the_power_fails(
+    tmp_path: Path, machines, monkeypatch: pytest.MonkeyPatch, renames: int, then: str
+) -> None:
+    def bring_back(operation: str) -> None:
+        target.prepare(VOLUME, operation, Room(0, replaces=True))
+        target.borrow(VOLUME, operation, "op")
+        target.switch(VOLUME, operation, True)
+
+    source, target = machines
+    volume = tmp_path / "b/shop/data"
+    volume.mkdir(0o710, parents=True)
+    for folder, names in ((tmp_path / "a/shop/data", ("both", "wrong")), (volume, ("both", "right"))):
+        for name in names:
+            (folder / name).write_text(f"{name} in {folder}")
+    right = tree(volume)
+    stage(source, target, Room(0, replaces=True))
+    target.switch(VOLUME, "op", True)
+    wrong = tree(volume)
+    with monkeypatch.context() as patch, contextlib.suppress(PowerCut):
+        cut_power_at(patch, renames)
+        bring_back("undo")
+    if then == "discard":
+        target.discard(VOLUME, "undo")
+        assert tree(volume) == wrong and target.keeps(VOLUME, "op")
+    bring_back("undo")
+    assert tree(volume) == right and target.keeps(VOLUME, "undo") and not target.keeps(VOLUME, "op")
+    target.delete(VOLUME)
+    assert os.listdir(volume.parent) == []
+
+
 def test_a_discarded_copy_leaves_the_machine_as_it_was(tmp_path: Path, machines) -> None:
     """Also after the switch; data that has appeared in its place meanwhile is not touched."""
     source, target = machines

@@ -56,7 +56,7 @@ class Case:
         shell.fleet.data["a1"].update(dict.fromkeys(volumes, b"present"))
         parts = [Snapshot(f"aaa{n}", one, 1.0, unsafe="", series="app-shop") for n, one in enumerate(volumes)]
         tags = tuple(catalog.manifest_tags(1, parts, bool(inventory.omitted)))
-        snapshots = [*parts, Snapshot("bbbb", catalog.MANIFEST, 1.0, series="app-shop", tags=tags)]
+        snapshots = [*parts, Snapshot("bbbb", catalog.MANIFEST, 500.0, series="app-shop", tags=tags)]
         shell.fleet.repositories[REPOSITORY] = [(one, b"saved") for one in snapshots]
         self._patch.setattr("runners.backup.repository.snapshots", lambda: snapshots)
         self.inventory = inventory
@@ -89,7 +89,10 @@ class Case:
         return str(self.shell.ask("app.status", {"name": "shop"})["state"])
 
     def await_running_with(self, data: bytes, machine: str = "a1") -> None:
-        until(self.shell, lambda: (self.state(), set(self.shell.fleet.data[machine].values())) == ("running", {data}))
+        def found() -> set[bytes]:
+            return {one for name, one in self.shell.fleet.data[machine].items() if not name.endswith((":old", ":from"))}
+
+        until(self.shell, lambda: (self.state(), found()) == ("running", {data}))
 
 
 @pytest.fixture
@@ -109,6 +112,29 @@ def test_services_run_on_their_data_until_all_volumes_are_staged(case: Case) -> 
     case.request()
     case.run()
     assert seen == [("running", [b"present"] * len(NAMES) + [b"saved"] * len(NAMES))]
+    case.await_running_with(b"saved")
+
+
+def test_a_mistaken_restore_is_undone_with_the_release_that_it_has_replaced(case: Case) -> None:
+    case.back_up(FILES)
+    case.shell.ask("app.deploy", arguments(FILES | {"web": service("2")}))
+    case.await_running_with(b"present")
+    case.request()
+    case.run()
+    case.await_running_with(b"saved")
+    case.shell.ok("unit", "stop", "restore.shop")
+    case.shell.ok("app", "rollback", "shop", "--data")
+    case.await_running_with(b"present")
+    assert "/bin/serve 2" in case.shell.ok("unit", "cat", "shop-web")
+
+
+def test_the_backup_before_a_release_is_the_way_back_for_local_volumes(case: Case) -> None:
+    case.back_up(FILES)
+    case.shell.ok("app", "backup", "shop", REPOSITORY, "--no-block")
+    case.shell.ask("app.deploy", arguments(FILES | {"web": service("2")}) | {"backed_up": "bbbb"})
+    case.await_running_with(b"present")
+    result = case.shell.run("app", "rollback", "shop", "--data")
+    assert result.exit_code == 0 and "with the data from backup bbbb" in result.output, result.output
     case.await_running_with(b"saved")
 
 
@@ -246,7 +272,8 @@ def test_the_command_says_what_a_restore_loses(case: Case) -> None:
     case.back_up({"db": FILES["db"] + "[X-Argosy]\nOnPartition=keep\n"})
     output = case.request()
     assert "/var/lib/d0 on a1" in output
-    assert "no copy is kept" in output
+    assert "is kept for 7 days, and 'argosy app rollback shop --data' brings it back" in output
+    assert "as of Jan 01 00:00:01" in output, "the time of its oldest data"
     assert "argosy app backup shop /backups --every daily" in output
     assert "cut off" not in output
     case.shell.ok("unit", "stop", "restore.shop")

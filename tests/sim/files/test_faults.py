@@ -85,6 +85,25 @@ def test_a_deployment_survives_the_loss_of_the_leader_before_each_upload(
     assert not any(PASSWORD in text for text in everything)
 
 
+def test_an_import_is_listed_with_its_bytes(shell: Shell) -> None:
+    listed = []
+
+    def relay(verb: str, args: dict[str, Any]) -> Any:
+        if verb == "volume.import-piece":
+            shell.world.run(1.5)
+            listed[:] = shell.ask("volume.list", {})
+        return shell.ask(verb, args)
+
+    shell.relay = relay
+    shell.ok("app", "deploy", ".")
+    (row,) = listed
+    assert (
+        (row["volume"], row["state"]) == ("shop.data", "importing")
+        and row["copy"]["done_bytes"]
+        and row["copy"]["rate"]
+    )
+
+
 @pytest.mark.thorough
 def test_an_import_whose_agent_reboots_leaves_nothing_and_can_be_repeated(shell: Shell) -> None:
     agent = shell.fleet.machines[3]

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from actors.operator.command import Command
-from fleet.records import PLACES, VOLUME_OPERATIONS, VolumeOperation, key_of
+from fleet.records import MACHINES, PLACES, VOLUME_OPERATIONS, MachineRecord, VolumeOperation, key_of
 from fleet.storage.volumes import REPLICATED
 from fleet.volumes.backup_jobs import BackupJob
 from kernel.backups import Snapshot
@@ -60,7 +60,7 @@ class Site(VolumeSite):
         self.wait(lambda: self.last().phase.is_over and not self.last().leftovers, 180, self.last)
         self.wait(lambda: self.where("db"), 60)
         kind = self.kind()
-        self.wait(lambda: len(self.storage.volumes) == (kind != "local"))
+        self.wait(lambda: len(self.storage.volumes) == (kind != "local"), 90)
         local = [(name, data) for name, volumes in self.fleet.data.items() for data in volumes.values()]
         assert [name for name, _ in local] == [self.where("db")] * (kind == "local") and not self.storage.violations
         data = local[0][1] if local else self.storage.volumes[self.record().name].data
@@ -155,6 +155,43 @@ def test_a_restore_can_be_undone(site: Site) -> None:
     assert site.outcome() == ("done", "block", ROWS)
     site.begin("delete-snapshot", snapshot=kept)
     assert list(site.storage.volumes[site.record().name].snapshots.values()) == [BACKUP]
+
+
+@pytest.mark.parametrize(("before", "verb"), [("local", "replicate"), ("block", "restore"), ("shared", "restore")])
+def test_a_bulk_copy_does_not_wait_for_each_write_but_the_units_do(
+    site: Site, monkeypatch, before: str, verb: str
+) -> None:
+    def mounts() -> list[bool]:
+        return [one.sync for clients in site.storage.clients.values() for one in clients.values()]
+
+    real, during = SimVolumes.copy_to, []
+    monkeypatch.setattr(SimVolumes, "copy_to", lambda *args, **more: (during.extend(mounts()), real(*args, **more)))
+    site.start(before)
+    site.begin(verb)
+    assert site.outcome()[0] == "done" and set(during) == {False} and mounts() == [True]
+
+
+def test_a_copy_into_the_storage_is_listed_with_its_rate(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.fleet.repositories["/large"] = [(Snapshot("bbbb2222", DATA, 1.0, unsafe=""), bytes(100_000))]
+    site.start("block")
+    site.begin("restore", repository="/large")
+    assert site.world.run_until(lambda: site.last().phase == "switching", 60)
+    began = site.world.now
+    monkeypatch.setattr(SimVolumes, "copy_to", lambda *_: monkeypatch.setattr("runners.sim.replicated.STEP_S", 60.0))
+    monkeypatch.setattr(SimVolumes, "fetched", lambda *_: int(1000 * (site.world.now - began)))
+    site.wait(lambda: site.last().done_bytes > 12_000)
+    (row,) = site.fleet.do("volume.list")
+    assert "writing to the replicated storage" in row["operation"] and row["copy"]["total_bytes"] == 100_000
+    assert 500 < row["copy"]["rate"] < 2000 and 40 < row["copy"]["seconds_left"] < 180
+
+
+def test_with_an_older_machine_a_volume_returns_to_a_snapshot_in_place(site: Site) -> None:
+    site.start("block")
+    site.store(key_of(MACHINES, "old"), MachineRecord("old", "old", "", {}, "", role="agent", argosy="0.4.0"))
+    name, kept = site.record().name, site.begin("restore")["kept_as"]
+    site.outcome()
+    site.begin("restore", snapshot=kept)
+    assert site.outcome() == ("done", "block", ROWS) and site.record().name == name
 
 
 def test_a_move_copies_nothing_and_only_an_unused_volume_is_deleted(site: Site) -> None:

@@ -64,10 +64,11 @@ def test_a_migration_can_be_undone_after_many_attempts(
         assert site.world.run_until(lambda: bool(shop.started), 30)
         stored.data = b"damaged"
         assert shop.ended()["reason"]
+    site.world.run(15)
     labels = [row["snapshot"] for row in site.fleet.do("volume.snapshots", volume=DATA)]
     assert labels == [f"before-release-{number}" for number in (2, 4, 5, 6)]
     site.fleet.do("volume.restore", volume=DATA, snapshot="before-release-2")
-    site.wait(lambda: stored.data == b"intact" and site.where("shop-db"))
+    site.wait(lambda: site.storage.volumes[site.record().name].data == b"intact" and site.where("shop-db"))
     monkeypatch.setattr(snapshots, "KEPT_S", 1.0)
     site.fleet.leader().crash()
     site.wait(lambda: not stored.snapshots, 90)

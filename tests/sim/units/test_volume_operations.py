@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -121,7 +122,8 @@ def check_outcome(here: Site, kind: str) -> VolumeOperation:
     operation = here.outcome()
     end = (target, data) if operation.phase == "done" else ("a1", ROWS)
     kept = {"a1": {VOLUME: ROWS}} if kind == "restore-elsewhere" else {}
-    assert here.data() == {**kept, end[0]: {VOLUME: end[1]}}, operation
+    replaced = {f"{operation.id}:{VOLUME}:old": ROWS} if (kind, operation.phase) == ("restore", "done") else {}
+    assert here.data() == {**kept, end[0]: {VOLUME: end[1], **replaced}}, operation
     assert here.where("db") == end[0]
     assert set(here.starts) <= {("a1", ROWS), end} and here.starts[-1:] in ([], [end])
     [row] = here.fleet.do("volume.list")
@@ -266,7 +268,8 @@ def test_listings_show_an_operation_and_other_commands_wait_for_it() -> None:
         here.wait(lambda: here.operations()[-1].done_bytes)
         [row] = here.fleet.do("volume.list")
         assert (row["state"], row["moving_to"]) == ("moving", "a2")
-        assert row["operation"].startswith("move to a2: copying, ") and row["operation"].endswith(" of 680B")
+        assert re.fullmatch(r"move to a2: copying, \d+B of 680B, \d+B/s, 0:00:\d\d left", row["operation"])
+        assert row["copy"]["total_bytes"] == 680 and row["copy"]["rate"] and row["copy"]["seconds_left"]
         assert here.why("db").startswith("it waits for its volume /var/lib/db (move to a2: copying, ")
         here.move()
         assert len(here.operations()) == 1

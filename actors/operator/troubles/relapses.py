@@ -1,0 +1,38 @@
+"""Tells of a failed release whether the one before it works again."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from fleet.apps.records import APPS, AppRecord
+from fleet.apps.relapses import WATCH_S
+from fleet.deploy.health import LOOP_RESTARTS
+from fleet.troubles import releases
+from fleet.troubles.trouble import Kind, Subject, Trouble
+
+from ..commands.app_records import contents, unit_states
+from ..fleet_mirror import FleetMirror
+
+
+def with_relapses(fleet: FleetMirror, troubles: Iterable[Trouble], now: float) -> list[Trouble]:
+    """The troubles, with the present state of their applications in those of releases."""
+    found: list[Trouble | None] = []
+    for trouble in troubles:
+        is_own = trouble.kind is Kind.RELEASE_FAILED and trouble.subject is Subject.APP
+        if is_own and (record := fleet.find(AppRecord, APPS, trouble.app)) is not None:
+            found.append(releases.with_relapse(trouble, record, failing_service(fleet, trouble.app, record, now), now))
+        else:
+            found.append(trouble)
+    return [one for one in found if one is not None]
+
+
+def failing_service(fleet: FleetMirror, name: str, record: AppRecord, now: float) -> str:
+    """How a service of the live release fails; empty if none does.  One in a restart loop runs now and then."""
+    live = contents(fleet, name, record.current).parts
+    for seen in unit_states(fleet).seen(name, (unit for unit, part in live.items() if not part.is_job)).values():
+        for unit, run in seen.runs.items() if not seen.is_foreign else ():
+            if run.is_launched and run.is_ailing and not run.state.unplaced:
+                return f"{unit}: {run.state.reason}"
+            if run.restarts >= LOOP_RESTARTS and not run.is_checked and now - run.state.since < WATCH_S:
+                return f"{unit}: it was restarted {run.restarts} times"
+    return ""

@@ -1,0 +1,36 @@
+"""Takes snapshots of several replicated volumes that are of one moment, for the leader.
+
+Their units are paused on all machines before the first snapshot, and go on after the last.  So no snapshot has an
+effect whose cause another one lacks.  A single volume needs no pause.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from fleet.storage.volumes import ReplicatedVolume
+
+from ..volume_pauses import PAUSE_S, Quiesce, Resume
+from ..volume_worker import ChangeSnapshots, Workers
+
+
+async def take(
+    workers: Workers, taker: str, name: str, records: Mapping[str, ReplicatedVolume], users: Mapping[str, str]
+) -> str:
+    """Have the machine ``taker`` take the snapshots; raises its error.  Returns why they may not fit each other.
+
+    ``users``: the names of the machines that have any of the volumes mounted, by their ids.
+    """
+    volumes = {volume: record.stored for volume, record in records.items()}
+    takes = [(taker, ChangeSnapshots(stored, name, lists=False)) for stored in volumes.values()]
+    # This keeps the pause short.  It also spares the units a pause while the storage does not answer.
+    unready = await workers.ask_all([(machine, Quiesce(volumes)) for machine in users], PAUSE_S)
+    paused = list(users) if len(volumes) > 1 and not unready else []
+    unready += await workers.ask_all([(machine, Quiesce(volumes, name)) for machine in paused], PAUSE_S)
+    failed = await workers.ask_all(takes, PAUSE_S if paused else 6 * PAUSE_S)
+    unready += await workers.ask_all([(machine, Resume(name)) for machine in paused], PAUSE_S)
+    for _, error in failed:
+        raise error
+    for machine, error in unready if len(volumes) > 1 else ():
+        return f"they are not of one moment, because on {users[machine]}: {str(error) or 'there was no answer'}"
+    return ""

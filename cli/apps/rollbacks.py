@@ -1,0 +1,40 @@
+"""What the command line says and asks around releases that concern data."""
+
+from __future__ import annotations
+
+import sys
+from typing import Any
+
+import click
+import msgspec
+from msgspec.structs import replace
+
+from actors.operator.commands.app_rollbacks import DataRollback
+from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs.app import DataRollbackArguments
+from fleet.storage.snapshots import KEPT_S
+
+from ..output import show
+from ..session import FAILED, ClientSession, die, warn
+
+#: Seconds in which a host opens a repository, and checks each volume.
+ANSWER_S = 300.0
+
+
+def begin_with_data(session: ClientSession, request: DataRollbackArguments, yes: bool) -> dict[str, Any]:
+    """Say what a rollback with data loses, and begin exactly that one; returns the plan of its release."""
+    found = msgspec.convert(session.call(app_verbs.PLAN_DATA_ROLLBACK.of(request), ANSWER_S), DataRollback)
+    name, source = request.name, f"backup {found.backup[:8]}" if found.backup else f"before release {found.undoes}"
+    warn(f"{name} is stopped, and returns to release {found.release} with the data from {source}")
+    warn(f"all writes since {show.stamp(found.time)} to {', '.join(found.copies)} will be lost")
+    for line in (*(f"left out: {one}" for one in found.left_out), *found.warnings):
+        warn(show.cell(line))
+    if not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
+        die("nothing was rolled back", FAILED)
+    plan: dict[str, Any] = session.call(
+        app_verbs.DATA_ROLLBACK.of(replace(request, to=0, before=found.undoes)), ANSWER_S
+    )
+    if not request.no_keep:
+        how = f"'argosy app rollback {name} --data --before {plan['release']}' brings it back"
+        warn(f"the present data is kept for {KEPT_S / 86400:g} days: {how}")
+    return plan | {"data": msgspec.to_builtins(found)}

@@ -1,0 +1,80 @@
+"""What a release does so that it can be undone with its data, and what its plan says about that.  Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+
+from ..storage.ledger import Ledger
+from ..storage.snapshots import RELEASE
+from ..unitfile.spec import UnitSpec
+from ..volumes.usage import mounted
+
+#: The most volumes that one line names.
+_NAMED_MAX = 5
+
+
+@dataclass(frozen=True, slots=True)
+class Precautions:
+    """The volumes that have data when a release begins."""
+
+    changes_image: bool = False
+    #: replicated ones: those that the release mounts, and those that only the live one does
+    replicated: tuple[str, ...] = ()
+    dropped: tuple[str, ...] = ()
+    local: tuple[str, ...] = ()
+
+    def snapshots(self, ledger: Ledger, runs_job: bool) -> tuple[str, ...]:
+        """The volumes that get a snapshot.  One that is no longer mounted must not make a job's release fail."""
+        both = (*self.replicated, *self.dropped)
+        if not runs_job:
+            return both if self.changes_image else ()
+        return self.replicated if ledger.snapshot_shortage([ledger.volumes[one] for one in both]) else both
+
+    def lines(self, name: str, number: int, snapshots: Sequence[str], runs_job: bool, is_backed_up: bool) -> list[str]:
+        """The notes and warnings of the plan."""
+        if not runs_job and not self.changes_image:
+            return []
+        found, cause = [], "runs a job" if runs_job else "changes an image"
+        if snapshots:
+            how = (
+                f"'argosy volume restore VOLUME --snapshot {RELEASE}-{number}'"
+                if self.local
+                else f"'argosy app rollback {name} --data'"
+            )
+            found.append(
+                f"note: the release {cause}, so it first takes a snapshot of {_listed(snapshots)}; {how} returns to it"
+            )
+        if self.local and not is_backed_up:
+            found.append(
+                f"warning: there is no way back if the release damages {_listed(self.local)}: a local volume has no "
+                "snapshots; --backup makes a backup first"
+            )
+        return found
+
+
+def of_release(
+    new: Sequence[UnitSpec], live: Sequence[UnitSpec], ledger: Ledger, existing: Collection[str]
+) -> Precautions:
+    """``existing``: the volumes that machines have.  A volume that a replica can start without needs no backup."""
+    ours, theirs = _images(new), _images(live)
+    coming, leaving = ({volume for spec in specs for volume in mounted(spec)} for specs in (new, live))
+    stored = {name for name, record in ledger.volumes.items() if record.is_active and record.name in ledger.created}
+    disposable = {volume for spec in new if spec.name.template for volume in spec.movable_volumes}
+    local = {volume for volume in coming & leaving if volume in existing and ledger.active(volume) is None}
+    return Precautions(
+        changes_image=bool(live) and any(theirs.get(service) != image for service, image in ours.items()),
+        replicated=tuple(sorted(coming & stored)),
+        dropped=tuple(sorted((leaving - coming) & stored)),
+        local=tuple(sorted(local - disposable)),
+    )
+
+
+def _images(specs: Sequence[UnitSpec]) -> Mapping[str, str]:
+    return {spec.name.prefix: spec.container.image for spec in specs if spec.container is not None}
+
+
+def _listed(volumes: Sequence[str]) -> str:
+    return ", ".join(volumes[:_NAMED_MAX]) + (
+        f" and {len(volumes) - _NAMED_MAX} more" if len(volumes) > _NAMED_MAX else ""
+    )

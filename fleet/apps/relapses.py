@@ -1,0 +1,43 @@
+"""Tells whether the live release works again after the rollback of one that has failed.  Pure.
+
+It may not: the failed one may have migrated the data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from ..deploy.health import Run, settling_time
+from .parts import Seen
+from .records import Contents, Part, Progress
+
+#: The most seconds for which a service is watched after its return, or after that of one that it depends on.
+WATCH_S = 30.0
+
+
+def find(live: Contents, seen: Mapping[str, Seen], progress: Mapping[str, Progress], now: float) -> str | None:
+    """How a service fails that has got its old file back; empty if none does, None while that is open."""
+    has_data, verdicts = any(one.writes for one in seen.values()), []
+    for name, own in sorted(progress.items()):
+        part, one = live.parts.get(name), seen[name]
+        if part is None or part.is_job or one.is_foreign:
+            continue
+        returned = max([own.since, *(progress[first].since for first in part.after if first in progress)])
+        for unit in part.units:
+            if (run := one.runs.get(unit)) is None or not run.is_launched or run.state.unplaced:
+                continue
+            if run.state.well:
+                verdicts.append(None if _is_new(run, part, has_data, now) and now - returned < WATCH_S else "")
+            elif now - returned >= WATCH_S or (returned == own.since and (run.state.failed or run.state.is_looping)):
+                verdicts.append(f"{unit}: {run.state.reason}" if run.is_ailing else "")
+            else:
+                verdicts.append("" if run.is_held or not run.is_placed else None)
+    return next(filter(None, verdicts), None if None in verdicts else "")
+
+
+def _is_new(run: Run, part: Part, has_data: bool, now: float) -> bool:
+    """Without a health check, a program may run for some seconds before it refuses its data."""
+    needs_s = (
+        part.policy.monitor if has_data and not run.is_checked else settling_time(run.is_checked, part.policy.monitor)
+    )
+    return not run.has_ended and 0 <= now - run.state.since < needs_s

@@ -1,0 +1,51 @@
+"""Which release ``app rollback --data`` undoes.  Pure.
+
+It returns to the moment before that release: to the files that were live then, and to the data of that moment.
+"""
+
+from __future__ import annotations
+
+from shlex import quote
+
+from ..storage.snapshots import KEPT_S
+from .records import AppRecord, Release
+
+
+def release_to_undo(record: AppRecord, to: int = 0) -> Release | None:
+    """The release that has ended the time of release ``to``; by default the last one that was a step forward."""
+    newest = record.releases[-1]
+    if not to and newest.failure and newest.undoes:  # another attempt
+        return next((one for one in record.releases if one.number == newest.undoes), None)
+    if not to and newest.backup:
+        return newest
+    if not to and newest.undoes:  # repeated rollbacks go further back, not to and fro
+        return next((one for one in record.releases if one.number == newest.restores and not one.undoes), None)
+    live = to or newest.restores or (newest.before.live if newest.before is not None else 0)
+    attempts = [one for one in record.releases if one.before is not None and one.before.live == live and not one.undoes]
+    if not attempts:
+        return None if to else newest
+    harmful = (one for one in attempts if one.relapse)  # the data of later attempts is what it has left
+    return next(harmful, None) or next((one for one in reversed(attempts) if _has_copies(one)), attempts[-1])
+
+
+def _has_copies(release: Release) -> bool:
+    return bool(release.backed_up or (release.before is not None and release.before.copies))
+
+
+def alternatives(record: AppRecord, now: float) -> list[int]:
+    """The releases from before which there may still be data."""
+    return [one.number for one in record.releases if one.backed_up or (_has_copies(one) and now < one.began + KEPT_S)]
+
+
+def advice(name: str, record: AppRecord, now: float) -> tuple[str, str]:
+    """For an application whose data may not fit its release: a sentence, and the command that it introduces."""
+    undone = release_to_undo(record)
+    if (
+        undone is not None
+        and undone.number in alternatives(record, now)
+        and not (undone.before and undone.before.problem)
+    ):
+        text = f"If release {undone.number} has changed the data, return to the data from before it"
+        return text, f"argosy app rollback {quote(name)} --data"
+    text = "There is no snapshot to return to. Deploy a version that works with the data as it is, or restore a backup"
+    return text, f"argosy app backups {quote(name)}"

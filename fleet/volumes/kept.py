@@ -1,0 +1,122 @@
+"""The local data that restores have replaced, and for how long it is kept.  Pure.
+
+It stays where it was: in the restore's staging directory, or on the machine that the volume has left.  The record of
+the restore is the only one that tells of it.  Operators see it as a snapshot, like that of a replicated volume.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from ..records import Record, VolumeOperation, VolumePhase
+from ..storage import snapshots
+from ..storage.snapshots import VolumeSnapshot
+
+#: :class:`Reclaimed`.
+RECLAIMED = b"/_argosy/volume-reclaimed"
+#: The most entries of that record.
+RECLAIMED_MAX = 20
+#: The end of a refusal for lack of room.
+NO_KEEP = "; --no-keep gives the present data up instead"
+#: A disk is about to fill up with less than this share free, but never with more than so many bytes.
+_LOW_SHARE, _LOW_BYTES_MAX = 0.02, 1 << 30
+
+
+class Kept(NamedTuple):
+    """The data that a volume had before a restore."""
+
+    snapshot: VolumeSnapshot
+    operation: VolumeOperation
+    is_staged: bool  # on the restore's target; otherwise it is still in its place on the source
+
+    @property
+    def machine(self) -> str:
+        """The id of the machine that has it."""
+        return self.operation.target if self.is_staged else self.operation.source
+
+
+class Reclamation(Record, frozen=True):
+    """The data from before a restore was deleted early."""
+
+    volume: str
+    label: str
+    time: float  # seconds since 1970
+    reason: str
+
+
+class Reclaimed(Record, frozen=True):
+    """The latest of those deletions, of local and of replicated volumes."""
+
+    entries: tuple[Reclamation, ...] = ()
+
+    def with_more(self, more: Iterable[Reclamation]) -> Reclaimed:
+        """The record after further ones; a repeated attempt adds nothing."""
+        entries = {(one.volume, one.label): one for one in (*self.entries, *more)}
+        return Reclaimed(tuple(entries.values())[-RECLAIMED_MAX:])
+
+
+def of_operation(operation: VolumeOperation) -> list[Kept]:
+    """What a restore keeps once it is done: the volume's own data first, then what ``--overwrite`` has replaced."""
+    is_left = operation.source not in ("", operation.target) and not operation.sets_aside
+    places = [False] * is_left + [True] * operation.replaces if operation.keeps else []
+    found = []
+    for digits, is_staged in enumerate(places, 6):
+        name = snapshots.name_for(snapshots.RESTORE, operation.id[:digits].lower(), operation.began)
+        time = operation.since if operation.phase.is_over else operation.began
+        size = operation.kept_bytes if is_staged else 0
+        found.append(
+            Kept(VolumeSnapshot(name, snapshots.label_of(name), snapshots.RESTORE, time, size), operation, is_staged)
+        )
+    return found
+
+
+def of_volume(operations: Iterable[VolumeOperation], volume: str) -> list[Kept]:
+    """What is kept of a volume, the newest last; ``operations``: in their order."""
+    found: list[Kept] = []
+    for operation in operations:
+        if volume in operation.copied and operation.phase is VolumePhase.DONE:
+            found = [one for one in found if not _is_ended_by(one, operation)]
+            found += of_operation(operation) if operation.kept_until else []
+    return found
+
+
+def _is_ended_by(kept: Kept, later: VolumeOperation) -> bool:
+    if not kept.is_staged:
+        return later.target == kept.machine
+    if later.kind == "move" or later.conversion:  # they delete the volume on their source
+        return later.source == kept.machine
+    return later.returns == kept.operation.id and later.source == later.target
+
+
+def expired(operations: Sequence[VolumeOperation], now: float) -> list[VolumeOperation]:
+    """The restores that need keep nothing any more."""
+    keeping, needed = [one for one in operations if one.kept_until], set[str]()
+    for volume in {one.volume for one in keeping}:
+        found = of_volume(operations, volume)
+        old = snapshots.expired([one.snapshot for one in found], now)
+        needed.update(one.operation.id for one in found if one.snapshot not in old)
+    return [one for one in keeping if one.id not in needed]
+
+
+def given_up(operation: VolumeOperation) -> VolumeOperation:
+    """A restore whose staging directory is to be deleted now."""
+    return replace(operation, kept_until=0.0, leftovers=(operation.target,))
+
+
+def low_mark(disk_size: int) -> int:
+    """The free bytes below which kept data gives way to services.  Copies leave twice as many, backups more."""
+    return min(int(disk_size * _LOW_SHARE), _LOW_BYTES_MAX)
+
+
+def first_to_go(candidates: Sequence[Kept], operations: Sequence[VolumeOperation]) -> Kept:
+    """Which data a full disk loses: the oldest, but that from before the first of several restores last."""
+
+    def is_precious(one: Kept) -> bool:
+        return one.snapshot in snapshots.precious(
+            [other.snapshot for other in of_volume(operations, one.operation.volume)]
+        )
+
+    return min(candidates, key=lambda one: (is_precious(one), one.snapshot.time))
