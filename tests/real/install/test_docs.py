@@ -35,6 +35,8 @@ ELSEWHERE = {
     "DB_PASSWORD=": "needs machines with engines: tests/real/install/test_wordpress.py",
     "make test": "this is one of its tests",
     "argosy volume": "needs a volume: tests/real/units/test_volumes.py",
+    "argosy app deploy shop-2": "needs a release that fails: tests/real/storage/test_worst_day.py",
+    "argosy app rollback shop --data": "needs replicated storage: tests/real/storage/test_worst_day.py",
     "argosy secret set restic-password": "needs a volume: tests/real/units/test_volumes.py",
     "argosy ingress enable --acme": "needs an ACME server: tests/real/ingress/test_certificates.py",
     "argosy release": "needs a system image: tests/real/updates/test_release_commands.py",
