@@ -102,8 +102,8 @@ class CopyProgress(Struct):
 class VolumeRow(Struct):
     """A volume on a machine.
 
-    ``state``: ready, old, lost, moving, converting, restoring, importing or missing; ``moving_to``: the name of its next machine;
-    ``operation``: a move or restore that is under way, or the last one if that has failed.
+    ``state``: ready, old, lost, moving, converting, restoring, importing or missing; ``moving_to``: the name of its
+    next machine; ``operation``: a move or restore that is under way, or the last one if that has failed.
     """
 
     volume: str
