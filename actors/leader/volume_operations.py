@@ -164,10 +164,23 @@ class _Run:
         update = await self._attempt(stored, decision) if isinstance(decision, Work) else (stored, decision)
         if update is None:
             return RETRY_S
-        await self._write(*update)
+        if decision is Work.SWITCH and update[1].operation.phase is VolumePhase.DONE:
+            await self._complete(*update)
+        else:
+            await self._write(*update)
         self._attempts = 0
         logger.info("volume %s: %s", stored.operation.volume, operations.summary(update[1].operation))
         return 0.0
+
+    async def _complete(self, stored: Stored, update: Update) -> None:
+        """The restores of one application end together and get in each other's way.  That must not repeat a copy."""
+        for _ in range(ATTEMPTS_MAX):
+            with suppress(NotWritten):
+                await self._write(stored, update)
+                return
+            stored = await self._still_due(Work.SWITCH)
+            update = operations.advance(stored.operation, stored.facts)
+        await self._write(stored, update)
 
     async def _attempt(self, stored: Stored, work: Work) -> tuple[Stored, Update] | None:
         """Have the machines work; returns what follows from it, or None if it is to be tried again."""

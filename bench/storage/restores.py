@@ -100,7 +100,7 @@ class _Bulk:
         ) != FILES:
             raise RuntimeError(f"{found} of {FILES} files have arrived")
         argosy(self._site, "app", "remove", "bulk", "--volumes")
-        listing = ("rbd", "--conf", str(ceph_config(self._site, 1)), "ls", "argosy")
+        listing = ("rbd", "--conf", str(ceph_config(self._site, 1)), "ls", "volumes")
         until("the volume's deletion", lambda: not self._site[1].ok(*listing).strip(), 300, 1.0)
 
     def _deploy(self, storage: dict[str, object], source: str = "data") -> None:

@@ -46,7 +46,7 @@ _RELEASE_COLUMNS: show.Columns = [
     ("BY", "who"),
     ("STATE", "state"),
     ("CHANGES", lambda row: ", ".join(f"{change} {unit}" for unit, change in row["changes"].items())),
-    ("DETAIL", lambda row: row["reason"] or _origin(row)),
+    ("DETAIL", lambda row: row["reason"] or _origin(row) or row.get("warning", "")),
 ]
 
 
@@ -288,7 +288,8 @@ def _failure(name: str, number: int, row: dict[str, Any]) -> str:
     if row.get("undoes"):
         return f"the rollback has failed: {reason}; 'argosy app status {name}' shows what runs"
     then = f"{name} has release {row['live']}" if row["live"] else "its units were destroyed"
-    return f"release {number} was rolled back, and {then}: {reason}"
+    way_back = f". {row['way_back']}" if row["restores"] and row["way_back"] else ""  # an old release has failed
+    return f"release {number} was rolled back, and {then}: {reason}{way_back}"
 
 
 def _release(session: ClientSession, plan: dict[str, Any], no_block: bool, as_json: bool) -> None:

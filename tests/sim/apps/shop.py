@@ -57,6 +57,16 @@ def container(tag: str, more: str = "") -> str:
     return f"[Container]\nImage=r.example/app:{tag}\nNetwork=none\n{_OWN}Update=monitor 1s\n{more}"
 
 
+def exit_with(status: int, shim: Any, main: Any) -> None:
+    """End the main process of a unit, unless it has ended already."""
+    if shim.alive and shim.main is main:
+        shim.main = None
+        shim.workloads.ledger.ended(shim.unit, shim.workloads.machine.name)
+        shim.ends["main"] = event = Ended(main.step, True, status)
+        shim.emit(event)
+        shim.end(0)
+
+
 class Shop:
     """Deploys the application, and records which versions were started."""
 

@@ -29,7 +29,7 @@ from runners.sim.volumes import SimVolumes
 
 from ..files.site import act_as, give_engine, open_site, until
 from ..shell import Shell
-from .shop import arguments, container, service
+from .shop import arguments, container, exit_with, service
 
 REPOSITORY = "/backups"
 NAMES = [f"d{number}" for number in range(RUNNING_MAX + 1)]
@@ -136,6 +136,25 @@ def test_the_backup_before_a_release_is_the_way_back_for_local_volumes(case: Cas
     result = case.shell.run("app", "rollback", "shop", "--data")
     assert result.exit_code == 0 and "with the data from backup bbbb" in result.output, result.output
     case.await_running_with(b"saved")
+
+
+def test_a_restore_that_has_succeeded_is_no_problem_after_a_reboot(case: Case) -> None:
+    def end_the_service(status: int) -> None:
+        case.shell.world.run(20)
+        if (shim := machine.place.shims.get("restore.shop.service")) is not None and shim.main is not None:
+            exit_with(status, shim, shim.main)
+        case.shell.world.run(5)
+
+    machine = case.shell.fleet.machines[0]
+    case.back_up(FILES)
+    case.request()
+    case.run()
+    end_the_service(0)
+    assert case.shell.ask(verbs.TASK.name, {"unit": "restore.shop.service"})["state"] == "done"
+    machine.crash(power=True)
+    machine.start()
+    end_the_service(1)  # as the program does without a request
+    assert case.shell.ask("troubles", {})["troubles"] == []
 
 
 def test_services_start_again_if_a_volume_drops_out_while_they_stop(case: Case) -> None:

@@ -12,7 +12,6 @@ from actors.volume_worker import VolumeWorker
 from fleet.records import key_of
 from fleet.storage import snapshots
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume
-from fleet.workloads import Ended
 from kernel.ports import VolumeError
 from kernel.replicated import StorageError, Usage
 from kernel.sim import Faults, World
@@ -20,7 +19,7 @@ from runners.sim.pauses import SimPauses
 from runners.sim.processes import SimHandle
 from runners.sim.replicated import SimReplicated, SimVolume
 
-from ..apps.shop import MIGRATE, Shop, container, service
+from ..apps.shop import MIGRATE, Shop, container, exit_with, service
 from ..files.site import act_as
 from ..shell import Shell, in_front_of
 from .volume_site import VolumeSite
@@ -55,7 +54,7 @@ class Case:
                 if command.create["Image"].endswith(":migrates"):
                     self.write(b"migrated")
                 if self.data()[0] == b"migrated":
-                    site.world.call_later(0.3, lambda main=shim.main: exit_with_error(shim, main))
+                    site.world.call_later(0.3, lambda main=shim.main: exit_with(1, shim, main))
 
         patch.setattr(SimHandle, "run", run_image)
 
@@ -110,15 +109,6 @@ class Case:
         self.site.world.run(8)
 
 
-def exit_with_error(shim: Any, main: Any) -> None:
-    if shim.alive and shim.main is main:
-        shim.main = None
-        shim.workloads.ledger.ended(shim.unit, shim.workloads.machine.name)
-        shim.ends["main"] = event = Ended(main.step, True, 1)
-        shim.emit(event)
-        shim.end(0)
-
-
 @pytest.fixture
 def case(monkeypatch: pytest.MonkeyPatch) -> Iterator[Case]:
     with World(1, Faults()) as world:
@@ -169,6 +159,14 @@ def test_a_live_release_is_undone_without_its_job_and_no_unit_sees_data_of_two_m
     assert not case.shop.ended()["reason"] and case.runs("1", b"good")
     assert sorted(case.shop.started) == ["cron@1 1", "cron@2 1"]
     assert "extra" not in case.shop.running() and case.shop.states()["report.timer"] == "running"
+
+
+def test_a_plain_rollback_that_fails_on_newer_data_names_the_way_back(case: Case) -> None:
+    case.start()
+    assert not case.shop.outcome(files("2"))
+    case.write(b"migrated")
+    assert "'argosy app rollback shop --data'" in case.shell.run("app", "rollback", "shop").output
+    assert case.roll_back().exit_code == 0 and case.runs("1", b"good")
 
 
 def test_all_units_are_paused_while_the_snapshots_are_taken(case: Case) -> None:
