@@ -42,7 +42,7 @@ from .local.states import UnitStates
 from .local.store import StoreAccess
 from .local.volume_users import UsedVolumes, keep_mounts
 from .ports import Ports
-from .secret_keys import Decrypt
+from .secret_keys import Decrypt, readable_piece
 from .storage.messages import MountAbility
 from .store_client import StoreClient
 from .unit.messages import (
@@ -366,8 +366,8 @@ class Machine(StoreClient):
 
     @handles(ReadPiece)
     async def _on_read_piece(self, message: ReadPiece) -> bytes | None:
-        item = await self._store.get(piece_key(message.version, message.number))
-        return item.value if item is not None else None
+        item = await self._store.get(key := piece_key(message.version, message.number))
+        return await readable_piece(self, key, item.value) if item is not None else None
 
     @handles(IsOutdated)
     async def _on_is_outdated(self, message: IsOutdated) -> bool:

@@ -14,7 +14,9 @@ from typing import Any
 from brain import commands
 from brain.store import Item, Store, prefix_end
 from fleet.cluster.keyring import KEY_BYTES, Keyring, SecretError
-from fleet.records import CURRENT_KEY, NONCE_BYTES, SECRETS, CurrentKey, EncryptedSecret, key_of, name_in
+from fleet.files.privacy import key_of_piece
+from fleet.files.records import PIECES
+from fleet.records import CURRENT_KEY, NONCE_BYTES, SECRETS, CurrentKey, EncryptedSecret, name_in
 from fleet.version import DECRYPTS_SECRETS, require
 from kernel.actor import handles
 from kernel.errors import Failed
@@ -57,6 +59,28 @@ class Decrypt:
     """Ask: the values of stored secrets, by name; fails if one of them cannot be read."""
 
     stored: dict[str, bytes]
+
+
+@dataclass(frozen=True, slots=True)
+class EncryptPiece:
+    """Ask: the stored form of a private file's piece with this key in the store."""
+
+    key: bytes
+    data: bytes = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class DecryptPiece:
+    """Ask: the reverse; fails if it cannot be read."""
+
+    key: bytes
+    stored: bytes = field(repr=False)
+
+
+async def readable_piece(actor: StoreClient, key: bytes, stored: bytes) -> bytes:
+    """The data of a stored piece of a shipped file.  An agent has no keys: its voter has decrypted the piece."""
+    keys = actor.system.find("secret-keys")
+    return bytes(await actor.ask(keys, DecryptPiece(key, stored), 8.0)) if keys and key_of_piece(stored) else stored
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,6 +164,19 @@ class SecretKeys(StoreClient):
             await self._gather()
         return {name: self._keyring.decrypt(name, stored) for name, stored in message.stored.items()}
 
+    @handles(EncryptPiece)
+    async def _on_encrypt_piece(self, message: EncryptPiece) -> bytes:
+        return await self._on_encrypt(Encrypt(message.key.decode(), message.data))  # no secret's name has a slash first
+
+    @handles(DecryptPiece)
+    async def _on_decrypt_piece(self, message: DecryptPiece) -> bytes:
+        name = message.key.decode()
+        try:
+            return (await self._on_decrypt(Decrypt({name: message.stored})))[name]
+        except SecretError as error:
+            remedy = "restore the keys of the secrets (argosy secret recover FILE), or deploy the file again"
+            raise SecretError(error.code, f"it is encrypted, and cannot be decrypted; {remedy}") from None
+
     def _nonce(self) -> bytes:
         return bytes.fromhex(self._rng.token())[:NONCE_BYTES]
 
@@ -179,34 +216,37 @@ class SecretKeys(StoreClient):
 
     @handles(Rotate)
     async def _on_rotate(self, message: Rotate) -> Rotated:
-        """Encrypt all secrets anew, until none is left that has another key: some may be written meanwhile."""
+        """Encrypt all secrets and private files anew, until none is left that has another key: some may be written meanwhile."""
         _, revision = await self._read_current()
         await self._gather()
         current = await self._renew(revision)
         count = 0
         unreadable: list[str] = []
 
-        def read(store: Store) -> list[tuple[str, Item]]:
+        def read(store: Store) -> list[tuple[bytes, str, Item]]:
             found = []
             for key, item in store.range(SECRETS, prefix_end(SECRETS)):
                 secret, name = EncryptedSecret.load(item.value), name_in(SECRETS, key)
                 if (secret is None or secret.key != current) and name not in unreadable:
-                    found.append((name, item))
+                    found.append((key, name, item))
+            for key, item in store.range(PIECES, prefix_end(PIECES)):
+                if key_of_piece(item.value) not in ("", current) and key.decode() not in unreadable:
+                    found.append((key, key.decode(), item))
             return found
 
         while found := await self.ask(self.raft_ref, Query(read, True), 6.0):
-            for name, item in found:
+            for key, name, item in found:
                 try:
                     value = self._keyring.decrypt(name, item.value)
                 except SecretError:
                     unreadable.append(name)
                     continue
-                key, stored = key_of(SECRETS, name), self._keyring.encrypt(current, name, value, self._nonce())
+                stored = self._keyring.encrypt(current, name, value, self._nonce())
                 result = await self.change(
                     commands.txn([commands.modified_at(key, item.mod)], [commands.put(key, stored)])
                 )
-                count += result["succeeded"]
-        return Rotated(current, count, unreadable)
+                count += result["succeeded"] and key.startswith(SECRETS)
+        return Rotated(current, count, [name for name in unreadable if not name.startswith(PIECES.decode())])
 
     # -- sharing ---------------------------------------------------------------------------------
 

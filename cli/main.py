@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from importlib import import_module
 
 import click
@@ -12,7 +13,7 @@ from kernel._aliases import keep_old_names
 from runners.machine import garbage_collector
 
 from .output.terminal import protect
-from .session import USAGE, ClientSession
+from .session import USAGE, ClientSession, die
 
 #: Where each command is: its module, and its name there.  Only the command that runs is loaded.
 COMMANDS: dict[str, tuple[str, str]] = {
@@ -130,6 +131,17 @@ def main() -> None:
         raise SystemExit(USAGE) from None
     except BrokenPipeError:
         raise SystemExit(0) from None
+    except UnicodeEncodeError as error:
+        if not any("\udc80" <= char <= "\udcff" for char in error.object[error.start : error.end]):
+            raise
+        die(f"{_not_unicode(error.object)} is not valid UTF-8, so it cannot be sent; convert it, as with iconv", USAGE)
+
+
+def _not_unicode(text: str) -> str:
+    """Where Python has got bytes that it could not decode.  They are not shown, since they may be a password."""
+    odd = [(number, word) for number, word in enumerate(sys.argv) if not word.isascii()]
+    places = (number for number, word in odd if word in text or text in word)
+    return next((f"argument {number}" for number in places), "a file name or a variable")
 
 
 keep_old_names(globals())

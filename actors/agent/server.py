@@ -25,7 +25,7 @@ from transport.router import FromAgent
 
 from ..replica.messages import KeepAlive, Query, Range, ReplicaStatus, ReplicaUp, Status, TimeToLive
 from ..replica.state import Replica
-from ..secret_keys import Decrypt
+from ..secret_keys import Decrypt, readable_piece
 from ..store_client import StoreClient
 from . import rights
 from .errors import NotAllowed, UnknownAgent
@@ -177,6 +177,10 @@ class AgentServer(StoreClient):
             assert item is not None
             values = await self.ask(self._secret_keys, Decrypt({secret: item.value}), 8.0)
             items = [packed(agent, key, replace(item, value=values[secret]))]
+        elif file and items:
+            key, item = unpacked(items[0])
+            assert item is not None
+            items = [packed(agent, key, replace(item, value=await readable_piece(self, key, item.value)))]
         return [revision, items, more]
 
     def _keep_alive(self, agent: str, message: KeepAlive) -> Awaitable[Any]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import os
 import re
 import shutil
@@ -9,10 +10,12 @@ import subprocess
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Protocol
 
 import msgspec
 from msgspec.structs import replace
 
+from fleet.apps.deployed import Deployed
 from fleet.apps.project import Project, ProjectError, check_name
 from fleet.compose.context import slug
 from fleet.compose.model import EXTENSION
@@ -20,6 +23,7 @@ from fleet.compose.source import Source, unescaped
 from fleet.compose.translation import translate
 from fleet.deploy.pruning import digest
 from fleet.unitfile.names import FILE_SUFFIXES
+from fleet.version import VERSION
 
 from .compose_yaml import to_json
 from .disk import LocalDisk
@@ -93,6 +97,28 @@ def read_compose(
     only if no file is named.  ``origin``: the folder that the unit files are meant for.
     ``is_upgraded``: as in :class:`Source`.
     """
+    return read_translator(path, name, profiles, files, env_files, origin, adopt_routes)(is_upgraded=is_upgraded)
+
+
+class Translator(Protocol):
+    """Translates a project that Compose has read; the arguments are as in :class:`Source`."""
+
+    def __call__(
+        self, *, is_upgraded: bool = True, version: str = VERSION, deployed: Deployed | None = None
+    ) -> Project:
+        """Raises :class:`ProjectError`."""
+
+
+def read_translator(
+    path: Path,
+    name: str = "",
+    profiles: Sequence[str] = (),
+    files: Sequence[Path] = (),
+    env_files: Sequence[Path] = (),
+    origin: Path | None = None,
+    adopt_routes: bool | None = None,
+) -> Translator:
+    """As :func:`read_compose`, for a caller who translates the project in several ways; Compose runs only here."""
     named = [*files] if path.is_dir() else [path, *files]
     file = named[0] if named else compose_file(path)
     if file is None:
@@ -130,18 +156,24 @@ def read_compose(
         variables,
         sorted({*known} - active),
         [*warnings, *(_unread_overrides(file) if len(named) == 1 else ())],
-        is_upgraded,
+        True,
         {key: one.extension for key, one in document.volumes.items() if one.extension is not None},
         {(key, one.target): one.extension for key, one in mounts if one.extension is not None},
         adopts_routes=bool(adopt_routes),
     )
-    project = translate(source, name, _text(origin.resolve()) if origin else "")
-    return replace(
-        project,
-        search=replace(project.search, other_projects=(usual.result(),)),
-        digest=digest([one.read_bytes() for one in named or [file] if one.is_file()]),
-        has_own_name=slug(project.search.project).replace("-", "") != slug(directory.name).replace("-", ""),
-    )
+    other_name, own_digest = usual.result(), digest([one.read_bytes() for one in named or [file] if one.is_file()])
+
+    def translated(*, is_upgraded: bool = True, version: str = VERSION, deployed: Deployed | None = None) -> Project:
+        given = dataclasses.replace(source, is_upgraded=is_upgraded, version=version, deployed=deployed)
+        project = translate(given, name, _text(origin.resolve()) if origin else "")
+        return replace(
+            project,
+            search=replace(project.search, other_projects=(other_name,)),
+            digest=own_digest,
+            has_own_name=slug(project.search.project).replace("-", "") != slug(directory.name).replace("-", ""),
+        )
+
+    return translated
 
 
 def _usual_name(program: _Program, options: list[str]) -> str:

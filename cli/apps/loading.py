@@ -3,29 +3,30 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from functools import partial
 from pathlib import Path
 
 import msgspec
 
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import ingress as ingress_verbs
-from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs.app import DeployArguments
+from fleet.apps.deployed import FIRST_TRANSLATION, SECOND_TRANSLATION
 from fleet.apps.project import Note, Project, ProjectError, check_name, scoped
 from fleet.unitfile.names import FILE_SUFFIXES
 from fleet.unitfile.syntax import UnitFileError
-from fleet.version import GUARDS_DATA, UNNAMED, is_older
+from fleet.version import GUARDS_DATA, VERSION, is_older
 
 from ..files.imports import import_folders, imports_of
 from ..files.secret_versions import pin_secrets
 from ..files.shipping import Shipment
 from ..images.project import fix_images
 from ..images.volumes import keep_volumes
+from ..machine_versions import machine_versions, machines_lacking
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import edits
-from .compose import compose_file, read_compose
+from .compose import Translator, compose_file, read_translator
 from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
+from .deployed import read_deployed
 from .folder import Units, read_folder, units_of
 
 _NEW_CONTAINERS = Note("", "unlike with Compose, each restart loses what a container has written outside its volumes")
@@ -64,15 +65,10 @@ def _project(
     adopt_routes: bool | None,
 ) -> Project:
     if files or compose_file(path) is not None:
-        read = partial(read_compose, path, name, profiles, files, env_files, adopt_routes=adopt_routes)
-        project = read()  # its errors need no cluster
-        if session is not None and (older := older_machines(session)):
-            warn(
-                f"not all machines have Argosy {GUARDS_DATA} ({', '.join(older[:5])}), so a restart loses the "
-                "volumes that only an image declares, and restarts the services that wait for its health; "
-                "deploy again after the upgrade. Those machines are not searched for existing data"
-            )
-            project = read(is_upgraded=False)
+        translate = read_translator(path, name, profiles, files, env_files, adopt_routes=adopt_routes)
+        project = translate()  # its errors need no cluster
+        if session is not None:
+            project = _for_cluster(session, translate, project)
         return msgspec.structs.replace(
             project, notes=[*project.notes, *_about_unit_files(Path(project.directory)), _VARIABLES, _NEW_CONTAINERS]
         )
@@ -81,6 +77,37 @@ def _project(
             f"{path}: {'--profile' if profiles else '--env-file'} is for Compose files, and this folder has none"
         )
     return read_folder(path, name)
+
+
+def _for_cluster(session: ClientSession, translate: Translator, project: Project) -> Project:
+    """A translation that all machines can read, that keeps the live release's kind, and that the caller may deploy."""
+    versions = machine_versions(session)
+    if older := [name for name, version in versions.items() if is_older(version, GUARDS_DATA)]:
+        warn(
+            f"not all machines have Argosy {GUARDS_DATA} ({', '.join(older[:5])}), so a restart loses the "
+            "volumes that only an image declares, and restarts the services that wait for its health; "
+            "deploy again after the upgrade. Those machines are not searched for existing data"
+        )
+    version = VERSION
+    for own in versions.values():  # ``is_upgraded`` stands for what is older still
+        version = SECOND_TRANSLATION if older else own if is_older(own, version) else version
+    deployed = read_deployed(session, project.name)
+    if older or deployed is not None or version != VERSION:
+        project = translate(is_upgraded=not older, version=version, deployed=deployed)
+    if deployed is None or not deployed.is_restricted or not is_older(deployed.version, version):
+        return project
+    is_first = deployed.version == FIRST_TRANSLATION
+    try:
+        kept = translate(is_upgraded=not older and not is_first, version=deployed.version, deployed=deployed)
+    except ProjectError:  # the file has changed, and uses something new
+        return project
+    if kept.files == project.files and not is_first:
+        return project
+    text = (
+        f"the file is translated as Argosy {deployed.version} did, because the application has a service that only "
+        "administrators may change in other ways; an administrator's next deployment brings it up to date"
+    )
+    return msgspec.structs.replace(kept, notes=[*kept.notes, Note("", text, is_warning=True)])
 
 
 def _keep_adopted_routes(session: ClientSession, project: Project) -> None:
@@ -105,8 +132,7 @@ def _about_unit_files(folder: Path) -> list[Note]:
 
 def older_machines(session: ClientSession) -> list[str]:
     """The machines that are older than 0.4.0; all of them if the host that answers is, because it does not say."""
-    rows = session.call(machine_verbs.LIST())
-    return [row["name"] for row in rows if is_older(row.get("argosy", UNNAMED), GUARDS_DATA)]
+    return machines_lacking(session, GUARDS_DATA)
 
 
 def prepare(
@@ -137,7 +163,11 @@ def prepare(
         secrets=project.secrets,
         sources=sources,
     )
-    files, kept = (files, []) if older_machines(session) else keep_volumes(session, files, project.name, sources)
+    is_first = project.reading is not None and project.reading.version == FIRST_TRANSLATION
+    files, kept = (
+        (files, []) if is_first or older_machines(session) else keep_volumes(session, files, project.name, sources)
+    )
+    kept += [Note("", text, is_warning=True) for text in shipment.exposures(session)]
     synced = edits.by_volume(files, shipment.synced)
     kept += edits.notes(session, project.name, synced)
     kept += edits.written_notes(session, project.name, files)
@@ -149,7 +179,9 @@ def prepare(
         if not is_plan:
             shipment.send(session)
         pinned = pin_secrets(session, files, project.name, is_plan, values)
-        return DeployArguments(pinned, project.name, units.replicas, is_named, search, checkout)
+        return DeployArguments(
+            pinned, project.name, units.replicas, is_named, search, checkout, reading=project.reading
+        )
 
     if not dry_run and not values and not imports and not search.project:
         return release(is_plan=False), _lines(kept)

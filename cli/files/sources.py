@@ -8,6 +8,8 @@ from pathlib import Path
 
 from fleet.files import archive
 from fleet.files.archive import ARCHIVE_BYTES_MAX, ENTRIES_MAX, Entry, Kind
+from fleet.files.privacy import is_private
+from fleet.files.sync import Paths
 from fleet.sizes import format_size
 
 _TOO_LARGE = (
@@ -16,13 +18,14 @@ _TOO_LARGE = (
 )
 
 
-def read_source(path: Path) -> list[Entry]:
+def read_source(path: Path, private: Paths | None = None) -> list[Entry]:
     """The entries of a file or folder; raises ``ValueError``.
 
     If the source itself is a symbolic link, it is followed.  Links inside a folder are kept as links.
+    ``private`` gets the paths of the private files and folders.
     """
     try:
-        return _walk(os.fsencode(path.resolve(strict=True)))
+        return _walk(os.fsencode(path.resolve(strict=True)), Paths() if private is None else private)
     except OSError as error:
         raise ValueError(f"{os.fsdecode(error.filename or path)}: {error.strerror}") from None
     except RuntimeError:
@@ -47,13 +50,15 @@ def leaving_links(entries: list[Entry]) -> list[str]:
     return [os.fsdecode(entry.path) for entry in entries if entry.kind is Kind.LINK and leaves(entry)]
 
 
-def _walk(root: bytes) -> list[Entry]:
+def _walk(root: bytes, private: Paths) -> list[Entry]:
     entries: list[Entry] = []
     todo, room = [b""], ARCHIVE_BYTES_MAX
     while todo:
         inner = todo.pop()
         path = os.path.join(root, inner) if inner else root
         entries.append(entry := _entry(path, inner, room))
+        if entry.kind is not Kind.LINK and is_private(os.path.basename(path), os.stat(path).st_mode, entry.data):
+            private.add(inner)
         room -= len(entry.data)
         if entry.kind is Kind.FOLDER:
             todo += [os.path.join(inner, name) for name in os.listdir(path)]

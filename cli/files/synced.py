@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import os
-import re
 import stat
 from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
 
-from fleet.files import archive, sync
+from fleet.files import archive, privacy, sync
 from fleet.files.archive import ENTRIES_MAX
 from fleet.files.sync import TREE_BYTES_MAX, Kind, Node, Paths
 from fleet.sizes import format_size
@@ -21,7 +20,6 @@ from ..units.origins import tracked_files
 _IGNORED = frozenset(b".git .hg .svn .DS_Store __pycache__ .mypy_cache .pytest_cache .ruff_cache".split())
 #: Folders of packages, which can be left out without the code beside them.
 _PACKAGES = frozenset(b"node_modules vendor venv .venv".split())
-_PRIVATE_NAME = re.compile(rb".*\.env|\.env\.(?!example|sample|dist|template).*|acme\w*\.json")
 #: What a node takes in a tree besides its name and its data, and the bytes that tell a database's file.
 _NODE_BYTES, _START_BYTES = 40, 512
 
@@ -46,7 +44,7 @@ class SyncedFolder:
     def __init__(self, path: Path) -> None:
         self.path = path
         self._root = os.fsencode(path)
-        self._large, self._unreadable, self._databases, self._private = Paths(), Paths(), Paths(), Paths()
+        self._large, self._unreadable, self._databases, self.private = Paths(), Paths(), Paths(), Paths()
         self._omitted: set[bytes] = set()
         self.tree = sync.folder(b"", ())
         try:
@@ -59,17 +57,18 @@ class SyncedFolder:
         elif self._is_database(b""):
             self._databases.add(b"")
         else:
+            if names and privacy.is_private(b"", path.stat().st_mode):
+                self.private.add(b"")
             self._choose(names)
             self.tree = sync.folder(b"", filter(None, map(self._node, names)))
 
     def warnings(self) -> list[str]:
-        """What is left out, and what is exposed."""
+        """What is left out."""
         limits = f"{format_size(TREE_BYTES_MAX)} and {ENTRIES_MAX} entries"
         reasons = {
             f"edits in {{}} do not arrive: a release ships at most {limits} of a folder": self._large,
             "edits in {} do not arrive: you cannot read that": self._unreadable,
             "changes in {} do not arrive: a database is imported once, and never touched again": self._databases,
-            "{} may be private, but shipped files are not encrypted; use secrets": self._private,
         }
         return [text.format(paths) for text, paths in reasons.items() if paths.count]
 
@@ -137,12 +136,14 @@ class SyncedFolder:
         if stat.S_ISDIR(mode):
             if self._is_database(inner):
                 return _omit(inner, self._databases)
+            if is_private:
+                self.private.add(inner)
             return sync.folder(name, filter(None, map(self._node, self._names(inner))), is_private)
         if not stat.S_ISREG(mode):
             return sync.leaf(name, Kind.LINK, os.readlink(path)) if stat.S_ISLNK(mode) else None
         data = _start(path, TREE_BYTES_MAX)
-        if _PRIVATE_NAME.fullmatch(name) or b"PRIVATE KEY-----" in data[:_START_BYTES]:
-            self._private.add(inner)
+        if privacy.is_private(name, mode, data):
+            self.private.add(inner)
         return sync.leaf(name, Kind.PROGRAM if mode & stat.S_IXUSR else Kind.FILE, data, is_private)
 
 

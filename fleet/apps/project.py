@@ -10,6 +10,7 @@ import re
 from msgspec import Struct
 
 from .data_search import Search
+from .records import Reading
 
 #: Longest name of an application.  It is a label in the DNS, and a part of its units' names.
 NAME_CHARS_MAX = 40
@@ -54,6 +55,8 @@ class Project(Struct, frozen=True):
     has_own_name: bool = False
     #: the routes that Traefik's labels would give, if they were not adopted
     offered_routes: list[str] = []
+    #: how its Compose file was read
+    reading: Reading | None = None
 
 
 def check_name(name: str) -> str:

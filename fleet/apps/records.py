@@ -89,6 +89,16 @@ class Moment(Record, frozen=True, omit_defaults=True):
     problem: str = ""  # why there are none, or why they may not fit each other
 
 
+class Reading(Record, frozen=True, omit_defaults=True):
+    """How a Compose file was read; ``fleet/compose/kinds.py`` has the kinds."""
+
+    kind: Annotated[str, Meta(max_length=16)]
+    #: the release of Argosy whose translation was used
+    version: Annotated[str, Meta(pattern=r"^\d{1,4}\.\d{1,4}\.\d{1,4}$")]
+    #: whether Swarm's templates are replaced; None until a file that could be of either kind has one
+    expands_templates: bool | None = None
+
+
 class Release(Record, frozen=True, omit_defaults=True):
     """An entry in the history of an application."""
 
@@ -106,6 +116,7 @@ class Release(Record, frozen=True, omit_defaults=True):
     backed_up: str = ""  # the id of the backup that was made for it
     undoes: int = 0  # of a rollback with data: the release from before which it has the data
     relapse: str = ""  # it has failed, and this is how the live release has failed afterwards
+    reading: Reading | None = None  # hosts before 0.5.0 drop it
 
     @property
     def is_proven(self) -> bool:
@@ -190,3 +201,7 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
     def kept(self) -> set[int]:
         """The releases whose contents are stored."""
         return {release.number for release in self.releases if not release.failure or not release.ended}
+
+    def reading_of(self, number: int) -> Reading | None:
+        """How the Compose file of a release was read, if that is known."""
+        return next((release.reading for release in self.releases if release.number == number), None)

@@ -127,8 +127,8 @@ def _explain_access(context: Context, options: dict[str, str]) -> None:
 def _warn_of_secrets(context: Context, unit: Unit, origin: str, folder: str) -> None:
     for file in (secret.file for secret in context.model.secrets.values()):
         if file and file != folder and is_within(file, folder):
-            remedy = f"move it out of {context.shown(folder)}"
-            unit.text.warn(origin, f"{context.shown(file)} is a secret, but shipped files are not encrypted; {remedy}")
+            risk = "the container gets it, and it is encrypted only if it is private (chmod 600)"
+            unit.text.warn(origin, f"the secret {context.shown(file)} is shipped with {context.shown(folder)}: {risk}")
 
 
 def _protection(context: Context, unit: Unit, origin: str, path: str) -> dict[str, str]:
@@ -139,7 +139,6 @@ def _protection(context: Context, unit: Unit, origin: str, path: str) -> dict[st
     if not _PRIVATE_KEY.search(context.start_of(path, place)) and not _PRIVATE_NAME.fullmatch(posixpath.basename(path)):
         return {}
     access = context.source.disk.access(path)
-    unit.text.warn(origin, f"{context.shown(path)} is private, but shipped files are not encrypted; use secrets")
     return {} if access.mode & 0o004 else {"uid": str(access.uid), "gid": str(access.gid), "mode": octal(access.mode)}
 
 

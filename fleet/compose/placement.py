@@ -30,7 +30,7 @@ def translate(context: Context, needs: Mapping[str, Needs]) -> None:
             if needs[unit.name].volumes:
                 unit.text.warn("volumes", "a global service has volumes of its own on each machine")
     for group in _groups({name: needs[name] for name, unit in context.units.items() if not unit.is_global}):
-        _place([context.units[name] for name in group], needs)
+        _place(context, [context.units[name] for name in group], needs)
 
 
 def _groups(needs: Mapping[str, Needs]) -> Iterator[list[str]]:
@@ -59,7 +59,15 @@ def _outermost(path: str, mounted: set[str]) -> str:
     return found
 
 
-def _place(group: list[Unit], needs: Mapping[str, Needs]) -> None:
+def _on_partition(unit: Unit, own: Needs) -> None:
+    if (own.volumes or own.paths) and not unit.is_job:  # no other machine could take over
+        unit.text.add("volumes", "X-Argosy.OnPartition", "keep")
+        unit.network_text.add("volumes", "X-Argosy.OnPartition", "keep")
+    elif own.writes_remotely and (unit.replicas or 1) == 1:  # its replacement would be a second writer
+        unit.text.add("volumes", "X-Argosy.OnPartition", "stop")
+
+
+def _place(context: Context, group: list[Unit], needs: Mapping[str, Needs]) -> None:
     rules = list(dict.fromkeys(rule for unit in group for rule in _rules(unit)))
     machines = [value for key, value in rules if key == "MachineID"]
     paths = {path for unit in group for path in needs[unit.name].paths}
@@ -70,11 +78,8 @@ def _place(group: list[Unit], needs: Mapping[str, Needs]) -> None:
         if len(machines) > 1:
             unit.text.refuse(_ORIGIN, f"with the services that share its storage, it names {' and '.join(machines)}")
         _add_rules(unit, rules)
-        if (own.volumes or own.paths) and not unit.is_job:  # no other machine could take over
-            unit.text.add("volumes", "X-Argosy.OnPartition", "keep")
-            unit.network_text.add("volumes", "X-Argosy.OnPartition", "keep")
-        elif own.writes_remotely and (unit.replicas or 1) == 1:  # its replacement would be a second writer
-            unit.text.add("volumes", "X-Argosy.OnPartition", "stop")
+        if context.source.is_since("0.4.0"):
+            _on_partition(unit, own)
         if others or paths or unit.replicas is not None:
             unit.text.add("volumes", "X-Argosy.WithVolumes", " ".join(sorted(volumes | own.external)))
         if others:

@@ -9,8 +9,10 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
+from ..apps.deployed import Deployed
 from ..apps.project import ProjectError
 from ..apps.records import PARTS_MAX
+from ..version import VERSION, is_older
 from . import keys
 from .model import EXTENSION, Model, VolumeExtension
 from .report import Place, Report
@@ -78,6 +80,15 @@ class Source:
     mount_extensions: Mapping[tuple[str, str], object] = field(default_factory=dict)
     #: whether Traefik's labels become routes
     adopts_routes: bool = False
+    #: the release of Argosy whose translation is wanted: an earlier one while machines have that, and for an operator
+    #: who may not change a stored file.  Whatever changes the units of an unchanged project must ask :meth:`is_since`.
+    version: str = VERSION
+    #: the live release of the application
+    deployed: Deployed | None = None
+
+    def is_since(self, version: str) -> bool:
+        """Whether the translation has the changes that this release has made to it."""
+        return not is_older(self.version, version)
 
 
 def unescaped(output: bytes) -> bytes:

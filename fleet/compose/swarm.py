@@ -1,26 +1,24 @@
-"""Tells Swarm's stack files from Compose's, and gives them Swarm's default of restarting and its templates."""
+"""Gives stack files Swarm's default of restarting, and its templates."""
 
 from __future__ import annotations
 
-import posixpath
 import re
-from collections.abc import Iterator
 
+from ..apps.records import Reading
+from . import kinds
 from .context import Context, Unit
-from .model import EXTENSION, Deploy, Extension, Placement, RestartPolicy, UpdateConfig
-
-_STACK, _COMPOSE = "stack", "compose"
-_PLACE = (EXTENSION, "kind")
-_TEMPLATE = re.compile(r"\{\{-?\s*([^{}]*\.(?:Service|Node|Task)\.[^{}]*?)\s*-?\}\}")
-_FILE_NAME = re.compile(r"(.*[._-])?(stack|swarm)[._-].*")
+from .kinds import TEMPLATE
+from .model import RestartPolicy
 
 
-def apply(context: Context) -> None:
-    """Change the services of a stack, before they are translated."""
-    if _is_stack(context):
-        for unit in context.units.values():
-            _restart_by_default(unit)
+def apply(context: Context) -> Reading:
+    """Change the services of a file that is or may be a stack, before they are translated."""
+    reading = kinds.decide(context)
+    for unit in context.units.values() if reading.kind != kinds.COMPOSE else ():
+        _restart_by_default(unit, reading.kind == kinds.STACK)
+        if reading.expands_templates:
             _expand_templates(context, unit)
+    return reading
 
 
 def check_secrets(context: Context) -> None:
@@ -31,72 +29,11 @@ def check_secrets(context: Context) -> None:
             context.report.warn(("secrets", name), "Swarm's templates are not replaced in a secret")
 
 
-def _is_stack(context: Context) -> bool:
-    kind, report = context.model.extension.kind, context.report
-    if kind not in ("", _STACK, _COMPOSE):
-        report.refuse(_PLACE, f"{kind[:80]!r} is not one of {_STACK}, {_COMPOSE}")
-    if kind:
-        return kind == _STACK
-    against = next(_signs_of_compose(context), "")
-    if sign := next(_signs_of_swarm(context), "") or ("" if against else next(_hints_of_swarm(context), "")):
-        meaning = "services restart whenever they end, and templates are replaced"
-        report.note(_PLACE, f"assumed to be a Swarm stack, because of {sign}: {meaning}; {_otherwise(_COMPOSE)}")
-    elif any(unit.service.deploy != Deploy() and _lacks_policy(unit) for unit in context.units.values()):
-        why, meaning = f", because of {against}" * bool(against), "a service without 'restart' stays down when it ends"
-        report.note(_PLACE, f"assumed to be a Compose file{why}: {meaning}; {_otherwise(_STACK)}")
-    return bool(sign)
-
-
-def _otherwise(kind: str) -> str:
-    return f"if it is not, add '{EXTENSION}: {{kind: {kind}}}' at the top"
-
-
-def _signs_of_swarm(context: Context) -> Iterator[str]:
-    yield from (f"the overlay network {key}" for key, one in context.model.networks.items() if one.driver == "overlay")
-    for name, service in context.model.services.items():
-        if any(_TEMPLATE.search(value or "") for value in (service.hostname, *service.environment.values())):
-            yield f"the template in {name}"
-
-
-def _hints_of_swarm(context: Context) -> Iterator[str]:
-    """What Compose ignores; a file that was written for Argosy may have it too."""
-    if _FILE_NAME.fullmatch(posixpath.basename(context.source.file)):
-        yield "its name"
-    for name, service in context.model.services.items():
-        deploy = service.deploy
-        keys = {
-            "placement": deploy.placement != Placement(),
-            "update_config": deploy.update_config != UpdateConfig(),
-            "mode": deploy.mode not in ("", "replicated"),
-        }
-        yield from (f"deploy.{key} in {name}" for key, is_set in keys.items() if is_set)
-    yield from (f"the external secret {key}" for key, one in context.model.secrets.items() if one.external)
-
-
-def _signs_of_compose(context: Context) -> Iterator[str]:
-    """What Swarm ignores or refuses."""
-    for name, service in context.model.services.items():
-        keys = {
-            "restart": service.restart,
-            "build": service.build and not service.image,
-            "container_name": service.container_name,
-            "depends_on": any(one.condition != "service_started" for one in service.depends_on.values()),
-            EXTENSION: service.extension != Extension(route=service.extension.route),
-        }
-        yield from (f"{key} in {name}" for key, is_set in keys.items() if is_set)
-
-
-def _lacks_policy(unit: Unit) -> bool:
-    service = unit.service
-    is_only_for_compose = unit.is_job and not service.deploy.mode.endswith("-job")
-    return not (service.restart or service.deploy.restart_policy or is_only_for_compose)
-
-
-def _restart_by_default(unit: Unit) -> None:
+def _restart_by_default(unit: Unit, is_stack: bool) -> None:
     deploy = unit.service.deploy
-    if _lacks_policy(unit):
-        deploy.restart_policy = RestartPolicy("on-failure" if unit.is_job else "any")
-    elif deploy.restart_policy is None and unit.service.restart not in ("", "always", "unless-stopped"):
+    if kinds.lacks_policy(unit):
+        deploy.restart_policy = RestartPolicy("any" if is_stack and not unit.is_job else "on-failure")
+    elif is_stack and deploy.restart_policy is None and unit.service.restart not in ("", "always", "unless-stopped"):
         unit.text.note("restart", "applies, although Swarm ignores it")
 
 
@@ -116,14 +53,14 @@ def _expand_templates(context: Context, unit: Unit) -> None:
     }
 
     def expanded(origin: str, value: str) -> str:
-        for field in _TEMPLATE.findall(value):
+        for field in TEMPLATE.findall(value):
             if field not in values:
                 text.warn(origin, f"{{{{{field}}}}} stays as it is; the templates are {', '.join(values)}")
             elif field in (".Task.ID", ".Task.Name"):
                 text.note(origin, f"unlike with Swarm, {field} stays the same when the container is replaced")
             elif field == ".Task.Slot" and service.deploy.update_config.order == "start-first":
                 text.warn(origin, f"with start-first, {field} is no number in the extra instance of an update")
-        return _TEMPLATE.sub(replacement, value)
+        return TEMPLATE.sub(replacement, value)
 
     def replacement(found: re.Match[str]) -> str:
         if "%" not in values.get(found[1], ""):
@@ -135,6 +72,6 @@ def _expand_templates(context: Context, unit: Unit) -> None:
     service.environment = {key: value and expanded("environment", value) for key, value in service.environment.items()}
     for mount in service.volumes:
         volume = context.model.volumes.get(mount.source)
-        if _TEMPLATE.search(f"{mount.source} {mount.target} {volume.name if volume else ''}"):
+        if TEMPLATE.search(f"{mount.source} {mount.target} {volume.name if volume else ''}"):
             remedy = "with a volume that has no name, each replica gets its own"
             text.warn("volumes", f"templates are not replaced in the mount at {mount.target}; {remedy}")

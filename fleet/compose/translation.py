@@ -31,7 +31,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
     if given.inactive_profiles:
         report.note(("profiles",), f"left out unless --profile names them: {', '.join(given.inactive_profiles)}")
     _add_units(context)
-    swarm.apply(context)
+    reading = swarm.apply(context)
     granted = contents.load(context)
     texts = (context.secrets.get(secret, b"") for (section, _), secret in granted.items() if section == "secrets")
     passwords = Passwords(context.model, [text.decode(errors="replace") for text in texts])
@@ -48,7 +48,8 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         lifecycle.translate(context, unit, hider, awaited)
         schedules.translate(context, unit)
         confinement.translate(context, unit)
-    images.tag_bases(context)
+    if given.is_since("0.4.0"):
+        images.tag_bases(context)
     swarm.check_secrets(context)
     placement.translate(context, storage.needs)
     if len(context.units) + sum(file.endswith((".pod", ".timer")) for file in context.companions) > source.SERVICES_MAX:
@@ -72,6 +73,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         report.notes(),
         storage.search(),
         offered_routes=offered,
+        reading=reading,
     )
 
 

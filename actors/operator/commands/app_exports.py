@@ -28,7 +28,7 @@ from ...blobs.pieces import Piece
 from ...images.messages import UNAVAILABLE
 from ...leader import storage_ledger
 from ...pace import Pace
-from ...secret_keys import Decrypt
+from ...secret_keys import Decrypt, readable_piece
 from ..access import Forbidden
 from ..call import Call
 from ..fleet_mirror import FleetMirror
@@ -180,7 +180,7 @@ async def read_file(call: Call, args: FileArguments) -> bytes:
     item = await call.read(lambda store: store.live.get(piece_key(args.version, args.number)))
     if item is None:
         raise Missing(f"the shipped file {args.version[:80]} is no longer kept")
-    return bytes(item.value)
+    return await readable_piece(call.actor, piece_key(args.version, args.number), item.value)
 
 
 async def read_layer(call: Call, args: LayerArguments) -> Piece:

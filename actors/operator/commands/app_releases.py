@@ -28,6 +28,7 @@ from fleet.apps.records import (
     Moment,
     Part,
     Phase,
+    Reading,
     Release,
     release_key,
 )
@@ -170,6 +171,7 @@ async def deploy(call: Call, args: DeployArguments) -> AppPlan:
         checkout=args.checkout,
         no_snapshot=args.no_snapshot,
         backed_up=args.backed_up[:64],
+        reading=args.reading,
     )
 
 
@@ -458,6 +460,7 @@ async def _begin(
     no_snapshot: bool = False,
     backed_up: str = "",
     data: DataRestores | None = None,
+    reading: Reading | None = None,
 ) -> AppPlan:
     replaces_data = request is not None or data is not None  # then what is replaced is kept instead
     for _ in range(EDIT_TRIES):
@@ -475,6 +478,7 @@ async def _begin(
         if answer.snapshots and not restores and (why := draft.snapshot_refusal):
             raise Failed(why)
         entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores, backed_up=backed_up)
+        entry = replace(entry, reading=draft.record.reading_of(restores) if draft.record and restores else reading)
         if request is not None:
             entry = replace(entry, who=request.who, backup=request.backup, before=_moment(_restored(call.fleet, name)))
         if data is not None:

@@ -8,8 +8,10 @@ from collections.abc import Iterable, Mapping
 from brain import commands
 from brain.store import Item, Store, prefix_end
 from fleet.apps.project import ProjectError, check_name, scoped
+from fleet.cluster.keyring import SecretError
 from fleet.files import archive
 from fleet.files.archive import ARCHIVE_BYTES_MAX, PIECE_BYTES
+from fleet.files.privacy import key_of_piece
 from fleet.files.records import (
     ARCHIVES,
     CLUSTER_BYTES_MAX,
@@ -25,13 +27,15 @@ from fleet.files.records import (
 from fleet.records import SECRETS, key_of
 from fleet.sizes import format_size
 from fleet.unitfile import files, names, pins
-from fleet.version import SHIPS_FILES, refusal
+from fleet.version import ENCRYPTS_FILES, SHIPS_FILES, refusal
 from kernel.errors import BadRequest, Failed
 
 from ...pace import Pace
+from ...secret_keys import EncryptPiece, readable_piece
 from ..access import Forbidden
 from ..call import Call
 from ..verbs.file import OfferArguments, PutArguments
+from .secrets import KEYS_S, keys_actor
 
 #: Attempts to store an offer while others are stored.
 ATTEMPTS_MAX = 20
@@ -48,20 +52,36 @@ async def offer(call: Call, args: OfferArguments) -> list[int]:
     version = f"{args.owner}/{archive.digest_of(args.size, args.hashes)}"
     key, record = key_of(ARCHIVES, version), ArchiveRecord(round(call.wall(), 3), args.size, tuple(args.hashes))
 
-    def read(store: Store) -> tuple[Item | None, int, list[int]]:
+    keys = [piece_key(version, number) for number in range(len(args.hashes))]
+
+    def read(store: Store) -> tuple[Item | None, int, list[Item | None]]:
         item, last = store.live.get(key), store.live.get(LAST_OFFER)
         if item is None:
             _check_room(store, args.owner, args.size)
-        return item, last.mod if last is not None else 0, _missing(store, version, record)
+        return item, last.mod if last is not None else 0, [store.live.get(one) for one in keys]
 
     for _ in range(ATTEMPTS_MAX):
-        item, last, missing = await call.read(read)
+        item, last, pieces = await call.read(read)
+        missing = [n for n, piece in enumerate(pieces) if not await _is_kept(call, keys[n], piece, args.is_private)]
         if item is not None and ArchiveRecord.load(item.value).is_fresh(call.wall()):
             return missing
         guard = commands.modified_at(key, item.mod) if item is not None else commands.modified_at(LAST_OFFER, last)
         if await call.transaction([guard], [commands.put(key, record.dump()), commands.put(LAST_OFFER, b"")]):
             return missing
     raise Failed("too many files are being shipped right now; try again")
+
+
+async def _is_kept(call: Call, key: bytes, piece: Item | None, is_private: bool) -> bool:
+    """Whether a piece is stored in a form that all machines can read, and that is encrypted if it can and should be."""
+    if piece is None:
+        return False
+    if not key_of_piece(piece.value):
+        return not is_private or bool(call.fleet.lacking(ENCRYPTS_FILES))
+    try:
+        await readable_piece(call.actor, key, piece.value)
+    except SecretError:
+        return False
+    return not call.fleet.lacking(ENCRYPTS_FILES)
 
 
 async def put(call: Call, args: PutArguments) -> None:
@@ -75,7 +95,11 @@ async def put(call: Call, args: PutArguments) -> None:
         is_expected = 0 <= args.number < len(record.hashes) and len(args.data) == size
         if not is_expected or archive.hash_of(args.data) != record.hashes[args.number]:
             raise BadRequest(f"piece {args.number} is not the one that was offered")
-        step = commands.put(piece_key(version, args.number), args.data)
+        place, value = piece_key(version, args.number), args.data
+        # data that looks encrypted is encrypted too, so that no reader has to guess
+        if (args.is_private or key_of_piece(value)) and not call.fleet.lacking(ENCRYPTS_FILES):
+            value = await call.ask(keys_actor(call), EncryptPiece(place, value), KEYS_S)
+        step = commands.put(place, value)
         if await call.transaction([commands.created_at(key, item.create)], [step]):
             return
     raise Failed("the upload was not offered, or has taken too long; repeat the command")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from fleet.apps.data_search import Search
-from fleet.apps.records import Checkout
+from fleet.apps.records import Checkout, Reading
 
 from ..arguments import Arguments, FilesArguments
 from ..verb import Verb
@@ -33,6 +33,7 @@ class DeployArguments(FilesArguments, frozen=True):
     checkout: Checkout | None = None
     no_snapshot: bool = False
     backed_up: str = ""  # the id of a backup that has just been made for this release
+    reading: Reading | None = None
 
     def named_application(self) -> str:
         """The application in the arguments."""
@@ -84,4 +85,5 @@ REMOVE = Verb("app.remove", RemoveArguments)
 LIST = Verb("app.list", Arguments)
 STATUS = Verb("app.status", StatusArguments)
 RELEASES = Verb("app.releases", AppArguments)
+DEPLOYED = Verb("app.deployed", AppArguments)
 FAILURE_LOG = Verb("app.failure-log", AppArguments)

@@ -21,10 +21,11 @@ class OwnerArguments(Arguments, frozen=True):
 
 
 class OfferArguments(OwnerArguments, frozen=True):
-    """An archive, by its size and the hashes of its pieces."""
+    """An archive, by its size and the hashes of its pieces.  ``is_private``: it is to be stored encrypted."""
 
     size: int
     hashes: list[str]
+    is_private: bool = False
 
 
 class PutArguments(OwnerArguments, frozen=True):
@@ -33,6 +34,7 @@ class PutArguments(OwnerArguments, frozen=True):
     digest: str
     number: int
     data: bytes
+    is_private: bool = False
 
 
 class PinArguments(Arguments, frozen=True):

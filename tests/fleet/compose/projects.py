@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from fleet.apps.deployed import Deployed
 from fleet.apps.project import Project, ProjectError
 from fleet.compose.source import Access, Kind, Source
 from fleet.compose.translation import translate
@@ -47,13 +48,23 @@ class MemoryDisk:
 
 
 def project(
-    services: Mapping[str, Any], files: Mapping[str, bytes] | None = None, is_upgraded: bool = True, **sections: Any
+    services: Mapping[str, Any],
+    files: Mapping[str, bytes] | None = None,
+    is_upgraded: bool = True,
+    deployed: Deployed | None = None,
+    **sections: Any,
 ) -> Project:
     whole = {"name": "shop", "services": {name: IMAGE | keys for name, keys in services.items()}, **sections}
     config = json.dumps(whole).replace("$", "$$").encode()
     return translate(
         Source(
-            "compose.yaml", HOME, config, MemoryDisk(files or {}), variables={"TOKEN": "t0ken"}, is_upgraded=is_upgraded
+            "compose.yaml",
+            HOME,
+            config,
+            MemoryDisk(files or {}),
+            variables={"TOKEN": "t0ken"},
+            is_upgraded=is_upgraded,
+            deployed=deployed,
         )
     )
 

@@ -12,9 +12,6 @@ from fleet.unitfile import additions, parser, syntax
 
 from .projects import HOME, bind, created, lines, notes, project, refusal, spec
 
-OVERLAY = {"networks": {"default": {"driver": "overlay"}}}
-PLACED = {"deploy": {"placement": {"constraints": ["node.role == worker"]}}}
-
 
 @pytest.mark.parametrize(
     ("keys", "gets_edits"),
@@ -82,27 +79,6 @@ def test_services_that_share_a_network_form_one_pod() -> None:
     assert "one instance each" in refusal(services | {"vpn": {"scale": 2}})
 
 
-@pytest.mark.parametrize(
-    ("services", "top", "restart", "said"),
-    [
-        ({"web": {}}, {}, "no", ""),
-        ({"web": {}}, OVERLAY, "always", "Swarm stack, because of the overlay network default"),
-        ({"web": PLACED}, {}, "always", "Swarm stack, because of deploy.placement in web"),
-        ({"web": PLACED, "db": {"restart": "always"}}, {}, "no", "Compose file, because of restart in db"),
-        ({"web": {"deploy": {"restart_policy": {"condition": "none"}}}}, OVERLAY, "no", "Swarm stack"),
-        ({"web": {"deploy": {"mode": "replicated-job"}}}, OVERLAY, "on-failure", "Swarm stack"),
-        ({"web": {}}, {"x-argosy": {"kind": "stack"}}, "always", ""),
-        ({"web": {}}, {"x-argosy": {"kind": "compose"}, **OVERLAY}, "no", ""),
-    ],
-)
-def test_the_plan_says_which_kind_of_file_it_assumed(
-    services: dict[str, Any], top: dict[str, Any], restart: str, said: str
-) -> None:
-    found = project(services, **top)
-    assert spec(found).restart == restart
-    assert f"assumed to be a {said}" in notes(found) if said else "assumed" not in notes(found)
-
-
 def test_templates_are_replaced_or_named() -> None:
     variables = {"A": "{{ .Service.Name }} {{.Task.Slot}} 5%i {{.Other}}", "B": "{{.Service.Labels}}"}
     found = project({"web": {"environment": variables, "hostname": "web-{{.Task.Slot}}", "scale": 2}})
@@ -135,4 +111,4 @@ def test_a_database_in_a_single_file_accepts_no_writes_that_would_be_lost(name: 
 def test_the_plan_names_a_secret_that_a_folder_ships(file: str, read_only: bool) -> None:
     services = {"web": {"volumes": [bind("app", "/app", read_only=read_only)], "secrets": [{"source": "token"}]}}
     found = project(services, {"app/a": b"1", file: b"made-up"}, secrets={"token": {"file": f"{HOME}/{file}"}})
-    assert ("shipped files are not encrypted" in notes(found)) == (file == "app/token")
+    assert ("is shipped with ./app" in notes(found)) == (file == "app/token")

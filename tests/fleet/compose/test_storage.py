@@ -197,7 +197,6 @@ def test_a_private_key_keeps_its_owner_and_mode() -> None:
         "File=./private.pem,target=/private.pem,uid=70,gid=71,mode=0600,mount=rw",
         "File=./private.conf,target=/private.conf,mount=rw",
     }
-    assert "./private.pem is private, but shipped files are not encrypted" in notes(found)
 
 
 @pytest.mark.parametrize(

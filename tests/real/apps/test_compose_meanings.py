@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import bz2
 import io
 import json
 from collections.abc import Iterator
@@ -9,9 +10,14 @@ from contextlib import closing
 
 import pytest
 
+from brain.store import prefix_end
 from fleet.compose.source import SERVICES_MAX
+from fleet.files.records import PIECES
+from fleet.unitfile import parser
+from host.snapshot_source import read_source
 
 from ... import docker_compose
+from ...previous import FORMAT_0_3, FORMAT_0_4, install_previous
 from ...waiting import wait_until
 from ..network import images
 from ..network.site import ENGINE, Site, missing, running_site
@@ -188,3 +194,63 @@ def test_a_plan_takes_as_many_services_as_a_conversion(site: Site) -> None:
         services = {f"s{number}": {"image": "localhost/box:1"} for number in range(count)}
         (project.folder / "compose.yaml").write_text(json.dumps({"services": services}))
         assert text in project.run(status, "plan")
+
+
+def restart_of(site: Site, unit: str) -> str:
+    return parser.load(f"{unit}.service", site.ok("unit", "cat", unit))[0].restart
+
+
+@pytest.mark.parametrize(("commit", "restart"), [(FORMAT_0_3, "no"), (FORMAT_0_4, "always"), ("", "on-failure")])
+def test_an_application_keeps_the_kind_that_it_was_deployed_as(site: Site, commit: str, restart: str) -> None:
+    project = Project(site, "run-once", f"once-{restart}")
+    project.deploy(**{"PYTHONPATH": str(install_previous(site.folder / commit, commit))} if commit else {})
+    project.variables.clear()
+    assert restart_of(site, f"{project.name}-import") == restart
+    with (project.folder / "compose.yaml").open("r+") as file:
+        text = file.read().replace("services:", "services:\n  web: {image: 'localhost/box:1', restart: always}")
+        file.seek(0)
+        file.write(text)
+    assert "because it was deployed as that" in project.deploy()
+    assert restart_of(site, f"{project.name}-import") == restart
+    site.ok("app", "remove", project.name)
+
+
+@pytest.mark.parametrize(("commit", "name"), [(FORMAT_0_3, "third"), (FORMAT_0_4, "fourth")])
+def test_an_operator_deploys_what_an_administrator_deployed_with_an_earlier_release(
+    site: Site, commit: str, name: str
+) -> None:
+    project, context = Project(site, "earlier", name), str(site.folder / f"{name}.toml")
+    (project.folder / "data/config.php").chmod(0o600)
+    project.run(0, "deploy", PYTHONPATH=str(install_previous(site.folder / commit, commit)))
+    site.ok("access", "grant", name, "--role", "operator", "--app", name, "--out", context)
+    assert "nothing to change" in project.run(0, "deploy", ARGOSY_CONTEXT=context)
+    for edition in "23":
+        project.run(0, "deploy", ARGOSY_CONTEXT=context, EDITION=edition)
+        assert project.read("web", "echo $EDITION") == edition
+    assert "translated as Argosy" not in project.deploy(EDITION="3")
+    assert "StartAfter=" in site.ok("unit", "cat", f"{name}-web")
+    assert "nothing to change" in project.run(0, "deploy", ARGOSY_CONTEXT=context)
+
+    file = project.folder / "compose.yaml"
+    file.write_text(file.read_text().replace('["rows:/rows"]', '["rows:/rows", "./settings.conf:/etc/settings.conf"]'))
+    assert "let it change the file ./settings.conf" in project.run(1, "deploy", ARGOSY_CONTEXT=context)
+    site.ok("app", "remove", name)
+
+
+def test_a_snapshot_does_not_show_a_private_file(site: Site) -> None:
+    def pieces() -> bytes:
+        site.ok("cluster", "snapshot", "save", str(site.folder / "snapshot"))
+        store = read_source(site.folder / "snapshot").store
+        stored = [item.value for _, item in store.range(PIECES, prefix_end(PIECES))]
+        return b"".join(bz2.decompress(one[one.index(b"BZh9") :]) if b"BZh9" in one else one for one in stored)
+
+    project = Project(site, "earlier", "private")
+    config = project.folder / "data/config.php"
+    for marker, mode in (("PUBLIC-MARKER", 0o644), ("PRIVATE-MARKER", 0o600)):
+        config.write_text(marker)
+        config.chmod(mode)
+        project.deploy()
+        assert project.read("web", "cat /app/config.php") == marker
+        assert (marker.encode() in pieces()) == (mode == 0o644)
+        (site.folder / "snapshot").unlink()
+    site.ok("app", "remove", "private")

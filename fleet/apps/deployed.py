@@ -1,0 +1,43 @@
+"""What a Compose file is translated against: the live release of its application.  Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+from ..unitfile import first_versions
+from . import confinement
+from .records import Reading
+
+#: The releases whose translations differ from those before them.
+FIRST_TRANSLATION, SECOND_TRANSLATION = "0.3.0", "0.4.0"
+
+
+class Deployed(Struct, frozen=True):
+    """The live release of an application."""
+
+    #: its unit files, by unit or template
+    texts: dict[str, str]
+    #: None if it was deployed before 0.5.0, was restored from a backup, or has no Compose file
+    reading: Reading | None = None
+    #: whether a client of 0.4.0 or later has ever deployed the application
+    has_checkout: bool = False
+    #: whether the caller is an operator, and one of the files is not confined
+    is_restricted: bool = False
+
+    @property
+    def version(self) -> str:
+        """The release of Argosy whose translation it has."""
+        if self.reading is not None:
+            return self.reading.version
+        is_later = self.has_checkout or any(
+            "\nOnPartition=" in text or any(first_versions.needs_of_file(unit, text))
+            for unit, text in self.texts.items()
+        )
+        return SECOND_TRANSLATION if is_later else FIRST_TRANSLATION
+
+
+def is_confined(application: str, unit: str, texts: Mapping[str, str]) -> bool:
+    """Whether an operator may change more of a stored file than what it runs."""
+    return not confinement.problem(application, unit, texts[unit], texts[unit], texts)
