@@ -216,7 +216,7 @@ class SecretKeys(StoreClient):
 
     @handles(Rotate)
     async def _on_rotate(self, message: Rotate) -> Rotated:
-        """Encrypt all secrets and private files anew, until none is left that has another key: some may be written meanwhile."""
+        """Encrypt all secrets and private files anew, until none has another key: some may be written meanwhile."""
         _, revision = await self._read_current()
         await self._gather()
         current = await self._renew(revision)

@@ -24,7 +24,7 @@ from . import rights
 from .access import Forbidden
 from .arguments import UnitFile
 from .call import Call
-from .commands.app_records import contents
+from .commands.app_records import contents, returning_files
 from .route_rights import check_protections
 
 
@@ -62,6 +62,7 @@ async def check_parts(call: Call, application: str, new: Contents, changed: list
         await pace.spend(8 * len(part.content))
         for unit in (unit for unit in _units(name, part.replicas) if unit != name and unit not in known):
             _check_chosen_names(call, application, unit, part.content)
+            written[unit] = _chosen_storage(unit, part.content)
             await pace.spend(len(part.content))
     await _check_storage(call, application, written)
 
@@ -75,8 +76,7 @@ async def check_text(call: Call, unit: str, text: str, stored: str, was_stored: 
     rights.check_change(unit, stored, text)
     if not was_stored:
         rights.check_file(UnitFile(unit, text), known)
-    if application := _application_of(call, unit):
-        await _check_storage(call, application, {unit: _newly_written(unit, text, stored)})
+    await _check_storage(call, _application_of(call, unit), {unit: _newly_written(unit, text, stored)})
 
 
 async def check_copy(call: Call, application: str, unit: str, text: str) -> None:
@@ -103,11 +103,19 @@ async def check_copy(call: Call, application: str, unit: str, text: str) -> None
     await _check_storage(call, application, {unit: confinement.written_by_file(unit, text)}, had)
 
 
-def check_instance(call: Call, unit: str, text: str) -> None:
+async def check_instance(call: Call, unit: str, text: str) -> None:
     """Raise :class:`Forbidden` if an operator would gain anything by the name of a template's new instance."""
     if "%" in text or "@" in text or "$" in text:
         rights.check_new_instance(unit, call.fleet.stored_units())
-        _check_chosen_names(call, _application_of(call, unit), unit, text)
+        _check_chosen_names(call, application := _application_of(call, unit), unit, text)
+        await _check_storage(call, application, {unit: _chosen_storage(unit, text)})
+
+
+def _chosen_storage(unit: str, text: str) -> set[Storage]:
+    """What an instance writes to because of its name, as with ``Volume=data-%i``."""
+    if "%" not in text or _is_root(unit, text):  # the operator does not choose what root runs
+        return set()
+    return confinement.written_by_file(unit, text) - confinement.written_by_file(names.parse(unit).template, text)
 
 
 def _check_chosen_names(call: Call, application: str, unit: str, text: str) -> None:
@@ -157,16 +165,30 @@ def _without_own_keys(text: str) -> str:
 
 def _newly_written(unit: str, text: str, stored: str) -> set[Storage]:
     """What a unit could change with this file, and not with the stored one."""
+    if _is_root(unit, text):  # an administrator has written it
+        return set()
     edits = confinement.synced_volumes(unit, text) - confinement.synced_volumes(unit, stored)
     edited = {Storage(confinement.VOLUME, volume) for volume, _ in edits}
-    return (confinement.written_by_file(unit, text) | edited) - confinement.written_by_file(unit, stored)
+    had = set() if _is_root(unit, stored) else confinement.written_by_file(unit, stored)  # root may return to it
+    return (confinement.written_by_file(unit, text) | edited) - had
+
+
+def _is_root(unit: str, text: str) -> bool:
+    try:
+        return unit.endswith(".service") and bool(
+            rights.root_problem(parser.load_shared(confinement.sample_of(unit), text))
+        )
+    except ValueError:
+        return False
 
 
 async def _check_storage(
     call: Call, application: str, written: Mapping[str, set[Storage]], allowed: Collection[Storage] = ()
 ) -> None:
     """Raise :class:`Forbidden` if a unit would change what a container with root's rights has mounted."""
-    for user, spec in await _specs(call, lambda text: application in text) if any(written.values()) else ():
+    if not application or not any(written.values()):
+        return
+    for user, spec in await _specs(call, lambda text: application in text):
         is_root = spec.container is not None and rights.root_problem(spec)
         for storage in sorted(confinement.used_storage(spec).difference(allowed)) if is_root else ():
             for unit in (unit for unit, own in written.items() if any(one.includes(storage) for one in own)):
@@ -180,7 +202,8 @@ async def check_secret(call: Call, application: str, name: str) -> None:
     """Raise :class:`Forbidden` unless an operator may give one of its application's secrets another value."""
     for unit, spec in await _specs(call, lambda text: "ecret" in text and any(one in text for one in (name, "%", "$"))):
         if name in parser.used_secrets(spec):
-            is_own = rights.belongs_to(application, unit, call.fleet.stored_units())
+            known = call.fleet.stored_units()
+            is_own = rights.belongs_to(application, unit, known) if unit in known else spec.application == application
             if not is_own or rights.root_problem(spec):
                 why = "has root's rights on its machine" if is_own else f"does not belong to {application}"
                 raise Forbidden(f"only administrators change the secret {name}: {unit} uses it, and {why}")
@@ -195,7 +218,7 @@ async def check_tag(call: Call, tag: str) -> None:
 
 
 async def _specs(call: Call, may_matter: Callable[[str], bool]) -> list[tuple[str, UnitSpec]]:
-    """The stored services and templates whose texts pass a test."""
+    """The services and templates whose texts pass a test: stored ones, and those that a failed release brings back."""
     await call.fleet.wait_until_ready()
     pace, found = Pace(call.actor), []
     for key, item in scan_items(call.fleet.items(UNITS)):
@@ -204,6 +227,11 @@ async def _specs(call: Call, may_matter: Callable[[str], bool]) -> list[tuple[st
         if may_matter(unit_record(item.value).content) and unit in known and (spec := known.spec(unit)) is not None:
             found.append((unit, spec))
             await pace.spend(len(item.value))
+    for unit, text in returning_files(call.fleet, call.applications):
+        stored = call.fleet.unit(unit)
+        if (stored is None or stored.content != text) and unit.endswith(".service") and may_matter(text):
+            found.append((unit, parser.load_shared(unit, text)))
+            await pace.spend(len(text))
     return found
 
 

@@ -13,6 +13,7 @@ from fleet.ingress.claims import MARK, Claim, claims_of, family, unprotected
 from ..pace import Pace
 from .access import Forbidden
 from .call import Call
+from .commands.app_records import returning_files
 from .commands.route_claims import Reservation, routed_units
 
 
@@ -43,6 +44,22 @@ async def check_protections(
             after += claims
         await pace.spend(2 * len(record.content))
     after += (claim for unit, text in texts.items() if unit not in records for claim in claims_of(unit, text or ""))
-    if lost := unprotected(before, after):
+    protected = {claim.route for claim in before if claim.options.protections}
+    returning = await _returning(call, set(call.applications).difference(replaced)) if protected else []
+    possible = [claim for claim in returning if claim.route not in protected or not claim.options.protections]
+    if lost := unprotected(before, after) or unprotected(before, [*after, *map(_unreliable, possible)]):
         raise Forbidden(f"{lost.unit}: only administrators change or remove the protection of Route={lost.route}")
-    return reservation if any(claim.options.protections for claim in before) else None
+    return reservation if protected else None
+
+
+async def _returning(call: Call, applications: Collection[str]) -> list[Claim]:
+    """The claims that are back when a release of these applications fails, even if their units were destroyed."""
+    found, pace = list[Claim](), Pace(call.actor)
+    for unit, text in returning_files(call.fleet, applications):
+        found += claims_of(unit, text)
+        await pace.spend(len(text))
+    return found
+
+
+def _unreliable(claim: Claim) -> Claim:
+    return claim.without_protections()._replace(unit="")

@@ -135,7 +135,7 @@ async def _unit(change: _Change, key: bytes, value: bytes | None) -> None:
     if record.content != old.content:
         await _new_text(change, unit, record.content)
     elif source != unit and change.is_own(unit):  # an administrator's Wants= has chosen the name of any other
-        app_rights.check_instance(call, unit, record.content)
+        await app_rights.check_instance(call, unit, record.content)
 
 
 async def _new_text(change: _Change, unit: str, text: str) -> None:

@@ -7,11 +7,12 @@ import msgspec
 from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import unit as unit_verbs
-from fleet.apps.deployed import Deployed
+from fleet.apps.deployed import SECOND_TRANSLATION, Deployed
 from kernel.errors import Missing
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
+from ..machine_versions import machines_lacking
 from ..session import ClientSession
 
 _FAILURES = (RemoteError, ClientTimeout, UnreachableError)
@@ -40,4 +41,4 @@ def _from_units(session: ClientSession, application: str) -> Deployed | None:
         except _FAILURES as error:
             if not (isinstance(error, RemoteError) and error.code in (Missing.code, "forbidden")):  # it was destroyed
                 texts[row["unit"]] = session.call(unit_verbs.CAT(row["unit"]))
-    return Deployed(texts)
+    return Deployed(texts, has_checkout=not machines_lacking(session, SECOND_TRANSLATION))  # probably

@@ -12,6 +12,7 @@ from actors.operator.verbs import ingress as ingress_verbs
 from actors.operator.verbs.app import DeployArguments
 from fleet.apps.deployed import FIRST_TRANSLATION, SECOND_TRANSLATION
 from fleet.apps.project import Note, Project, ProjectError, check_name, scoped
+from fleet.apps.records import Reading
 from fleet.unitfile.names import FILE_SUFFIXES
 from fleet.unitfile.syntax import UnitFileError
 from fleet.version import GUARDS_DATA, VERSION, is_older
@@ -76,7 +77,14 @@ def _project(
         raise ProjectError(
             f"{path}: {'--profile' if profiles else '--env-file'} is for Compose files, and this folder has none"
         )
-    return read_folder(path, name)
+    project = read_folder(path, name)
+    if session is not None and not machines_lacking(session, app_verbs.DEPLOYED_SINCE):
+        deployed = read_deployed(session, project.name)
+        if deployed is not None and deployed.is_restricted and deployed.is_of_first:
+            return _as_before(
+                msgspec.structs.replace(project, reading=Reading("units", FIRST_TRANSLATION)), FIRST_TRANSLATION
+            )
+    return project
 
 
 def _for_cluster(session: ClientSession, translate: Translator, project: Project) -> Project:
@@ -101,13 +109,15 @@ def _for_cluster(session: ClientSession, translate: Translator, project: Project
         kept = translate(is_upgraded=not older and not is_first, version=deployed.version, deployed=deployed)
     except ProjectError:  # the file has changed, and uses something new
         return project
-    if kept.files == project.files and not is_first:
-        return project
+    return project if kept.files == project.files and not is_first else _as_before(kept, deployed.version)
+
+
+def _as_before(project: Project, version: str) -> Project:
     text = (
-        f"the file is translated as Argosy {deployed.version} did, because the application has a service that only "
+        f"the project is translated as Argosy {version} did, because the application has a service that only "
         "administrators may change in other ways; an administrator's next deployment brings it up to date"
     )
-    return msgspec.structs.replace(kept, notes=[*kept.notes, Note("", text, is_warning=True)])
+    return msgspec.structs.replace(project, notes=[*project.notes, Note("", text, is_warning=True)])
 
 
 def _keep_adopted_routes(session: ClientSession, project: Project) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
@@ -124,13 +125,20 @@ class Shipment:
         """Store the pieces that the cluster lacks; exits on an error."""
         private = {digest for digest, _ in self._private.values()}
         for owner, digest in self._wanted:
-            send_archive(session, owner, digest, self._archives[digest], digest in private)
+            public = (
+                [one for whose, one in self._wanted if whose == owner and one not in private]
+                if digest in private
+                else []
+            )
+            send_archive(session, owner, digest, self._archives[digest], digest in private, public)
 
 
-def send_archive(session: ClientSession, owner: str, digest: str, data: bytes, is_private: bool = True) -> None:
+def send_archive(
+    session: ClientSession, owner: str, digest: str, data: bytes, is_private: bool = True, public: Sequence[str] = ()
+) -> None:
     """Store the pieces of an archive that the cluster lacks.  One of unknown origin, as from a backup, is private."""
     pieces = archive.split(data)
-    for number in session.call(file_verbs.OFFER(owner, len(data), _hashes(data), is_private)):
+    for number in session.call(file_verbs.OFFER(owner, len(data), _hashes(data), is_private, list(public))):
         session.call(file_verbs.PUT(owner, digest, number, pieces[number], is_private))
 
 

@@ -21,7 +21,7 @@ class Deployed(Struct, frozen=True):
     texts: dict[str, str]
     #: None if it was deployed before 0.5.0, was restored from a backup, or has no Compose file
     reading: Reading | None = None
-    #: whether a client of 0.4.0 or later has ever deployed the application
+    #: whether a client of 0.4.0 or later has ever deployed or restored the application
     has_checkout: bool = False
     #: whether the caller is an operator, and one of the files is not confined
     is_restricted: bool = False
@@ -31,11 +31,15 @@ class Deployed(Struct, frozen=True):
         """The release of Argosy whose translation it has."""
         if self.reading is not None:
             return self.reading.version
-        is_later = self.has_checkout or any(
-            "\nOnPartition=" in text or any(first_versions.needs_of_file(unit, text))
-            for unit, text in self.texts.items()
-        )
+        is_later = not self.is_of_first or any("\nOnPartition=" in text for text in self.texts.values())
         return SECOND_TRANSLATION if is_later else FIRST_TRANSLATION
+
+    @property
+    def is_of_first(self) -> bool:
+        """For a folder of unit files: whether it was deployed as 0.3.0 did, without the volumes of its images."""
+        if self.reading is not None:
+            return self.reading.version == FIRST_TRANSLATION
+        return not self.has_checkout and not any(any(first_versions.needs_of_file(*one)) for one in self.texts.items())
 
 
 def is_confined(application: str, unit: str, texts: Mapping[str, str]) -> bool:

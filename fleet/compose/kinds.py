@@ -91,14 +91,17 @@ def _deployed_kind(context: Context) -> str:
     in_doubt = (unit for unit in context.units.values() if lacks_policy(unit) and not unit.is_job)
     policies = {live[unit.name].restart for unit in in_doubt if unit.name in live}
     expansion, services = _deployed_expansion(context), {name: context.model.services[name] for name in live}
-    may_be_stack = any(_overlays(context)) or any(_hints_of_swarm(context, services)) or expansion
-    if "no" in policies or not may_be_stack or (expansion is False and policies != {"on-failure"}):
+    is_certain = bool(expansion) or any(_overlays(context))  # for 0.4.0, whatever else the file had
+    is_hinted = any(_hints_of_swarm(context, services))
+    if "no" in policies or not (is_certain or is_hinted):
         return COMPOSE
-    if policies:
-        return EITHER if policies == {"on-failure"} else STACK
-    is_of_0_4 = deployed.has_checkout  # 0.3.0 knew no stacks
-    is_stack = expansion or (is_of_0_4 and (any(_overlays(context)) or not any(_signs_of_compose(services))))
-    return STACK if is_stack else COMPOSE
+    if policies == {"on-failure"} and deployed.has_checkout:
+        return EITHER
+    if expansion is False or not (deployed.has_checkout or expansion):  # 0.3.0 knew no stacks
+        return COMPOSE
+    if is_certain or not any(_signs_of_compose(services)):
+        return STACK
+    return EITHER if policies else COMPOSE  # an edit has added a Compose-only key, or has removed a 'restart'
 
 
 def _live_specs(context: Context) -> dict[str, UnitSpec]:
@@ -116,16 +119,41 @@ def _live_specs(context: Context) -> dict[str, UnitSpec]:
 
 def _deployed_expansion(context: Context) -> bool | None:
     """Whether the deployed units have the file's templates replaced; None if they do not tell."""
+    texts = "\n".join(context.source.deployed.texts.values()) if context.source.deployed is not None else ""
     found = set[bool]()
     for name, spec in _live_specs(context).items():
-        service, inner = context.model.services[name], spec.container
-        live = {"": inner.hostname, **inner.environment} if inner is not None else {}
-        for key, value in {"": service.hostname, **service.environment}.items():
-            if value and TEMPLATE.search(value) and (text := live.get(key)):
-                start, *_, end = TEMPLATE.split(value)
-                if text.startswith(start) and text.endswith(end):
-                    found.add(not TEMPLATE.search(text) or any(one not in text for one in TEMPLATE.findall(value)))
+        unit, inner = context.units[name], spec.container
+        live = {"HostName": inner.hostname, **inner.environment} if inner is not None else {}
+        values = template_values(context, unit)
+        for key, value in {"HostName": unit.service.hostname, **unit.service.environment}.items():
+            if value and TEMPLATE.search(value):
+                expanded = _expanded(value, values)
+                if live.get(key) == value:
+                    found.update([False] * (expanded != value))
+                elif live.get(key) == expanded or any(f"{key}={expanded}{end}" in texts for end in '"\n'):
+                    found.add(True)
     return any(found) if found else None
+
+
+def _expanded(text: str, values: Mapping[str, str]) -> str:
+    return TEMPLATE.sub(lambda found: values.get(found[1], found[0]), text)
+
+
+def template_values(context: Context, unit: Unit) -> dict[str, str]:
+    """What replaces each field of Swarm's templates; a specifier where that differs between instances or machines."""
+    name = f"{context.model.name}_{unit.name}"
+    slot = "%m" if unit.is_global else "1" if unit.replicas is None else "%i"
+    task = f"%p-{slot}"
+    return {
+        ".Service.Name": name,
+        ".Service.ID": "%p",
+        ".Node.ID": "%m",
+        ".Node.Hostname": "%H",
+        ".Node.Platform.OS": "linux",
+        ".Task.Slot": slot,
+        ".Task.ID": task,
+        ".Task.Name": f"{name}.{slot}.{task}",
+    }
 
 
 # -- what a file has ------------------------------------------------------------------------------------

@@ -38,19 +38,7 @@ def _restart_by_default(unit: Unit, is_stack: bool) -> None:
 
 
 def _expand_templates(context: Context, unit: Unit) -> None:
-    service, text, name = unit.service, unit.text, f"{context.model.name}_{unit.name}"
-    slot = "%m" if unit.is_global else "1" if unit.replicas is None else "%i"
-    task = f"%p-{slot}"
-    values = {
-        ".Service.Name": name,
-        ".Service.ID": "%p",
-        ".Node.ID": "%m",
-        ".Node.Hostname": "%H",
-        ".Node.Platform.OS": "linux",
-        ".Task.Slot": slot,
-        ".Task.ID": task,
-        ".Task.Name": f"{name}.{slot}.{task}",
-    }
+    service, text, values = unit.service, unit.text, kinds.template_values(context, unit)
 
     def expanded(origin: str, value: str) -> str:
         for field in TEMPLATE.findall(value):

@@ -22,4 +22,5 @@ async def show_deployed(call: Call, args: AppArguments) -> Deployed | None:
     for unit in texts if call.keeps_rights else ():
         is_restricted = is_restricted or not is_confined(args.name, unit, texts)
         await pace.spend(8 * len(texts[unit]))
-    return Deployed(texts, record.reading_of(record.current), record.checkout is not None, is_restricted)
+    has_checkout = record.checkout is not None or any(release.backup for release in record.releases)
+    return Deployed(texts, record.reading_of(record.current), has_checkout, is_restricted)

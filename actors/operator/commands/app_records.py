@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from fleet.apps import one_off, replicas
 from fleet.apps.project import ProjectError, check_name
-from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, Part, owner_of, release_key
+from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, Part, Phase, owner_of, release_key
 from kernel.errors import BadRequest, Missing
 
 from ...leader.app_units import UnitStates
@@ -41,6 +41,17 @@ def contents(fleet: FleetMirror, name: str, number: int) -> Contents:
     """The contents of a release; empty if they are not kept."""
     item = fleet.items(RELEASES).get(release_key(name, number))
     return _contents(item.value) if item is not None else Contents()
+
+
+def returning_files(fleet: FleetMirror, applications: Iterable[str]) -> list[tuple[str, str]]:
+    """The units and files of live releases.  The leader returns to them when a release fails."""
+    records = ((name, fleet.find(AppRecord, APPS, name)) for name in sorted(applications))
+    return [
+        (unit, part.content)
+        for name, record in records
+        if record is not None and (record.deployment is None or record.deployment.phase is not Phase.REMOVING)
+        for unit, part in contents(fleet, name, record.current).parts.items()
+    ]
 
 
 def unit_states(fleet: FleetMirror) -> UnitStates:

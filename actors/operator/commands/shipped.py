@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from brain import commands
 from brain.store import Item, Store, prefix_end
@@ -19,10 +19,12 @@ from fleet.files.records import (
     GRACE_S,
     LAST_OFFER,
     OWNER_BYTES_MAX,
+    PIECES,
     UNIT_BYTES_MAX,
     ArchiveRecord,
     owner_of,
     piece_key,
+    version_in,
 )
 from fleet.records import SECRETS, key_of
 from fleet.sizes import format_size
@@ -60,6 +62,8 @@ async def offer(call: Call, args: OfferArguments) -> list[int]:
             _check_room(store, args.owner, args.size)
         return item, last.mod if last is not None else 0, [store.live.get(one) for one in keys]
 
+    if args.is_private and not call.fleet.lacking(ENCRYPTS_FILES):
+        await _encrypt_stored(call, args.owner, {f"{args.owner}/{digest}" for digest in args.public})
     for _ in range(ATTEMPTS_MAX):
         item, last, pieces = await call.read(read)
         missing = [n for n, piece in enumerate(pieces) if not await _is_kept(call, keys[n], piece, args.is_private)]
@@ -69,6 +73,15 @@ async def offer(call: Call, args: OfferArguments) -> list[int]:
         if await call.transaction([guard], [commands.put(key, record.dump()), commands.put(LAST_OFFER, b"")]):
             return missing
     raise Failed("too many files are being shipped right now; try again")
+
+
+async def _encrypt_stored(call: Call, owner: str, public: Collection[str]) -> None:
+    """Encrypt the pieces that an owner has in the clear, except for those of some versions."""
+    prefix = key_of(PIECES, owner, "")
+    for key, item in await call.read(lambda store: list(store.range(prefix, prefix_end(prefix)))):
+        if not key_of_piece(item.value) and version_in(key) not in public:
+            value = await call.ask(keys_actor(call), EncryptPiece(key, item.value), KEYS_S)
+            await call.transaction([commands.modified_at(key, item.mod)], [commands.put(key, value)])
 
 
 async def _is_kept(call: Call, key: bytes, piece: Item | None, is_private: bool) -> bool:

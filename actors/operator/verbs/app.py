@@ -85,5 +85,5 @@ REMOVE = Verb("app.remove", RemoveArguments)
 LIST = Verb("app.list", Arguments)
 STATUS = Verb("app.status", StatusArguments)
 RELEASES = Verb("app.releases", AppArguments)
-DEPLOYED = Verb("app.deployed", AppArguments)
+DEPLOYED, DEPLOYED_SINCE = Verb("app.deployed", AppArguments), "0.5.0"
 FAILURE_LOG = Verb("app.failure-log", AppArguments)

@@ -21,11 +21,16 @@ class OwnerArguments(Arguments, frozen=True):
 
 
 class OfferArguments(OwnerArguments, frozen=True):
-    """An archive, by its size and the hashes of its pieces.  ``is_private``: it is to be stored encrypted."""
+    """An archive, by its size and the hashes of its pieces.
+
+    ``is_private``: it is to be stored encrypted.  So are the owner's other archives, which may be earlier
+    versions of it, except for those with the digests ``public``.
+    """
 
     size: int
     hashes: list[str]
     is_private: bool = False
+    public: list[str] = []
 
 
 class PutArguments(OwnerArguments, frozen=True):

@@ -21,12 +21,14 @@ from fleet.apps.backups.tasks import RestoreRecord
 from fleet.files.records import GRACE_S, owner_of
 from fleet.records import VolumePhase
 from fleet.unitfile import secrets
+from fleet.version import ENCRYPTS_FILES, refusal
 from fleet.volumes.operations import STOP_WAIT_S
 from kernel.errors import ArgosyError, Failed
 from runners.backup import repository
 
 from ...files.shipping import send_archive
 from ...images.push import push
+from ...machine_versions import machines_lacking
 from .images import SavedImage
 from .session import PatientSession, answer, wait
 
@@ -143,6 +145,8 @@ class _Restore:
                 if secrets.is_version(name):
                     raise Failed(f"the cluster has another value for {name}; delete that secret")
                 logger.warning("warning: the secret %s has changed; the next deployment uses its present value", name)
+        if self._manifest.files and (older := machines_lacking(self._session, ENCRYPTS_FILES)):
+            logger.warning("warning: shipped files are stored in the clear: %s", refusal(ENCRYPTS_FILES, older))
         for version, data in self._manifest.files.items():
             send_archive(self._session, owner_of(version), version.partition("/")[2], data)
 

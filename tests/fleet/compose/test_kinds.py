@@ -97,7 +97,10 @@ def test_an_edit_does_not_change_what_happens_to_templates(first, then, message)
         (PLACED | KEPT_UP, {}, unit("always"), True, "compose"),
         ({}, {}, unit("always"), True, "compose"),  # its 'restart' has just been removed
         (TEMPLATED | KEPT_UP, {}, unit("always", "another text"), True, "compose"),  # the template is new
-        (PLACED, {}, unit("always"), False, "stack"),  # restored from a backup
+        (TEMPLATED | KEPT_UP, {}, unit("always", "something is down"), False, "compose"),
+        ({"environment": {"MESSAGE": "{{.Node.Hostname}}"}} | KEPT_UP, {}, unit("always", "%H"), True, "stack"),
+        ({"environment": {"MESSAGE": "{{.Node.Hostname}}"}} | KEPT_UP, {}, unit("always", "m1"), True, "compose"),
+        (PLACED, {}, unit("always"), False, "compose"),  # of 0.3.0, and its 'restart' has just been removed
         (PLACED, {}, unit("on-failure"), True, "either"),  # a leader of 0.4.0 has dropped the record
     ],
 )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from actors.operator.verbs.image import Declared
 from kernel.errors import ArgosyError
 
 from .test_rights import CONTAINER, PROCESS, deploy, yard
@@ -98,6 +99,51 @@ def test_an_operator_removes_a_protected_route_whose_requests_nobody_else_gets(y
     assert "remove the protection" in yard.run("unit", "destroy", "wiki-admin").output
     yard.ok("app", "remove", "wiki")
     assert yard.units() == {"docs-web"}
+
+
+def test_no_failed_release_brings_back_a_route_without_its_protection(yard):
+    assert not deploy(yard, "wiki", {"admin.service": PROTECTED, "web.service": OPEN})
+    yard.act_as(role="operator", applications=["wiki"])
+    assert "remove the protection" in yard.run("unit", "destroy", "wiki-web", "wiki-admin").output
+    yard.ok("unit", "destroy", "wiki-web")
+    assert "remove the protection" in yard.run("unit", "destroy", "wiki-admin").output
+    assert not deploy(yard, "wiki", {"other.container": WEB})
+
+
+def test_no_failed_release_returns_root_to_what_an_operator_has_written(yard):
+    keeper = {"keeper.container": KEEPER + "Volume=scripts:/s\nSecret=key\n", "secrets/key": "one"}
+    assert not deploy(yard, "site", keeper)
+    yard.act_as(role="operator", applications=["site"])
+    assert "let it change the volume" in deploy(yard, "site", {"keeper.container": WEB + "Volume=scripts:/s\n"})
+    yard.ok("unit", "destroy", "site-keeper")
+    assert "let it change the volume" in deploy(yard, "site", {"web.container": WEB + "Volume=scripts:/s\n"})
+    assert "change the secret" in deploy(yard, "site", {"web.container": WEB + "Secret=key\n", "secrets/key": "two"})
+    assert not deploy(yard, "site", {"keeper.container": WEB + "Volume=scripts:/s:ro\n"})
+
+
+def test_the_name_of_an_instance_chooses_no_volume_of_root(yard):
+    files = {"keeper.container": KEEPER + "Volume=data-2:/d\n", "web@.container": WEB + "Volume=data-%i:/d\n"}
+    assert not deploy(yard, "site", files)
+    yard.act_as(role="operator", applications=["site"])
+    yard.ok("unit", "start", "site-web@blue")
+    for words in ("unit start site-web@2", "app scale site web=2"):
+        assert "let it change the volume site.data-2" in yard.run(*words.split()).output
+
+
+def test_an_operator_deploys_the_unit_files_of_an_administrator_with_0_3(yard, monkeypatch):
+    """That release did not name the volumes that images declare, and sent no checkout."""
+    files = {"keeper.container": KEEPER, "web.container": WEB}
+    with monkeypatch.context() as earlier:
+        earlier.setattr("cli.apps.loading.keep_volumes", lambda _, files, *__: (files, []))
+        earlier.setattr("cli.apps.loading.checkout_of", lambda _: None)
+        assert not deploy(yard, "site", files)
+    monkeypatch.setattr("cli.images.volumes._ask", lambda *_: Declared(("/data",)))
+    yard.act_as(role="operator", applications=["site"])
+    for image in ("x:1", "x:2", "x:3"):
+        assert not deploy(yard, "site", files | {"web.container": CONTAINER.format(image)})
+    yard.relay = yard.ask
+    assert not deploy(yard, "site", files)
+    assert "MovableVolumes=" in yard.ok("unit", "cat", "site-keeper")
 
 
 def test_an_operator_of_units_opens_no_path_either(yard):

@@ -77,6 +77,18 @@ def test_the_same_file_is_encrypted_once_it_is_private_and_nothing_restarts(site
     assert not is_exposed(site) and site.ask("unit.records", {"units": ["web"]}) == before
 
 
+def test_earlier_versions_of_a_private_file_are_encrypted_with_it(site, tmp_path):
+    start(site, tmp_path, 0o644)
+    (tmp_path / "data/config.php").chmod(0o600)
+    (tmp_path / "data/new").write_text("another version")
+    (tmp_path / "public").write_text("for everybody")
+    (tmp_path / "web.service").write_text(UNIT + "File=public\nUpdate=monitor 0s\n")
+    for _ in range(2):
+        site.ok("unit", "update", tmp_path / "web.service")
+        assert not is_exposed(site) and any(b"for everybody" in piece for piece in stored(site, PIECES).values())
+    site.ok("unit", "rollback", "web")
+
+
 def test_it_stays_readable_with_a_warning_while_a_machine_is_older(site, tmp_path, monkeypatch):
     def boot(version):
         monkeypatch.setattr(identity, "VERSION", version)
