@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import time
+from collections.abc import Collection
 from dataclasses import replace
 
 from actors.operator.verbs import cluster as cluster_verbs
@@ -24,7 +25,7 @@ WARN_DAYS = 60
 def refresh(client: Client, context: Context) -> None:
     """Update a context file from the cluster; a failure does not fail the command."""
     context = _renew(client, context)
-    endpoints = _voters(client, context.endpoints, context.reached_at)
+    endpoints = _voters(client, context.endpoints, context.reached_at, context.ssh)
     if endpoints != context.endpoints:
         try:
             replace(context, endpoints=endpoints).save()
@@ -32,11 +33,13 @@ def refresh(client: Client, context: Context) -> None:
             pass  # a copy that cannot be written works as long as one of its endpoints does
 
 
-def _voters(client: Client, known: tuple[str, ...], reached_at: dict[str, str]) -> tuple[str, ...]:
+def _voters(
+    client: Client, known: tuple[str, ...], reached_at: dict[str, str], has_tunnel: Collection[str]
+) -> tuple[str, ...]:
     """The addresses of all voters, those that were known first.
 
     If none of the known ones belongs to a voter, the cluster is reached through a proxy or another network.  They
-    stay then, and only the voters in ``reached_at`` come and go.
+    stay then, and only the voters in ``reached_at`` or with a tunnel come and go.
     """
     try:
         status = client.ask(cluster_verbs.RAFT_STATUS(), VOTERS_S)
@@ -48,6 +51,7 @@ def _voters(client: Client, known: tuple[str, ...], reached_at: dict[str, str]) 
     if any(voter in known and voter not in reached_at for voter in voters):
         usable = {reached_at.get(voter, voter) for voter in voters}
     else:
+        reached_at = {address: address for address in has_tunnel} | reached_at
         usable = {reached_at[voter] for voter in voters if voter in reached_at} | {*known} - {*reached_at.values()}
     return tuple(dict.fromkeys([*(address for address in known if address in usable), *sorted(usable)])) or known
 

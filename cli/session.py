@@ -17,6 +17,7 @@ from kernel.errors import Exit, outcome_of
 from transport.client import Client, ClientTimeout, Credentials, UnansweredError, UnreachableError
 from transport.context import Context, ContextError
 from transport.errors import RemoteError
+from transport.ssh_tunnel import Tunnel
 from transport.tls import Identity
 
 from .failover import can_serve, only_reads
@@ -41,6 +42,17 @@ def _own_host() -> str:
     from transport.local import MACHINE_SOCKET
 
     return f"unix://{MACHINE_SOCKET}" if MACHINE_SOCKET.exists() else "127.0.0.1:7001"
+
+
+def _client_for(endpoints: list[str], context: Context | None) -> Client | LocalClient:
+    scheme, _, path = endpoints[0].partition("://")
+    if scheme == "unix":
+        from transport.local import LocalClient
+
+        return LocalClient(Path(path))
+    if context is None:
+        return Client(endpoints, Credentials(), is_ready=can_serve)
+    return Client(endpoints, context.identity or Credentials(), is_ready=can_serve, tunnels=context.tunnels)
 
 
 def warn(text: str) -> None:
@@ -69,15 +81,8 @@ class ClientSession:
         """The client, which is created on first use."""
         if self._client is None:
             self.endpoints, context = self._where()
-            scheme, _, path = self.endpoints[0].partition("://")
-            if scheme == "unix":
-                from transport.local import LocalClient
-
-                self._client = LocalClient(Path(path))
-            else:
-                identity = context.identity if context is not None else None
-                self._client = Client(self.endpoints, identity or Credentials(), is_ready=can_serve)
-                self._stale = context if identity is not None else None
+            self._client = _client_for(self.endpoints, context)
+            self._stale = context if context is not None and context.identity is not None else None
         return self._client
 
     def identity(self) -> Identity | None:
@@ -89,6 +94,21 @@ class ClientSession:
         """By the addresses of hosts behind NAT, those that the context file has for them."""
         context = self._where()[1]
         return context.reached_at if context is not None else {}
+
+    def ssh(self) -> dict[str, Tunnel]:
+        """By the addresses that hosts advertise, the ways through ssh that the context file has for them."""
+        context = self._where()[1]
+        return context.ssh if context is not None else {}
+
+    def connector(self) -> Callable[[str], Client | LocalClient]:
+        """A function that makes a client for one endpoint, with the context as it is now."""
+        context = self._where()[1]
+        return lambda endpoint: _client_for([endpoint], context)
+
+    def reload(self) -> None:
+        """Read the context file again before the next command."""
+        self.close()
+        self._client = None
 
     def twin(self) -> ClientSession:
         """A session with the same settings and a connection of its own."""

@@ -7,8 +7,9 @@ import itertools
 import selectors
 import socket
 import ssl
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -23,6 +24,7 @@ from .frames import FrameReader, frame
 from .handshake import CLIENT, GUEST, MACHINE, Handshake, Hello
 from .race import Reached, race
 from .silence import limit_unacknowledged, probe_when_idle
+from .ssh_tunnel import OPEN_S, SshProcess, Tunnel, could_ask_user
 from .subjects import subject_of
 from .tls import Identity, identity_of, use
 
@@ -30,6 +32,8 @@ from .tls import Identity, identity_of, use
 CONNECT_S_MAX = 5.0
 #: Seconds for which the machine of one of several endpoints may be silent before its link counts as lost.
 SILENT_S = 5
+#: Seconds in which an endpoint must accept a connection before ssh is tried as well.
+_DIRECT_S = 0.5
 #: Bytes of a request that a machine acknowledges even while its host is too busy to read.
 _BUFFERED_BYTES = 32 * 1024
 
@@ -55,6 +59,15 @@ class Credentials:
     key: Path | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class _Route:
+    """How the client of a single endpoint connects."""
+
+    tunnel: Tunnel | None = None
+    may_prompt: bool = False
+    accept_s: float = CONNECT_S_MAX
+
+
 class Client:
     """Connects to the first endpoint that answers and keeps that link."""
 
@@ -65,11 +78,17 @@ class Client:
         guest: bool = False,
         machine: tuple[str, str] | None = None,
         is_ready: Callable[[Client, float], bool] | None = None,
+        tunnels: Mapping[str, Tunnel] | None = None,
     ) -> None:
         """``guest``: a host that wants to join has no certificate yet.  Without an authority
         either, it can only ask for that (and must compare it with its token's pin).
         ``machine``: (cluster, id) of a host that speaks for itself while it does not run.
-        ``is_ready(client, seconds)`` asks one of several endpoints whether it can serve; such a one is preferred."""
+        ``is_ready(client, seconds)`` asks one of several endpoints whether it can serve; such a one is preferred.
+        ``tunnels``: by endpoint, the way through ssh, which is taken if no endpoint can be reached directly."""
+        self._tunnels = tunnels or {}
+        self._route = _Route()
+        self._failure = ""  # of the last attempt to connect
+        self._ssh: SshProcess | None = None
         self._is_ready = is_ready
         self._endpoints = endpoints
         self._credentials = credentials
@@ -90,14 +109,14 @@ class Client:
         Raises ``RemoteError``, ``ClientTimeout`` or ``UnreachableError``.
         """
         deadline = time.monotonic() + timeout
-        if self._socket is None or (len(self._endpoints) > 1 and _has_ended(self._socket)):
+        if self._socket is None or ((len(self._endpoints) > 1 or self._ssh) and _has_ended(self._socket)):
             self.close()
             self._connect(deadline)
         assert self._socket is not None
         number = next(self._numbers)
         request = encode([1, path, pack(message), number, int(timeout * 1000)])
         try:
-            if len(self._endpoints) > 1:
+            if len(self._endpoints) > 1 and self._ssh is None:
                 limit_unacknowledged(self._socket, SILENT_S if len(request) <= _BUFFERED_BYTES else 0)
             self._socket.settimeout(max(0.05, deadline - time.monotonic()))
             self._socket.sendall(frame(request))
@@ -123,18 +142,51 @@ class Client:
     def _connect(self, deadline: float) -> None:
         if not self._endpoints:
             raise UnreachableError("no endpoint is configured")
-        if len(self._endpoints) > 1:
-            self._choose(deadline)
-            return
-        try:
-            self._open(self._endpoints[0], _connect_s(deadline))
-        except (OSError, FrameError, ValueError) as error:
-            self.close()
-            raise UnreachableError(f"{self._endpoints[0]}: {_reason(error)}") from None
+        if any(endpoint in self._tunnels for endpoint in self._endpoints):
+            self._connect_either_way(deadline)
+        elif len(self._endpoints) > 1:
+            self._choose([self._rival(endpoint, _Route()) for endpoint in self._endpoints], deadline)
+        else:
+            self._connect_one(deadline)
 
-    def _choose(self, deadline: float) -> None:
+    def _connect_one(self, deadline: float) -> None:
+        endpoint, tunnel = self._endpoints[0], self._route.tunnel
+        wait = _connect_s(deadline)
+        if tunnel is not None:
+            left = max(wait, deadline - time.monotonic())
+            wait = left if self._route.may_prompt else min(left, OPEN_S)
+        try:
+            self._open(endpoint, wait)
+        except (OSError, FrameError, ValueError) as error:
+            is_broken = not isinstance(error, ssl.SSLCertVerificationError | FrameError | TimeoutError)
+            reason = (self._ssh.complaint() if self._ssh is not None and is_broken else "") or _reason(error)
+            self.close()
+            self._failure = f"ssh {tunnel.destination}: {reason}" if tunnel else f"{endpoint}: {reason}"
+            raise UnreachableError(self._failure) from None
+
+    def _connect_either_way(self, deadline: float) -> None:
+        """Start ssh only if no endpoint is quick to accept, and let it prompt only if nothing else works."""
+        with suppress(UnreachableError):
+            return self._choose([self._rival(one, _Route(accept_s=_DIRECT_S)) for one in self._endpoints], deadline)
+        tunnels = {one: self._tunnels[one] for one in self._endpoints if one in self._tunnels}
+        rivals = [self._rival(one, _Route(tunnel)) for one, tunnel in tunnels.items()]
+        try:
+            return self._choose([*rivals, *(self._rival(one, _Route()) for one in self._endpoints)], deadline)
+        except UnreachableError:
+            asking = next((rival for rival in rivals if could_ask_user(rival._failure)), None)
+            if asking is None or threading.current_thread() is not threading.main_thread():
+                raise
+        asking._route = _Route(asking._route.tunnel, may_prompt=True)
+        asking._connect(deadline)
+        return self._take_over(asking)
+
+    def _rival(self, endpoint: str, route: _Route) -> Client:
+        rival = Client([endpoint], self._credentials, self._guest)
+        rival._hello, rival._sent_on, rival._route = self._hello, True, route
+        return rival
+
+    def _choose(self, rivals: list[Client], deadline: float) -> None:
         """Take over the link to the best endpoint."""
-        rivals = [Client([endpoint], self._credentials, self._guest) for endpoint in self._endpoints]
         attempts = [partial(self._reach, rival, deadline) for rival in rivals]
         try:
             chosen = race(attempts, Client.close, deadline - time.monotonic())
@@ -143,9 +195,13 @@ class Client:
         for rival in rivals:
             if rival is not chosen:
                 rival._abandon(deadline)
-        assert chosen._socket is not None
-        self._socket, self._reader, self.server = chosen._socket, chosen._reader, chosen.server
-        probe_when_idle(self._socket, 1, 1, SILENT_S - 1)
+        self._take_over(chosen)
+
+    def _take_over(self, rival: Client) -> None:
+        assert rival._socket is not None
+        self._socket, self._ssh, self._reader, self.server = rival._socket, rival._ssh, rival._reader, rival.server
+        if self._ssh is None and len(self._endpoints) > 1:
+            probe_when_idle(self._socket, 1, 1, SILENT_S - 1)
 
     def _abandon(self, deadline: float) -> None:
         """Make the thread that connects this client give up: it would crash if it used OpenSSL as the program exits."""
@@ -157,8 +213,9 @@ class Client:
 
     def _reach(self, client: Client, deadline: float) -> Reached[Client]:
         """Connect the client of one endpoint; this runs on another thread."""
-        client._hello, client._sent_on = self._hello, True
         client._connect(deadline)
+        if len(self._endpoints) == 1:  # there is no other host to prefer
+            return Reached(client, True)
         try:
             return Reached(client, self._is_ready is None or self._is_ready(client, _connect_s(deadline)))
         except ClientTimeout:  # it is busy, and may be the only one
@@ -173,8 +230,13 @@ class Client:
     def _open(self, endpoint: str, wait: float) -> None:
         deadline = time.monotonic() + wait
         host, port = split_host_port(endpoint)
-        raw = socket.create_connection((host, port), wait)
-        raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if self._route.tunnel is None:
+            raw = socket.create_connection((host, port), min(wait, self._route.accept_s))
+            raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        else:
+            self._ssh = SshProcess(self._route.tunnel, self._route.may_prompt)
+            raw = self._ssh.socket
+        raw.settimeout(wait)
         self._socket = raw
         if self._is_abandoned:
             raise ConnectionAbortedError("another endpoint was chosen")
@@ -232,6 +294,9 @@ class Client:
 
     def close(self) -> None:
         """Drop the link; the next ask opens one again."""
+        ssh, self._ssh = self._ssh, None
+        if ssh is not None:
+            ssh.close()
         if self._socket is not None:
             self._socket.close()
             self._socket = None

@@ -16,6 +16,7 @@ from kernel.text import TextError
 from kernel.text_file import read_text
 
 from . import tls
+from .ssh_tunnel import Tunnel
 
 #: Keys of the file, in the order of the fields of ``tls.Identity``.
 IDENTITY_KEYS = ("ca", "certificate", "key")
@@ -36,6 +37,13 @@ class Context:
     identity: tls.Identity | None
     #: by the address that a host advertises, the one at which this client reaches it
     reached_at: dict[str, str] = field(default_factory=dict, hash=False)
+    #: by the address that a host advertises, the way to it through ssh
+    ssh: dict[str, Tunnel] = field(default_factory=dict, hash=False)
+
+    @property
+    def tunnels(self) -> dict[str, Tunnel]:
+        """The ways through ssh, by each address that may be an endpoint."""
+        return self.ssh | {self.reached_at.get(address, address): tunnel for address, tunnel in self.ssh.items()}
 
     @classmethod
     def load(cls, path: Path) -> Context:
@@ -54,7 +62,9 @@ class Context:
         missing = [name for name in IDENTITY_KEYS if name not in values]
         if parts and missing:
             raise ContextError(f"{missing[0]} is missing")
-        return cls(path, tuple(endpoints), tls.Identity(*parts) if parts else None, reached_at)
+        return cls(
+            path, tuple(endpoints), tls.Identity(*parts) if parts else None, reached_at, _tunnels(values.get("ssh", {}))
+        )
 
     def save(self) -> None:
         """Write the file, for its owner only.  Several commands may do so at once: each has a draft of its own."""
@@ -64,9 +74,25 @@ class Context:
             values |= {name: pem.decode() for name, pem in zip(IDENTITY_KEYS, parts, strict=True)}
         if self.reached_at:
             values["reached-at"] = self.reached_at
+        if self.ssh:
+            values["ssh"] = {
+                address: {"destination": tunnel.destination, "address": tunnel.address}
+                for address, tunnel in self.ssh.items()
+            }
         target = self.path.resolve()  # a user's default context may be a link to a cluster's
         draft = target.with_name(f"{target.name}.{os.getpid()}")
         write_atomically(target, dump_toml(values).encode(), mode=0o600, sync=True, temporary=draft)
+
+
+def _tunnels(table: object) -> dict[str, Tunnel]:
+    try:
+        if isinstance(table, dict):
+            return {address: Tunnel(**{"address": address, **entry}) for address, entry in table.items()}
+    except TypeError:  # an entry is not a table, or has other keys or types
+        pass
+    except ValueError as error:
+        raise ContextError(f"ssh: {error}") from None
+    raise ContextError('ssh: a table like {"10.0.0.1:7001" = {destination = "root@203.0.113.1"}}')
 
 
 def _pem(name: str, value: str) -> bytes:

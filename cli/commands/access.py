@@ -58,6 +58,7 @@ def access() -> None:
 @click.option("--ttl", default="365d", show_default=True, help="How long the access lasts.")
 @click.option("--out", type=click.Path(dir_okay=False, path_type=Path), help="The context file; default: NAME.toml.")
 @click.option("--token", "wants_token", is_flag=True, help="Print a token for the HTTP API instead.")
+@click.option("--ssh-user", default="", metavar="USER", help="Where port 7001 is closed, ssh logs in as this user.")
 @answers
 @pass_session
 def access_grant(
@@ -69,6 +70,7 @@ def access_grant(
     ttl: str,
     out: Path | None,
     wants_token: bool,
+    ssh_user: str = "",
 ) -> Answer:
     """Let a person or program operate the fleet in a role.
 
@@ -88,6 +90,12 @@ def access_grant(
     file = out or Path(f"{name}.toml")
     if file.exists():
         die(f"--out {file}: exists already; remove it, or name another file", USAGE)
+    try:
+        tunnels = {address: tunnel.for_user(ssh_user) for address, tunnel in session.ssh().items()}
+    except ValueError as error:
+        die(f"--ssh-user: {error}", USAGE)
+    if ssh_user and not tunnels:
+        die("--ssh-user: your context names no ssh destinations; 'argosy machine add USER@HOST' records them", USAGE)
     request, key = ca.make_request()
     answer = session.call(
         access_verbs.GRANT(name, role=role, units=list(units), ttl_s=ttl_s, applications=list(apps), request=request)
@@ -95,7 +103,8 @@ def access_grant(
     try:
         identity = tls.Identity(answer["authorities"], answer["certificate"], key)
         reached_at = session.reached_at()
-        Context(file, tuple(reached_at.get(one, one) for one in answer["endpoints"]), identity, reached_at).save()
+        endpoints = tuple(reached_at.get(one, one) for one in answer["endpoints"])
+        Context(file, endpoints, identity, reached_at, tunnels).save()
     except OSError as error:
         die(f"--out {file}: {error.strerror}; 'argosy access revoke {name}' revokes the access", FAILED)
     return Answer(

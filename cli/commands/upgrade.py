@@ -8,6 +8,7 @@ from functools import cache, partial
 from pathlib import Path
 
 import click
+from click.core import ParameterSource
 
 from actors.operator.verbs import machine as machine_verbs
 from kernel.host_port import split_host_port
@@ -19,7 +20,7 @@ from ..provision.package import PackageError, package_for
 from ..provision.ssh_install import AddError, Remote
 from ..provision.trial import START_S, Trial
 from ..provision.upgrade import UNATTENDED, Upgrade
-from ..session import FAILED, ClientSession, default_context, die, warn
+from ..session import FAILED, USAGE, ClientSession, default_context, die, warn
 from .options import answers, pass_session
 from .recovery import save_snapshot
 
@@ -29,7 +30,9 @@ _report = partial(click.echo, err=True)
 @click.command("upgrade")
 @click.argument("destinations", metavar="[[USER@]HOST]...", nargs=-1)
 @click.option("--package", type=FILE, help="A Debian package of Argosy; default: the version of this command.")
-@click.option("--user", default="root", show_default=True, help="Who logs in, if no machines are named.")
+@click.option(
+    "--user", default="root", help="Who logs in, if no machines are named; default: as in the context, or root."
+)
 @click.option(
     "--snapshot",
     type=click.Path(dir_okay=False, path_type=Path),
@@ -85,7 +88,12 @@ def _destinations(session: ClientSession, user: str) -> list[str]:
     rows = [row for row in session.call(machine_verbs.LIST()) if not row["slot"]]
     if not rows:
         die("all machines have update slots; use 'argosy release rollout'", FAILED)
-    return [f"{user}@{split_host_port(row['address'])[0]}" for row in rows]
+    is_default = click.get_current_context().get_parameter_source("user") is ParameterSource.DEFAULT
+    try:
+        known = {at: (one if is_default else one.for_user(user)).destination for at, one in session.ssh().items()}
+    except ValueError as error:
+        die(f"--user: {error}", USAGE)
+    return [known.get(row["address"], f"{user}@{split_host_port(row['address'])[0]}") for row in rows]
 
 
 def _reach(remote: Remote) -> Trial:

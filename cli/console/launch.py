@@ -8,12 +8,8 @@ import signal
 import socket
 import threading
 import webbrowser
-from pathlib import Path
 
 import click
-
-from transport.client import Client, Credentials
-from transport.local import LocalClient
 
 from ..session import FAILED, ClientSession, die, warn
 from . import peers
@@ -31,13 +27,7 @@ def run(session: ClientSession, listening: socket.socket, context: str, fragment
     """Print the console's URL, and serve it until SIGINT or SIGTERM."""
     if missing := peers.missing():
         die(f"the console needs {missing} to tell your connections from other users'", FAILED)
-    credentials = session.identity() or Credentials()
-
-    def connect(endpoint: str) -> Client | LocalClient:
-        scheme, _, path = endpoint.partition("://")
-        return LocalClient(Path(path)) if scheme == "unix" else Client([endpoint], credentials)
-
-    server = ConsoleServer(Calls(Links(session.endpoints, connect), context), admitted_users())
+    server = ConsoleServer(Calls(Links(session.endpoints, session.connector()), context), admitted_users())
     url = f"http://{ADDRESS}:{listening.getsockname()[1]}/{fragment}"
     asyncio.run(_serve(server, listening, url, opens_browser))
 

@@ -14,7 +14,7 @@ from pathlib import Path
 import click
 
 from actors.operator.verbs import machine as machine_verbs
-from fleet.cluster.user_data import Invitation
+from fleet.cluster.user_data import Invitation, transport_address
 from fleet.version import VERSION
 from host.config import name_problems
 from kernel.host_port import is_loopback
@@ -25,6 +25,7 @@ from transport.errors import RemoteError
 from ..session import ClientSession, default_context
 from . import addresses, ssh_install
 from .join_tokens import invite_remote
+from .local_cluster import is_made_default
 from .package import ARCHITECTURES, GLIBC_MINOR, describe, package_for
 from .ssh_install import AddError, Remote, RemoteFacts
 from .trial import Trial
@@ -75,6 +76,10 @@ class Target:
         """The settings of a host that listens where ssh has reached it."""
         return replace(invitation, address=self.facts.address, public_address=self.public_address)
 
+    def login(self, advertised: str) -> addresses.Login:
+        """How ssh reaches the host, which has this transport address."""
+        return addresses.Login(advertised, self.remote.destination, self.remote.host_name(), self.facts.address)
+
     def report(self, text: str) -> None:
         """Show progress."""
         click.echo(f"{self.remote.destination}: {text}", err=True)
@@ -108,7 +113,7 @@ def _probe(remotes: list[Remote], wanted: Wanted) -> list[Target]:
     targets, problems, architecture = [], [], describe(wanted.package).architecture if wanted.package else ""
     for remote in remotes:
         try:
-            targets.append(target := _target(remote, wanted))
+            targets.append(target := _target(remote, wanted, is_alone=wanted.bootstrap and len(remotes) == 1))
         except AddError as error:
             problems.append(str(error))
         else:
@@ -121,11 +126,14 @@ def _probe(remotes: list[Remote], wanted: Wanted) -> list[Target]:
     return targets
 
 
-def _target(remote: Remote, wanted: Wanted) -> Target:
+def _target(remote: Remote, wanted: Wanted, is_alone: bool) -> Target:
     target = Target(remote, remote.facts())
     if "ufw" in target.facts.found and not target.is_member:
-        rules = ("7001/tcp", "7002/udp", *(("80/tcp", "443/tcp") if wanted.ingress else ()))
-        target.report(f"warning: ufw is on, and needs these rules: {' && '.join(f'ufw allow {one}' for one in rules)}")
+        between_hosts = () if is_alone else ("7001/tcp", "7002/udp")
+        # a joining machine runs the ingress if the cluster has one
+        web = ("80/tcp", "443/tcp") if wanted.ingress or not wanted.bootstrap else ()
+        if rules := " && ".join(f"ufw allow {one}" for one in (*between_hosts, *web)):
+            target.report(f"warning: ufw is on, and needs these rules: {rules}")
     if not wanted.public:
         return target
     try:
@@ -160,7 +168,7 @@ def machine_problems(target: Target, wanted: Wanted, architecture: str) -> Itera
 def founding_problems(targets: list[Target], wanted: Wanted, context: Path) -> Iterator[str]:
     """Why these machines cannot form a new cluster."""
     founder = targets[0]
-    if os.path.lexists(context):
+    if os.path.lexists(context) and not is_made_default(context):
         yield f"--bootstrap: {context} belongs to another cluster; name a new file with --context"
     if not wanted.settings.wireguard and is_loopback(founder.facts.address):
         yield f"{founder.remote.destination}: other hosts cannot reach {founder.facts.address}; use its network address"
@@ -231,22 +239,36 @@ def _start_founder(session: ClientSession, founder: Target, wanted: Wanted, cont
         ssh_install.start(founder.remote, founder.addressed(replace(wanted.settings, role="voter")))
     elif founder.has_argosy:
         ssh_install.start(founder.remote, None)
-    if not context.exists():
+    if is_made_default(context):
+        founder.report(f"replacing the default context; the cluster of 'argosy up' keeps {context.readlink()}")
+        context.unlink()
+    if is_new := not context.exists():
         ssh_install.fetch_context(founder.remote, context, session.timeout)
         founder.report(f"saved the administrator's context as {context}")
+    # before the first command, which may need the tunnel; an interrupted attempt may have left a context without one
+    before = Context.load(context)
+    own = {transport_address(host) for host in (founder.facts.address, founder.remote.host_name())}
+    advertised = next((one for one in (*before.reached_at, *before.endpoints) if is_new or one in own), None)
+    if advertised is not None and advertised not in before.ssh:
+        _save(before, addresses.with_logins(before, [founder.login(advertised)], are_voters=True))
+        session.reload()
 
 
 def _remember_addresses(session: ClientSession, targets: list[Target], wanted: Wanted, path: Path) -> None:
     if not path.exists():  # on a machine of the cluster
         return
-    remotes = {target.facts.name: target.remote for target in targets}
-    rows = [row for row in session.call(machine_verbs.LIST()) if row["name"] in remotes]
-    hosts, before = {row["address"]: remotes[row["name"]].host_name() for row in rows}, Context.load(path)
-    if (after := addresses.with_machines(before, hosts, wanted.settings.role == "voter")) != before:
+    by_name, rows = {target.facts.name: target for target in targets}, session.call(machine_verbs.LIST())
+    logins = [by_name[row["name"]].login(row["address"]) for row in rows if row["name"] in by_name]
+    before = Context.load(path)
+    _save(before, addresses.with_logins(before, logins, wanted.settings.role == "voter"))
+
+
+def _save(before: Context, after: Context) -> None:
+    if after != before:
         try:
             after.save()
         except OSError as error:
-            click.echo(f"warning: {path} cannot keep the machines' public addresses: {error.strerror}", err=True)
+            click.echo(f"warning: {after.path} cannot keep the machines' addresses: {error.strerror}", err=True)
 
 
 def _await_ready(session: ClientSession, target: Target) -> None:
@@ -257,7 +279,10 @@ def _await_ready(session: ClientSession, target: Target) -> None:
         try:
             rows, silence = session.try_call(machine_verbs.LIST()), ""
         except (UnreachableError, ClientTimeout, RemoteError) as error:  # a host listens before it answers
-            rows, silence = [], f"the cluster does not answer here ({error}); is TCP port 7001 open?\n"
+            rows, silence = (
+                [],
+                f"the cluster does not answer here ({error}); open TCP port 7001, or let sshd forward to it\n",
+            )
         return any(row["name"] == target.facts.name and row["state"] in _RUNNING for row in rows)
 
     try:

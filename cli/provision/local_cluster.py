@@ -123,6 +123,15 @@ def make_default(folder: Path) -> bool:
     return True
 
 
+def is_made_default(path: Path) -> bool:
+    """Whether a path is the link that :func:`make_default` made.  The cluster's directory may have been deleted."""
+    if path != default_context() or not path.is_symlink():
+        return False
+    target = path.readlink()
+    is_local = (target.parent / "cluster.json").exists() or not target.parent.exists()
+    return target.is_absolute() and target.name == "context.toml" and is_local
+
+
 def _is_running(folder: Path) -> bool:
     """Whether a directory holds a cluster that runs; what is no local cluster counts as one that does."""
     if folder.exists() and not (folder / "cluster.json").exists():

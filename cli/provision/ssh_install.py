@@ -12,24 +12,14 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from fleet.cluster.user_data import (
-    RECOMMENDED_PACKAGES,
-    Command,
-    Invitation,
-    install_command,
-    network_installation,
-    transport_address,
-)
+from fleet.cluster.user_data import RECOMMENDED_PACKAGES, Command, Invitation, install_command, network_installation
 from fleet.storage.packages import PACKAGES
 from transport import tls
-from transport.context import Context
 from transport.local import MACHINE_SOCKET
-
-from ..reach import is_reachable
 
 #: Where the package is on the machine while it is installed.
 _PACKAGE = "/var/cache/argosy/new.deb"
@@ -259,9 +249,6 @@ def fetch_context(remote: Remote, path: Path, seconds: float) -> None:
     output = remote.call(("sed", "s/^/argosy: /", _CONTEXT))
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     tls.write_private(path, "".join(f"{line}\n" for line in _marked(output)).encode())
-    context, public = Context.load(path), transport_address(remote.host_name())
-    if not is_reachable(context.endpoints[0]) and is_reachable(public):  # the machine is behind NAT
-        replace(context, endpoints=(public,), reached_at={context.endpoints[0]: public}).save()
 
 
 def _marked(output: str) -> list[str]:

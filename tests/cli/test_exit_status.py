@@ -22,7 +22,7 @@ class FakeClient:
     answers: dict[str, Any] = {}
     asked: list[tuple[str, dict[str, Any]]] = []
 
-    def __init__(self, endpoints: list[str], credentials: Any, is_ready: Any) -> None:
+    def __init__(self, endpoints: list[str], credentials: Any, is_ready: Any, tunnels: Any = None) -> None:
         self.endpoints = endpoints
 
     def close(self) -> None:

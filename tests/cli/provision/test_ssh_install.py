@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -9,12 +10,14 @@ from unittest.mock import Mock
 
 import pytest
 
-from cli.provision import addition, ssh_install
+from cli.provision import addition, addresses, local_cluster, ssh_install
 from cli.provision.ssh_install import AddError, Remote, RemoteFacts, install_engine
+from cli.session import ClientSession, default_context
 from fleet.cluster.user_data import Invitation
 from fleet.version import VERSION
 from transport.client import UnreachableError
 from transport.context import Context
+from transport.ssh_tunnel import Tunnel
 
 ALL = frozenset({"root", "apt", "systemd"})
 FIT = RemoteFacts("m", ALL, "10.0.0.1", "arm64", 35, 9000, frozenset({22}))
@@ -33,6 +36,10 @@ class Scripted(Remote):
         if self.failures:
             raise AddError(self.failures.pop(0))
         return ""
+
+
+def remote_at(host: str) -> Mock:
+    return Mock(destination=f"sam@{host}", host_name=lambda: host)
 
 
 def target(**changes: Any) -> addition.Target:
@@ -113,7 +120,57 @@ def test_a_machine_behind_nat_and_ufw_gets_its_public_address_and_the_rules(caps
 
 def test_the_context_is_saved_with_the_address_that_answers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cli.reach.is_reachable", lambda address: address == "public:7001")
+    monkeypatch.setattr(addresses, "public_address", lambda *_: "203.0.113.1")
     Context(path := tmp_path / "context.toml", ("first:7001",), None).save()
     session = Mock(call=lambda _: [{"name": "m", "address": "10.0.0.1:7001"}])
-    addition._remember_addresses(session, [addition.Target(Mock(host_name=lambda: "public"), FIT)], WANTED, path)
+    addition._remember_addresses(session, [addition.Target(remote_at("public"), FIT)], WANTED, path)
     assert Context.load(path).endpoints == ("first:7001", "public:7001")
+
+
+def found_behind_closed_ports(monkeypatch: pytest.MonkeyPatch, advertised: str = "10.0.0.1:7001") -> Context:
+    monkeypatch.setattr("cli.reach.is_reachable", lambda _: False)
+    monkeypatch.setattr(ssh_install, "fetch_context", lambda _, path, __: Context(path, (advertised,), None).save())
+    default_context().parent.mkdir(parents=True, exist_ok=True)
+    addition._start_founder(ClientSession(), addition.Target(remote_at("203.0.113.1"), FIT), WANTED, default_context())
+    return Context.load(default_context())
+
+
+@pytest.fixture
+def own_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    default_context().parent.mkdir()
+    return tmp_path
+
+
+@pytest.mark.parametrize("case", ["first attempt", "after an attempt of 0.4.0", "--public"])
+def test_a_founder_behind_nat_with_a_closed_port_is_reached_through_ssh(
+    own_home: Path, monkeypatch: pytest.MonkeyPatch, case: str
+) -> None:
+    if "0.4.0" in case:
+        Context(default_context(), ("10.0.0.1:7001",), None).save()
+    context = found_behind_closed_ports(monkeypatch, "203.0.113.1:7001" if case == "--public" else "10.0.0.1:7001")
+    assert context.endpoints == ("203.0.113.1:7001",)
+    assert context.tunnels["203.0.113.1:7001"] == Tunnel("sam@203.0.113.1", "10.0.0.1:7001")
+
+
+def test_only_the_context_of_a_local_cluster_is_replaced(own_home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (local := own_home / "local").mkdir()
+    Context(local / "context.toml", ("127.0.0.1:7001",), None).save()
+    assert local_cluster.make_default(local)
+    assert "belongs to another cluster" in next(addition.founding_problems([target()], WANTED, default_context()))
+    (local / "cluster.json").touch()
+    assert not list(addition.founding_problems([target()], WANTED, default_context()))
+    assert found_behind_closed_ports(monkeypatch).endpoints == ("203.0.113.1:7001",)
+    assert Context.load(local / "context.toml").endpoints == ("127.0.0.1:7001",)
+    assert "belongs to another cluster" in next(addition.founding_problems([target()], WANTED, default_context()))
+
+
+@pytest.mark.parametrize(
+    ("bootstrap", "ingress", "ports"), [(True, True, "80 443"), (False, False, "7001 7002 80 443")]
+)
+def test_ufw_rules_for_a_single_server_and_for_one_that_joins(
+    capsys: pytest.CaptureFixture[str], bootstrap: bool, ingress: bool, ports: str
+) -> None:
+    remote = Mock(destination="m", facts=lambda: replace(FIT, found=ALL | {"ufw"}))
+    addition._probe([remote], replace(WANTED, bootstrap=bootstrap, ingress=ingress))
+    assert re.findall(r"ufw allow (\d+)", capsys.readouterr().err) == ports.split()

@@ -1,0 +1,164 @@
+"""The client reaches a host whose port is closed through a real ssh and sshd on loopback."""
+
+from __future__ import annotations
+
+import getpass
+import os
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from transport import ssh_tunnel
+from transport.client import Client, UnreachableError
+from transport.context import Context, ContextError
+from transport.ssh_tunnel import Tunnel
+
+from ..waiting import PATIENCE_S, wait_until
+from .nets import LOOPBACK, Cluster
+from .test_client import Listener, credentials
+
+SSHD = Path("/usr/sbin/sshd")
+#: The options of the key for CI in docs/guides/ci.md.
+FORWARD_ONLY = 'restrict,port-forwarding,permitopen="{}",permitlisten="1",command="false"'
+FORWARDER = """import select, socket, sys
+near, far = socket.socket(fileno=0), socket.create_connection(sys.argv[sys.argv.index("-W") + 1].split(":"))
+while data := (ready := select.select([near, far], [], [])[0][0]).recv(65536):
+    (far if ready is near else near).sendall(data)
+"""
+
+
+@dataclass
+class Server:
+    """``ssh server`` starts an sshd for that one connection, which lets the key forward to the host only."""
+
+    folder: Path
+    host: Listener
+    closed: str  # an endpoint that refuses connections
+
+    def client(self, cluster: Cluster, endpoint: str = "", address: str = "") -> Client:
+        endpoint, tunnel = endpoint or self.closed, Tunnel("server", address or self.host.endpoint)
+        return Client([endpoint], credentials(cluster), tunnels={endpoint: tunnel})
+
+    def runs(self) -> list[str]:
+        """The process id and the arguments of each ssh."""
+        return (self.folder / "runs").read_text().splitlines()
+
+
+@pytest.fixture
+def server(cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
+    installing = [Path(__file__).parents[2] / "deploy/debian-packages", "openssh-server"]
+    if missing := subprocess.run(installing, capture_output=True, text=True, check=False).stderr:
+        pytest.skip(missing)
+    if os.geteuid() == 0:
+        Path("/run/sshd").mkdir(exist_ok=True)
+    for name in ("host", "user"):
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", tmp_path / name], check=True)
+    host = Listener(cluster.identity("m1"))
+    files = {
+        "runs": "",
+        "authorized": f"{FORWARD_ONLY.format(host.endpoint)} {(tmp_path / 'user.pub').read_text()}",
+        "known": f"server {(tmp_path / 'host.pub').read_text()}",
+        "sshd_config": f"HostKey {tmp_path}/host\nAuthorizedKeysFile {tmp_path}/authorized\nStrictModes no\n"
+        "UsePAM yes\nPasswordAuthentication no\nKbdInteractiveAuthentication no\nKexAlgorithms curve25519-sha256\n",
+        "ssh_config": f"ProxyCommand {SSHD} -i -f {tmp_path}/sshd_config -E {tmp_path}/log\nUser {getpass.getuser()}\n"
+        f"IdentityFile {tmp_path}/user\nIdentityAgent none\nUserKnownHostsFile {tmp_path}/known\n",
+        "ssh": f'#!/bin/sh\necho $$ "$@" >> {tmp_path}/runs\n'
+        f'exec /usr/bin/ssh -F {tmp_path}/ssh_config -oConnectTimeout={PATIENCE_S:.0f} "$@"\n',
+    }
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    (tmp_path / "ssh").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    with socket.socket() as unused:
+        unused.bind((LOOPBACK, 0))
+        yield Server(tmp_path, host, f"{LOOPBACK}:{unused.getsockname()[1]}")
+    host.close()
+
+
+def test_a_closed_port_is_reached_through_the_program_ssh(
+    cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """With a substitute, so that `make test` need not install an ssh server."""
+    (tmp_path / "ssh").write_text(f"#!{sys.executable} -S\n{FORWARDER}")
+    (tmp_path / "ssh").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with closing(Listener(cluster.identity("m1"))) as host, socket.socket() as unused:
+        unused.bind((LOOPBACK, 0))
+        with closing(Server(tmp_path, host, f"{LOOPBACK}:{unused.getsockname()[1]}").client(cluster)) as client:
+            assert client.ask("hello", PATIENCE_S) == ["client", "hello"]
+
+
+@pytest.mark.thorough
+def test_a_closed_port_is_reached_with_a_key_that_can_only_forward(server: Server, cluster: Cluster) -> None:
+    client, large = server.client(cluster), "x" * 500_000
+    assert client.ask("hello", PATIENCE_S) == ["client", "hello"]
+    assert client.ask(large, PATIENCE_S) == ["client", large]
+    client.close()
+    (run,) = server.runs()
+    assert "-oBatchMode=yes" in run and not Path(f"/proc/{run.split()[0]}").exists()
+    assert subprocess.run(["ssh", "server", "true"], stdin=subprocess.DEVNULL, check=False).returncode == 1
+
+
+@pytest.mark.thorough
+def test_an_open_port_needs_no_ssh(server: Server, cluster: Cluster) -> None:
+    client = server.client(cluster, server.host.endpoint)
+    assert client.ask("hello", PATIENCE_S) == ["client", "hello"] and not server.runs()
+    client.close()
+
+
+@pytest.mark.thorough
+def test_a_tunnel_that_has_ended_is_opened_again(server: Server, cluster: Cluster) -> None:
+    client = server.client(cluster)
+    client.ask("hello", PATIENCE_S)
+    os.kill(pid := int(server.runs()[0].split()[0]), 9)
+    wait_until("ssh has ended", lambda: "zombie" in Path(f"/proc/{pid}/status").read_text())
+    assert client.ask("again", PATIENCE_S) == ["client", "again"]
+    client.close()
+
+
+@pytest.mark.thorough
+def test_a_login_does_not_replace_the_certificates(server: Server, strangers: Cluster) -> None:
+    with pytest.raises(UnreachableError, match="ssh server: its certificate is not signed by the context's authority"):
+        server.client(strangers).ask("hello", PATIENCE_S)
+
+
+@pytest.mark.thorough
+def test_a_refusal_to_forward_is_named(server: Server, cluster: Cluster) -> None:
+    with pytest.raises(UnreachableError, match=f"ssh server: .*prohibited.*{server.closed}: connection refused"):
+        server.client(cluster, address=server.closed).ask("hello", PATIENCE_S)
+
+
+@pytest.mark.parametrize("has_terminal", [False, True])
+@pytest.mark.thorough
+def test_a_changed_host_key_is_refused_and_ssh_may_prompt_only_at_a_terminal(
+    server: Server, cluster: Cluster, monkeypatch: pytest.MonkeyPatch, has_terminal: bool
+) -> None:
+    (server.folder / "known").write_text(f"server {(server.folder / 'user.pub').read_text()}")
+    for stream in (ssh_tunnel.sys.stdin, ssh_tunnel.sys.stderr):
+        monkeypatch.setattr(stream, "isatty", lambda: has_terminal)
+    with pytest.raises(UnreachableError, match="Host key verification failed"):
+        server.client(cluster).ask("hello", PATIENCE_S)
+    assert ["BatchMode" in run for run in server.runs()] == ([True, False] if has_terminal else [True])
+
+
+def test_the_context_keeps_tunnels_for_both_addresses_of_a_host(tmp_path: Path) -> None:
+    tunnel = Tunnel("ssh://sam@[2001:db8::1]:2222", "10.0.0.1:7001")
+    Context(path := tmp_path / "context.toml", (), None, {"a:7001": "public:7001"}, {"a:7001": tunnel}).save()
+    assert Context.load(path).tunnels == {"a:7001": tunnel, "public:7001": tunnel}
+    assert tunnel.for_user("ci").destination == "ssh://ci@[2001:db8::1]:2222"
+    assert Tunnel("root@b", "b:7001").for_user("").destination == "b"
+
+
+@pytest.mark.parametrize(
+    "entry", ['"b"', "{}", "{destination = 1}", '{destination = "-F x"}', '{destination = "a b"}', '{host = "b"}']
+)
+def test_a_context_with_a_malformed_tunnel_is_refused(tmp_path: Path, entry: str) -> None:
+    (path := tmp_path / "context.toml").write_text(f'[ssh]\n"a:7001" = {entry}\n')
+    with pytest.raises(ContextError, match="^ssh: "):
+        Context.load(path)
