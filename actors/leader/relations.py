@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from brain.store import Item
+from fleet.apps.backups.tasks import is_backup
 from fleet.records import Desired, PlaceRecord
 from fleet.scheduling import dependencies, start_order
 from fleet.scheduling.dependencies import START_ORDER, Hold, Phase
@@ -120,8 +121,8 @@ def has_lost_its_work(view: View, unit: str) -> bool:
     end = view.job_end(unit)
     if end is None or not end.machine or view.units[unit].desired is not Desired.LAUNCHED:
         return False
-    spec, volumes = view.graph.specs[unit], view.placements.volumes
-    return not all(volumes.home(volume, unit) for volume in volumes.fixed(spec))
+    spec, volumes = view.specs[unit], view.placements.volumes
+    return not is_backup(spec) and not all(volumes.home(volume, unit) for volume in volumes.fixed(spec))
 
 
 def _has_stopping_client(view: View, unit: str) -> bool:
