@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from brain import commands, locks
 from brain.store import Item
+from fleet.cluster.stalls import STALLS
 from fleet.records import LOCKS, MACHINES, MachineRecord, key_of, name_in
 from kernel.actor import Timer, handles
 from kernel.mailbox import Promise
@@ -250,8 +251,13 @@ class LockManager(StoreClient):
     def _cannot_write(self, machine: str) -> bool:
         """As far as this host has a copy of the store."""
         replica = self.raft_ref.view
-        item = replica.store.live.get(key_of(MACHINES, machine)) if isinstance(replica, Replica) else None
-        return item is not None and MachineRecord.load(item.value).cannot_write
+        if not isinstance(replica, Replica):
+            return False
+        item, is_stalled = (
+            replica.store.live.get(key_of(MACHINES, machine)),
+            key_of(STALLS, machine) in replica.store.live,
+        )
+        return is_stalled or (item is not None and MachineRecord.load(item.value).cannot_write)
 
     # -- waiting ---------------------------------------------------------------------------------
 

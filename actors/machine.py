@@ -139,6 +139,7 @@ class Machine(StoreClient):
             self._lease_changed,
             self._writer.changed,
             self._on_disk_error,
+            self._needs_fence,
         )
         self._states = UnitStates(self, self._store, self._lease, identity.id, self._placements, self._units)
         self._predecessors = Predecessors(self._units, self._placements, self._states.of)
@@ -174,6 +175,10 @@ class Machine(StoreClient):
             self.start_task(self._sweep())
         for ref in self._units.values():
             ref.offer(LeaseState(self._lease.held))
+
+    def _needs_fence(self) -> bool:
+        """A unit that has lost its placement may be exclusive, too."""
+        return any(unit not in self._placements or not self._placements[unit].keeps_running for unit in self._units)
 
     def _on_disk_error(self, error: OSError) -> None:
         """End the host, after it has left the cause in its record."""

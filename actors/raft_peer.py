@@ -246,6 +246,7 @@ class RaftPeer(Actor):
         raft.set_election_ticks(round(distance.election_s(round_trip) / self.replica.settings.tick_s))
         if self.replica.leads:
             ttl_ms = distance.lease_ms(round_trip)
+            self.expiry.presence.patience_s = ttl_ms / 1000
             self.expiry.extend(distance.leases_to_extend(self.replica.store, ttl_ms), ttl_ms)
 
     def _check_disk(self, now: float) -> None:

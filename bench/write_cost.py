@@ -106,6 +106,18 @@ class Host:
     def round_trip_s(self, machine: str) -> float:
         return 0.0
 
+    def silent_s(self, machine: str) -> float:
+        return 0.0
+
+    def stop_probing(self) -> None:
+        pass
+
+    def knock(self, address: str) -> None:
+        pass
+
+    def knocks(self) -> dict[str, bool]:
+        return {}
+
     def listen(self, on_frame: Callable[[str, bytes], None]) -> None:
         pass
 

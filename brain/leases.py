@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
 #: How much faster or slower than real time the log's time may pass, to meet the leader's wall clock.
@@ -62,6 +62,10 @@ class LeaseKeeper:
         deadline = max(self._deadlines.get(lease, now), self._promised.get(lease, now))
         return max(0, int((deadline - now) * 1000))
 
+    def deadline(self, lease: int) -> float:
+        """When a lease expires, or has expired; infinitely long ago for an unknown one."""
+        return max(self._deadlines.get(lease, -math.inf), self._promised.get(lease, -math.inf))
+
     def is_ending(self, lease: int) -> bool:
         """Whether a lease's revocation has been proposed, so that it can no longer be renewed."""
         return lease in self._ending
@@ -93,12 +97,14 @@ class LeaseKeeper:
             if max(self._unextended.setdefault(lease, deadline), promised) > self._pauses[0]:
                 self._deadlines[lease] = max(deadline, promised) + lost_s
 
-    def due(self, now: float) -> list[int]:
-        """Leases to revoke now; each is returned once until :meth:`settled`."""
+    def due(self, now: float, spares: Callable[[int], bool] | None = None) -> list[int]:
+        """Leases to revoke now; each is returned once until :meth:`settled`.  ``spares`` may keep one for now."""
         if now < self._earliest:
             return []
         self._earliest = min(self._deadlines.values(), default=math.inf)
         overdue = [lease for lease, until in self._deadlines.items() if until <= now and lease not in self._proposed]
+        if spares is not None:
+            overdue = [one for one in overdue if one in self._ending or self.deadline(one) > now or not spares(one)]
         found = [lease for lease in overdue if lease in self._ending or self._end(lease, now)]
         self._proposed.update(found)
         return sorted(found)

@@ -81,6 +81,7 @@ RUNS_ONE_OFFS = Feature("0.4.0", Scope.ALL, "a one-off container, or scaling a s
 HAS_BACKUP_POLICIES = Feature("0.5.0", Scope.ALL, "a setting of backups other than --keep N and --max-pause")
 UNDOES_RESTORES = Feature("0.5.0", Scope.ALL, "undoing the restore of a local volume, or 'app rollback --data'")
 ENCRYPTS_FILES = Feature("0.5.0", Scope.ALL, "encrypting private files")
+OUTLASTS_STALLS = Feature("0.5.0", Scope.ALL, "keeping units through a stall, or without a quorum")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

@@ -6,6 +6,7 @@ real; ``kernel/sim.py`` implements them with virtual time and drawn faults.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple, Protocol, TypeVar
 
@@ -19,6 +20,8 @@ from .findings import Findings, Question
 T = TypeVar("T")
 #: Disk operations, in order.
 Operations = list[tuple[Any, ...]]
+#: Seconds that a machine has to answer :meth:`Net.knock`.
+KNOCK_S = 1.0
 
 
 class DiskError(Exception):
@@ -91,6 +94,25 @@ class Net(Protocol):
 
     def listen(self, on_frame: Callable[[str, bytes], None]) -> None:
         """Where incoming frames go: ``on_frame(machine, frame)``."""
+
+    def silent_s(self, machine: str) -> float:
+        """Seconds since a machine's kernel has acknowledged anything on a link; infinite without one.
+
+        From this call until :meth:`stop_probing`, an idle link to that machine is probed once a second.
+        """
+        return math.inf
+
+    def stop_probing(self) -> None:
+        """Leave idle links alone again."""
+        return
+
+    def knock(self, address: str) -> None:
+        """Begin a connection to a transport address, only to see whether a process listens there."""
+        return
+
+    def knocks(self) -> dict[str, bool]:
+        """By address, whether a knock was accepted or refused since the last call; silence has no entry."""
+        return {}
 
 
 class PrivateFile(Protocol):

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import hashlib
 import heapq
+import math
 import random
 from collections import deque
 from collections.abc import Callable
@@ -26,7 +27,7 @@ from mypy_extensions import mypyc_attr
 from .current import current
 from .dispatch import Turn
 from .mailbox import Mailbox
-from .ports import Disk, DiskError, Net, Operations
+from .ports import KNOCK_S, Disk, DiskError, Net, Operations
 
 _Done = Callable[[DiskError | None], None]
 
@@ -217,6 +218,14 @@ class World:
         other = self.machines.get(machine)
         return other is not None and other.alive and other.net is not None and other.net.keeps(target)
 
+    def round_trip(self, source: str, target: str) -> SimMachine | None:
+        """The machine whose kernel answers a packet now, if neither that nor the answer is lost."""
+        machine = self.machines.get(target)
+        if machine is None or not machine.answers or {(source, target), (target, source)} & self.cut:
+            return None
+        loss = 0.0 if self.healed else self.faults.loss
+        return machine if not loss or self.random.random() < (1 - loss) ** 2 else None
+
     def _arrive(self, source: str, target: str, frame: bytes) -> None:
         if (source, target) in self.cut:
             return
@@ -242,6 +251,8 @@ class SimMachine:
         self._boot = boot
         self.alive = False
         self.paused = False
+        #: whether its kernel runs
+        self.answers = False
         self.held: list[Callable[[], None]] = []
         #: sees each frame as it arrives, also while the machine is paused
         self.tap: Callable[[str, bytes], None] | None = None
@@ -261,7 +272,7 @@ class SimMachine:
         """Power on: boot the same way as production does."""
         assert not self.alive
         self.life += 1
-        self.alive = True
+        self.alive = self.answers = True
         self.failure = None
         self.net = SimNet(self)
         self.world.note(f"{self.name} starts")
@@ -276,6 +287,7 @@ class SimMachine:
             return
         self.world.note(f"{self.name} {'loses power' if power else 'crashes'}")
         self.alive = False
+        self.answers = not power
         self.paused = False
         self.held.clear()
         self.tap = None
@@ -377,6 +389,8 @@ class SimNet(Net):
     def __init__(self, machine: SimMachine) -> None:
         self._machine = machine
         self._peers: dict[str, str] = {}
+        self._acknowledged_at: dict[str, float] = {}  # by machine, in the world's time
+        self._knocks: dict[str, bool] = {}
         self._on_frame: Callable[[str, bytes], None] = lambda machine, frame: None
         self._on_link: Callable[[str, bool], None] = lambda machine, up: None
 
@@ -398,6 +412,29 @@ class SimNet(Net):
         faults = self._machine.world.faults
         return 2 * faults.distance_s + faults.delay_s_max  # twice the mean delay
 
+    def silent_s(self, machine: str) -> float:
+        """A link is probed once a second, and a probe's fate is drawn when somebody asks."""
+        world, name = self._machine.world, self._machine.name
+        last, probed_at = self._acknowledged_at.get(machine, -math.inf), math.floor(world.now)
+        is_linked = machine in self._peers or world.calls(machine, name)
+        if is_linked and last < probed_at and (other := world.round_trip(name, machine)) is not None and other.alive:
+            last = self._acknowledged_at[machine] = probed_at
+        return (world.now - last) * self._machine.rate
+
+    def knock(self, address: str) -> None:
+        """A machine's address is its name."""
+        world = self._machine.world
+        other, took_s = world.round_trip(self._machine.name, address), self.round_trip_s(address)
+        if other is not None and took_s < KNOCK_S:
+            world.call_later(took_s, partial(self._knocked, address, other.alive))
+
+    def _knocked(self, address: str, is_accepted: bool) -> None:
+        self._knocks[address] = is_accepted
+
+    def knocks(self) -> dict[str, bool]:
+        knocks, self._knocks = self._knocks, {}
+        return knocks
+
     def listen(self, on_frame: Callable[[str, bytes], None]) -> None:
         self._on_frame = on_frame
 
@@ -407,6 +444,7 @@ class SimNet(Net):
 
     def on_frame(self, source: str, frame: bytes) -> None:
         """A frame arrives."""
+        self._acknowledged_at[source] = self._machine.world.now
         self._on_frame(source, frame)
 
     def link_down(self, machine: str) -> None:

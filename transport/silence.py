@@ -6,7 +6,13 @@ and never notices on an idle connection.  A busy process is not silent while its
 
 from __future__ import annotations
 
+import math
 import socket
+import struct
+
+#: ``tcpi_last_ack_recv`` (milliseconds) in ``struct tcp_info``, after the state.
+_LAST_ACK = struct.Struct("@B55xI")
+_ESTABLISHED = 1
 
 
 def limit_unacknowledged(connection: socket.socket, seconds: int) -> None:
@@ -20,6 +26,17 @@ def probe_when_idle(connection: socket.socket, idle_s: int, interval_s: int, pro
     _set(connection, "TCP_KEEPIDLE", idle_s)
     _set(connection, "TCP_KEEPINTVL", interval_s)
     _set(connection, "TCP_KEEPCNT", probes)
+
+
+def unacknowledged_s(connection: socket.socket) -> float:
+    """Seconds since the other side's last acknowledgement; infinite if either side has closed the connection."""
+    try:
+        state, milliseconds = _LAST_ACK.unpack(
+            connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _LAST_ACK.size)
+        )
+    except (OSError, struct.error):
+        return math.inf
+    return float(milliseconds / 1000) if state == _ESTABLISHED else math.inf
 
 
 def _set(connection: socket.socket, option: str, value: int) -> None:

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import resource
 import socket
 import ssl
@@ -19,6 +20,7 @@ import struct
 import threading
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 
 from kernel.host_port import join_host_port, split_host_port
 from metrics.sample import Sample
@@ -27,9 +29,10 @@ from .attendant import Attendant
 from .codec import FrameError
 from .frames import FrameReader, frame
 from .handshake import AGENT, CLIENT, GUEST, HANDSHAKE_S_MAX, HELLO_BYTES_MAX, MACHINE, Handshake, HandshakeError, Hello
+from .knocks import Knocker
 from .peer_tls import PeerTls
 from .router import ClientIdentity, agent_sender
-from .silence import limit_unacknowledged, probe_when_idle
+from .silence import limit_unacknowledged, probe_when_idle, unacknowledged_s
 from .stream import Stream, accept, connect
 from .subjects import Subject, subject_of
 from .tls import identity_of
@@ -53,8 +56,9 @@ INBOUND_LINKS_MAX, DESCRIPTORS_PART = 16_384, 0.3
 STRANGERS_MAX, GUESTS_MAX = 128, 32
 #: Limits of a guest: bytes of a frame, frames, and seconds.  Guests ask for the cluster's authority, or to join.
 GUEST_FRAME_BYTES_MAX, GUEST_FRAMES_MAX, GUEST_S_MAX = 16 * 1024, 100, 60.0
-#: Connections that wait to be accepted, and seconds to wait when there are no free file descriptors.
-BACKLOG_MAX, ACCEPT_AGAIN_S = 128, 0.1
+#: Connections that wait to be accepted, and seconds to wait when there are no free file descriptors.  The queue
+#: must hold the leader's knocks, and the attempts of other voters, for as long as a host may stall.
+BACKLOG_MAX, ACCEPT_AGAIN_S = 512, 0.1
 #: Longest reason for refusing a link, in characters: the peer may have chosen some of them.
 REASON_CHARS_MAX = 300
 #: Seconds between attempts to open a link: doubling from the first to the last, with jitter.
@@ -111,6 +115,7 @@ class _Link:
         self.deadline: asyncio.TimerHandle | None = None
         self.frames = 0  # of a guest, after the hello
         self.closed = False
+        self.is_probed = False
 
     async def open(self, connection: socket.socket, tls: ssl.SSLContext | None) -> None:
         """Take over a socket, and complete the TLS handshake; raises ``OSError``."""
@@ -254,6 +259,20 @@ class _Link:
         except (OSError, struct.error):  # closed just now, or the kernel's struct is shorter
             return []
 
+    def silent_s(self) -> float:
+        """Seconds since the other kernel's last acknowledgement.  From now on, it is asked for one every second."""
+        if self.peer is None or self.stream is None:
+            return math.inf
+        self.set_probing(True)
+        return unacknowledged_s(self.stream.socket)
+
+    def set_probing(self, is_on: bool) -> None:
+        """Probe the link once a second while it is idle, or only rarely."""
+        if self.stream is not None and is_on != self.is_probed:
+            self.is_probed = is_on
+            with suppress(OSError):  # closed just now
+                probe_when_idle(self.stream.socket, *((1, 1, SILENT_S) if is_on else (IDLE_S, SILENT_S, 1)))
+
     def connection_lost(self) -> None:
         if not self.closed:
             self.closed = True
@@ -392,6 +411,7 @@ class TcpNet:
         self.tap: Callable[[str, bytes], None] | None = None
         self.held_bytes = 0
         self._attendant = Attendant(self.lock)
+        self._knocker = Knocker(loop)
         self._peers: dict[tuple[str, int], _Peer] = {}
         self._clients: dict[str, _Link] = {}
         self._inbound: set[_Link] = set()
@@ -450,9 +470,31 @@ class TcpNet:
 
     def round_trip_s(self, machine: str) -> float:
         """The shortest round trip of the control link to a machine, which ignores its load; 0 without a link."""
-        peer = self._peers.get((machine, CONTROL))
-        link = peer.link if peer is not None and peer.link is not None else self._callers.get((machine, CONTROL))
+        link = self._control_link(machine)
         return min(link.round_trips_s(), default=0.0) if link is not None else 0.0
+
+    def _control_link(self, machine: str) -> _Link | None:
+        peer = self._peers.get((machine, CONTROL))
+        return peer.link if peer is not None and peer.link is not None else self._callers.get((machine, CONTROL))
+
+    def silent_s(self, machine: str) -> float:
+        """Seconds since a machine's kernel has acknowledged anything on the control link; infinite without one."""
+        link = self._control_link(machine)
+        return link.silent_s() if link is not None else math.inf
+
+    def stop_probing(self) -> None:
+        """Undo what :meth:`silent_s` has begun."""
+        for link in (*self._callers.values(), *(peer.link for peer in self._peers.values())):
+            if link is not None:
+                link.set_probing(False)
+
+    def knock(self, address: str) -> None:
+        """Begin a connection, only to see whether a process listens there."""
+        self._knocker.knock(address)
+
+    def knocks(self) -> dict[str, bool]:
+        """By address, whether a knock was accepted or refused since the last call."""
+        return self._knocker.outcomes()
 
     def listen(self, on_frame: Callable[[str, bytes], None]) -> None:
         """Set what receives incoming frames."""
@@ -683,6 +725,7 @@ class TcpNet:
         self._peers.clear()
         self.tls_thread.close()
         self._attendant.close()
+        self._knocker.close()
 
 
 __all__ = ["BULK", "CLIENT", "CONTROL", "GUEST", "Counters", "TcpNet"]

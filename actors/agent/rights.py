@@ -20,6 +20,7 @@ from brain import commands, kv, locks
 from brain.commands import Command, Compare, CompareView, LockView, Operation, PutView, TxnView
 from brain.store import OWN_PREFIX, Store, StoreError, is_well_formed, prefix_end
 from fleet.apps.records import APPS
+from fleet.cluster.stalls import STALLS
 from fleet.deploy.rollout import Phase
 from fleet.endpoints import is_valid, stays_in
 from fleet.files.records import version_in
@@ -78,6 +79,7 @@ from .errors import NotAllowed
 #: Ranges that every agent may read: leases of machines, endpoints, releases, the reboot lock, storage, the network.
 _SHARED = (
     ALIVE,
+    STALLS,
     ENDPOINTS,
     RELEASES,
     ROLLOUTS_OF_RELEASES,

@@ -8,6 +8,7 @@ from sys import intern
 
 from brain.store import Item
 from fleet.cluster.leases import LEASE_S
+from fleet.cluster.stalls import STALLS
 from fleet.records import (
     ALIVE,
     MACHINES,
@@ -129,6 +130,7 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         has_store=about.role != "agent",
         shuts_down=about.shuts_down,
         cannot_mount=about.cannot_mount if about.cannot_mount is not None else "its version of Argosy is too old",
+        is_stalled=key_of(STALLS, machine) in items(STALLS),
     )
 
 

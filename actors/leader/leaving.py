@@ -55,6 +55,17 @@ def leave_halted(turn: Pass) -> None:
             turn.leave(unit, machine, "its machine is shutting down", "drain")
 
 
+def leave_stalled(turn: Pass) -> None:
+    """A unit that a stalled machine has not claimed yet does not wait for it."""
+    view = turn.view
+    for machine, unit, _ in view.places_of(turn.units):
+        known, spec = view.placements.machines.get(machine), view.specs.get(unit)
+        if known is None or not known.is_stalled or spec is None or spec.is_global or spec.volumes:
+            continue
+        if machine not in view.states(unit) and not must_stay(view, unit, machine):
+            turn.leave(unit, machine, "its machine has stalled before it could start", "constraint")
+
+
 def drain(turn: Pass) -> None:
     """Units leave drained machines: as many at once as their templates allow, global units last.
 

@@ -21,6 +21,7 @@ from typing import Any, ClassVar, get_args
 
 from brain.store import Item
 from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S
+from fleet.cluster.stalls import STALLS
 from fleet.records import (
     ALIVE,
     DONE,
@@ -54,7 +55,7 @@ from ..replica.messages import Silent
 from .decisions import Pass, Reason
 from .downgrade import mark_volumes
 from .leader_actor import LeaderActor, NotWritten
-from .leaving import drain, drop_unwanted, leave_failed, leave_halted, rebalance
+from .leaving import drain, drop_unwanted, leave_failed, leave_halted, leave_stalled, rebalance
 from .losses import Losses
 from .placing import is_stranded, keep_data, place_globals, place_missing, update_places
 from .reactions import finish_jobs, forget_destroyed, react
@@ -122,6 +123,7 @@ class Scheduler(LeaderActor):
         REPLICATED,
         CLUSTER,
         SNAPSHOTS,
+        STALLS,
     )
     STANDS_BY: ClassVar[bool] = True
 
@@ -214,7 +216,7 @@ class Scheduler(LeaderActor):
         if key.startswith(STATES):
             self._on_state(names_in(STATES, key)[1], item)
             return
-        if key.startswith((MACHINES, ALIVE, ORDERS)):
+        if key.startswith((MACHINES, ALIVE, ORDERS, STALLS)):
             self._machines_changed = self._room_changed = True
         elif key.startswith((VOLUME_OPERATIONS, REPLICATED)) or (item is None and key.startswith((PLACES, VOLUMES))):
             self._room_changed = True
@@ -324,6 +326,7 @@ class Scheduler(LeaderActor):
         drop_unwanted(turn)
         drain(turn)
         leave_halted(turn)
+        leave_stalled(turn)
         rebalance(turn, self.items(REBALANCE).get(REBALANCE))
         leave_failed(turn)
         update_places(turn)

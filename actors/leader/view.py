@@ -14,6 +14,7 @@ from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item
 from fleet.apps.backups.tasks import is_backup
+from fleet.cluster.stalls import STALLS
 from fleet.ingress.floating import INGRESS_UNITS
 from fleet.records import (
     ALIVE,
@@ -289,7 +290,7 @@ class View:
         if key.startswith(VOLUME_OPERATIONS):
             self.placements.volumes.set_operations(volume_operations(self._items))
             return set()
-        if key.startswith((MACHINES, ALIVE, ORDERS)):
+        if key.startswith((MACHINES, ALIVE, ORDERS, STALLS)):
             return self._update_machine(key.rpartition(b"/")[2].decode())
         if key.startswith(MOVES):
             self._setbacks.update(key, self._items(MOVES).get(key))

@@ -13,7 +13,7 @@ from contextlib import suppress
 
 from brain import commands
 from brain.kv import TXN_OPERATIONS_MAX
-from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S, RENEW_SHARE
+from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S, RENEW_SHARE, RESTING_SHARE
 from fleet.records import ALIVE, MACHINES, AliveRecord, MachineRecord, key_of
 from kernel.mutex import mutex
 from kernel.turns import Turns
@@ -49,11 +49,13 @@ class MachineLease:
         on_change: Callable[[], None],
         on_unregistered: Callable[[], None] = lambda: None,
         on_disk_error: Callable[[OSError], None] | None = None,
+        needs_fence: Callable[[], bool] = lambda: True,
     ) -> None:
         """``record``: the machine's public record, registered with each lease.  ``on_change``: ``held`` changed.
 
         ``on_unregistered``: the store may still have the record of the previous host process.
         ``on_disk_error``: the lease file cannot be written; the lease is not renewed any more.
+        ``needs_fence``: whether a unit of this machine stops with the lease.
         """
         self.id = 0
         self.held = False
@@ -73,13 +75,14 @@ class MachineLease:
         self._on_change = on_change
         self._on_unregistered = on_unregistered
         self._on_disk_error = on_disk_error
+        self._needs_fence = needs_fence
         self._is_abandoned = False
         self.seconds = LEASE_S  # as last granted
         self.kept_at = turns.now()  # when the timer of renewals last ran
         self._until = 0.0
         self._renewed_meanwhile = (0, 0.0)  # by the stand-in: the lease, and its end
         self._writing = mutex()  # the lease file: the stand-in must not overwrite a newer lease
-        self._renew_at = 0.0
+        self._renew_at = self._rests_until = 0.0
         self._alive_revision = 0  # of this process's latest write to the alive key
         self._placements_known = False  # no lease is acquired before
         self._former_known = False  # whether the previous host process's lease was looked up
@@ -136,7 +139,7 @@ class MachineLease:
         if self._renewals >= KEEP_ALIVES_MAX or self._acquiring:
             return
         if self.id:
-            if now >= self._renew_at:
+            if now >= self._renew_at and (now >= self._rests_until or not self.held or self._needs_fence()):
                 await self._renew(self.id, now)
         elif self._placements_known:
             await self._acquire()
@@ -154,6 +157,7 @@ class MachineLease:
             return
         if seconds:
             self._extend(now, seconds)
+            self._rests_until = now + seconds * RESTING_SHARE if self._pace_s > 2 * LEASE_S else 0.0
         else:
             self.lose("the store has ended it")
             self.id = 0

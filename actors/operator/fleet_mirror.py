@@ -11,6 +11,7 @@ from brain.keyspace import count_between
 from brain.store import Item, prefix_end
 from fleet.apps.records import APPS, RELEASES
 from fleet.cluster.leases import LEASE_S
+from fleet.cluster.stalls import STALLS
 from fleet.deploy.restart import RESTARTS
 from fleet.figures.board import Board
 from fleet.ingress.floating import INGRESS_UNITS
@@ -86,6 +87,7 @@ MIRRORED = (
     USAGE,
     APPS,
     ROUND,
+    STALLS,
 )
 #: Decoded placements and states that are kept, and other records; all of a kind are dropped when there are more.
 OF_UNITS_MAX, RECORDS_MAX = 10_000, 50_000

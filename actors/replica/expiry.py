@@ -10,12 +10,15 @@ from typing import Any, Final
 
 from brain import commands
 from brain.commands import Command
+from brain.kv import TXN_OPERATIONS_MAX
 from brain.leases import PAUSE_S, LeaseKeeper
 from brain.store import StoreError
 from fleet.cluster.leases import KEEP_ALIVE_SHARE
+from kernel.mailbox import Promise
 
 from .distance import machine_leases
 from .messages import NO_LEADER, Propose, ReplicaError, StateHash
+from .presence import Presence
 from .proposals import Proposals
 from .reads import Reads
 from .state import Replica, Runtime
@@ -41,8 +44,10 @@ class Expiry:
         self._proposals = proposals
         self._reads = reads
         self._leases = LeaseKeeper()
+        self.presence = Presence(replica, replica.net, self._leases)
         self._is_expiring = False
         self._is_revoking = False
+        self._is_recording = False  # stalls, or the early end of leases
 
     def tick(self, gap: float) -> None:
         """Propose what is due; ``gap`` is the time since the last tick, in seconds."""
@@ -51,12 +56,40 @@ class Expiry:
         covered_s = self._leases.take_covered_s()
         if gap > PAUSE_S:  # only the stand-in could renew leases, and only those of machines
             self._leases.forgive(gap, self._runtime.now(), set(machine_leases(self._replica.store)), covered_s)
-        due = [] if self._is_revoking else self._leases.due(self._runtime.now())
+        has_looked = self.presence.look(self._runtime.now())
+        due = [] if self._is_revoking else self._leases.due(self._runtime.now(), self.presence.spares)
         if due:
             self._runtime.start_task(self._revoke_leases(due))
+        if has_looked and not self._is_recording:
+            self._record_presence()
         first = self._replica.store.next_expiry_ms()
         if first and first <= self._replica.log_time_ms() and not self._is_expiring:
             self._runtime.start_task(self._expire_keys())
+
+    def _record_presence(self) -> None:
+        """The command is queued in this turn, ahead of any claim that the store does not show yet."""
+        abandoned, room = [], REVOKE_KEYS
+        for lease in self.presence.abandoned():
+            abandoned.append(lease)
+            room -= self._replica.store.count_leased(lease)
+            if room <= 0:
+                break
+        if abandoned:
+            command = commands.lease_revoke(abandoned)
+        elif changes := self.presence.record_changes():
+            command = commands.txn([], changes[:TXN_OPERATIONS_MAX])
+        else:
+            return
+        self._is_recording = True
+        outcome = self._proposals.propose(Propose(command, OWN_S, self._replica.raft.term))
+        self._runtime.start_task(self._await_recording(outcome))
+
+    async def _await_recording(self, outcome: Promise) -> None:
+        try:
+            await outcome
+        except (ReplicaError, StoreError):
+            pass  # a later look finds the same
+        self._is_recording = False
 
     async def _revoke_leases(self, due: list[int]) -> None:
         self._is_revoking, term = True, self._replica.raft.term
@@ -96,6 +129,8 @@ class Expiry:
         self._is_expiring = self._is_revoking = False
         self._replica.keeper = None
         self._leases = LeaseKeeper(self._replica.raft.term)
+        self.presence.end()
+        self.presence = Presence(self._replica, self._replica.net, self._leases)
         if self._replica.leads:
             leases = self._replica.store.leases.items()
             self._leases.lead(((lease, held.ttl_ms) for lease, held in leases), self._runtime.now())
@@ -152,11 +187,12 @@ class Expiry:
     def overdue(self, seconds: float, share: float) -> set[int]:
         """Leases whose renewal, after a share of their time, is overdue by so many seconds."""
         now, leases = self._runtime.now(), self._replica.store.leases.items()
-        return {
+        overdue = {
             lease
             for lease, held in leases
             if held.ttl_ms * (1 - share) - self._leases.left_ms(lease, now) >= seconds * 1000
         }
+        return self.presence.missed(overdue)
 
     def misses_machine(self) -> bool:
         """Whether a machine that still has its lease has stopped renewing it."""

@@ -133,6 +133,7 @@ class Replica:
         self.machine = machine
         self.settings = settings
         self._ports = ports
+        self.net = ports.net
         self.now = now
         self.is_up = False  # until the disk has been read, ``raft`` and ``store`` are empty
         self.is_current = False  # whether the store has been up to date since this peer started

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from functools import partial
 
+from fleet.cluster.stalls import STALLS
 from fleet.records import ALIVE, key_of
 from fleet.storage.cluster import SERVER_SEED, Member, Phase, StorageCluster
 from fleet.storage.daemons import Daemon
@@ -22,6 +23,8 @@ logger = logging.getLogger("argosy.storage")
 
 #: Seconds between two checks of the firewall and of the connection.
 UPKEEP_S = 10.0
+#: Seconds between two checks of a stalled member's disk.
+_CHECK_S = 1.0
 
 
 class StorageServer(StoreClient):
@@ -35,8 +38,9 @@ class StorageServer(StoreClient):
         self._follows = False
         self._cluster: StorageCluster | None = None
         self._seeds: dict[str, str] = {}  # by fsid; a daemon restarts without a quorum
-        self._leases: dict[Member, Mirror] = {}  # of the other members
+        self._leases: dict[Member, tuple[Mirror, Mirror]] = {}  # of the other members, and their stalls
         self._lost: set[Member] = set()
+        self._checked: set[Member] = set()  # stalled ones whose disks are being watched
 
     def on_start(self) -> None:
         """Go on after a restart of this actor."""
@@ -54,11 +58,13 @@ class StorageServer(StoreClient):
         members = cluster.members if cluster is not None and self._serves else ()
         others = [one for one in members if one.machine != self._machine and one.phase is Phase.READY]
         for member in [one for one in self._leases if one not in others]:
-            self.drop_mirror(self._leases.pop(member))
+            for mirror in self._leases.pop(member):
+                self.drop_mirror(mirror)
             self._lost.discard(member)
         for member in (one for one in others if one not in self._leases):
             changed = partial(self._on_lease, member)
-            self._leases[member] = self.mirror(key_of(ALIVE, member.machine), changed, changed, is_single=True)
+            alive = self.mirror(key_of(ALIVE, member.machine), changed, changed, is_single=True)
+            self._leases[member] = alive, self.mirror(key_of(STALLS, member.machine), changed, changed, is_single=True)
         self.start_task(self._keep_up())
 
     @property
@@ -85,9 +91,32 @@ class StorageServer(StoreClient):
     # -- failures ----------------------------------------------------------------------------------
 
     def _on_lease(self, member: Member, *_: object) -> None:
-        if self._leases[member].items:
+        alive, stall = self._leases[member]
+        if not alive.ready:
+            return
+        if not alive.items:
+            self._lose(member)
+        elif not stall.items:
             self._lost.discard(member)
-        elif member not in self._lost:
+        elif member not in self._checked:
+            self._checked.add(member)
+            self.start_task(self._check_disk(member))
+
+    async def _check_disk(self, member: Member) -> None:
+        """A stalled host keeps its lease.  If the cause is the storage's disk, all writes would wait for that."""
+        while member in self._leases and self._leases[member][1].items and member not in self._lost:
+            try:
+                writes = await self.outcome(partial(self._servers.check_disk, await self._setup(), member))
+            except Exception as error:  # it is repeated
+                logger.info("the storage's disk on %s was not checked: %s", member.name, error)
+            else:
+                if not writes and member in self._leases and self._leases[member][1].items:
+                    self._lose(member)
+            await self.sleep(_CHECK_S)
+        self._checked.discard(member)
+
+    def _lose(self, member: Member) -> None:
+        if member not in self._lost:
             self._lost.add(member)
             self.start_task(self._report_loss(member))
 

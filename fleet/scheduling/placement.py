@@ -98,6 +98,8 @@ class Candidate:
     shuts_down: bool = False
     #: why it cannot mount replicated volumes; empty if it can
     cannot_mount: str = ""
+    #: whether it is up, but its host process does not answer
+    is_stalled: bool = False
 
     @property
     def facts(self) -> dict[str, str]:
@@ -318,6 +320,8 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
             return "it is being drained"
     if machine.cannot_write and not is_here and not state.volumes.is_home(spec, machine.id):
         return CANNOT_WRITE
+    if machine.is_stalled and not is_here and not state.volumes.is_home(spec, machine.id):
+        return "its host process is stalled"
     if machine.shuts_down and not is_here and not state.volumes.is_home(spec, machine.id):
         return "it is shutting down"
     if spec.container is not None and machine.has_engine and machine.engine_version == "" and not is_here:
@@ -633,7 +637,8 @@ def preempt(spec: UnitSpec, state: Placements) -> Eviction:
     for machine, candidate in state.machines.items():
         if candidate.draining or _rules_refusal(spec, candidate, state) or not room_refusal(spec, candidate, state):
             continue
-        if (candidate.cannot_write or candidate.shuts_down) and not state.volumes.is_home(spec, machine):
+        is_closed = candidate.cannot_write or candidate.shuts_down or candidate.is_stalled
+        if is_closed and not state.volumes.is_home(spec, machine):
             continue
         if not room_refusal(spec, candidate, state, state.leaving.get(machine, ())):
             return Eviction(machine, [])  # an eviction is in progress

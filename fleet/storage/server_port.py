@@ -79,6 +79,10 @@ class StorageServers(Protocol):
     def report_loss(self, setup: Setup, lost: Member, done: Done[None]) -> None:
         """Tell the monitors not to wait for another machine.  Daemons that still run rejoin by themselves."""
 
+    def check_disk(self, setup: Setup, member: Member, done: Done[bool]) -> None:
+        """Whether the OSD of another machine completes a write within a second."""
+        done(False, None)
+
     def tend(self, setup: Setup, done: Done[Survey]) -> None:
         """Create the pools of a new storage, make the monitors forget members that leave, and survey the result."""
 

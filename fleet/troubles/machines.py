@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from ..cluster.stalls import STALL_S_MAX
 from ..figures.values import Disk
 from ..records import Orders
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
@@ -17,8 +18,17 @@ _MIB = 1024 * 1024
 REGAIN_QUORUM = "Start or reconnect the voters; only if most are gone for good, use 'argosy cluster recover'"
 FREE_SPACE = "Free space on that disk, or enlarge it; to remove the images that nothing uses, also newly pushed ones"
 RESTART_HOST = "systemctl restart argosy"
+#: The problem of a machine with a record in ``STALLS``.
+STALLED = (
+    "host stalled: the machine is up, but its host process does not renew its lease; its services keep running "
+    f"without supervision, and move after {STALL_S_MAX:g} s"
+)
 #: By the summary of a machine's problem: the remedy, and the command that root runs there.
 _REPAIRS = {
+    "host stalled": (
+        "Look for a frozen disk or a lack of CPU or memory; if there is none, restart its host",
+        RESTART_HOST,
+    ),
     "engine down": ("Start the container engine", "systemctl restart docker"),
     "engine rules lost": ("Restart the engine, and with it its containers", "systemctl restart docker"),
     "engine firewall unsupported": ("Change that setting, and restart the engine", "systemctl restart docker"),

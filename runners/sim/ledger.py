@@ -20,6 +20,8 @@ class ProcessLedger:
         self.kept: set[str] = set()  # units that may have a second copy now (OnPartition=keep)
         #: whether the store lists a main process, by unit, machine and process id, as ready for traffic
         self.has_traffic: Callable[[str, str, int], bool] = lambda unit, machine, pid: False
+        #: is told the unit and the machine of each main process that ends
+        self.on_end: Callable[[str, str], None] | None = None
 
     def started(self, unit: str, machine: str, fence: int) -> None:
         """A main process begins; a second one elsewhere is a violation."""
@@ -46,3 +48,5 @@ class ProcessLedger:
         """A main process is gone."""
         self.world.note(f"{unit} ends on {machine}")
         self.running.get(unit, {}).pop(machine, None)
+        if self.on_end is not None:
+            self.on_end(unit, machine)

@@ -78,7 +78,11 @@ class HeldWrites:
         self._disk.full = full
         self._disk.submit = lambda *batch, **_: self._held.append(batch)
 
-    def release(self) -> None:
+    def discard(self) -> None:
+        """The disk works again, but the process that wrote has ended."""
         self._disk.full, self._disk.submit = "", self._submit
+
+    def release(self) -> None:
+        self.discard()
         for batch in self._held:
             self._submit(*batch)

@@ -196,6 +196,8 @@ class Fleet:
         self.wanted: set[str] = set()
         #: whether some of its units keep running without a lease
         self.keep = False
+        #: the flag of ``run_fleet`` for another kind of run
+        self.replay = ""
         for name in (*self.members, *self.agents):
             is_agent = name in self.agents
             boot_host = self._boot_agent if is_agent else self._boot
@@ -312,7 +314,7 @@ class Fleet:
             f"{what}\nseed {self.seed}, {len(self.machines)} machines; replay: "
             f"python -m tests.sim.run_fleet --size {len(self.members)}"
             f"{f' --agents {len(self.agents)}' if self.agents else ''}{' --keep' if self.keep else ''}"
-            f"{' --external' if self.etcd else ''}"
+            f"{' --external' if self.etcd else ''}{self.replay and ' '}{self.replay}"
             f" --seed {self.seed}\n{lines}"
         )
 

@@ -38,6 +38,7 @@ CLAIMS = {
 }
 #: What the rest of the manual promises.
 GUARANTEES = {
+    "a slow machine keeps its services": "real/faults/test_kill.py::test_a_paused_host_keeps_its_service",
     "no unit runs twice in a partition": (
         "real/faults/test_partitions.py::test_units_move_and_none_runs_twice[the leader, cut off]"
     ),

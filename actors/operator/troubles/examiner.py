@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from fleet.apps.backups import tasks
 from fleet.apps.records import APPS, AppRecord, owner_of
+from fleet.cluster.stalls import STALLS
 from fleet.ingress.claims import claims_of, family
 from fleet.records import (
     MACHINES,
@@ -173,6 +174,8 @@ class Examiner:
         if record is None:
             return _FINE
         problems, cannot_write = self.told.get(machine) or (record.problems[:PROBLEMS_MAX], record.cannot_write)
+        if key_of(STALLS, machine) in fleet.items(STALLS):
+            problems = [machines.STALLED, *problems]
         found = machines.of_problems(machine, record.name, problems, cannot_write)
         if not fleet.is_alive(machine) and (lost := machines.lost(machine, record.name, fleet.orders(machine))):
             found.append(lost)

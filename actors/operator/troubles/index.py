@@ -14,6 +14,7 @@ from itertools import islice
 from msgspec.structs import replace
 
 from fleet.apps.records import APPS
+from fleet.cluster.stalls import STALLS
 from fleet.records import (
     ALIVE,
     DONE,
@@ -43,7 +44,7 @@ from .examiner import Examiner
 TURN_KEYS, POLL_S = 200, 0.01
 #: If more changes than this wait, and one more for every tenth unit, nobody is asking: they are forgotten.
 BACKLOG_MIN = 10_000
-_FOLLOWED = (MACHINES, ALIVE, ORDERS, APPS, ROLLOUTS, UNITS, STATES, PLACES, DONE, VOLUMES)
+_FOLLOWED = (MACHINES, ALIVE, ORDERS, APPS, ROLLOUTS, UNITS, STATES, PLACES, DONE, VOLUMES, STALLS)
 
 
 class TroubleIndex:
@@ -136,7 +137,7 @@ class TroubleIndex:
             unit = key.rpartition(b"/")[2].decode()
             self._queue_copies(unit, at)
             self._due[key_of(UNITS, unit)] = self._due[key_of(ROLLOUTS, unit)] = at
-        elif key.startswith((MACHINES, ALIVE, ORDERS)):
+        elif key.startswith((MACHINES, ALIVE, ORDERS, STALLS)):
             machine = key.rpartition(b"/")[2].decode()
             self._due[key_of(MACHINES, machine)] = at
             self._due.update((key_of(UNITS, unit), at) for unit in self.examiner.expected.get(machine, ()))

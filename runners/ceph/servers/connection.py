@@ -17,6 +17,8 @@ T = TypeVar("T")
 
 #: Seconds that the monitors and an OSD have to answer.
 MONITOR_S, DISK_S = 6.0, 3.0
+#: Seconds that the OSD of a stalled machine has for one write.
+_WRITE_S = 1.0
 #: No volume has this name: theirs end in a hash.
 _TRIAL = "argosy-connection-check"
 
@@ -50,6 +52,14 @@ class Ceph:
             return msgspec.convert(json.loads(self.run(prefix, to=to, stdin="", **arguments)), kind)
         except ValueError as error:
             raise Failed(f"ceph {prefix}: unexpected output: {error}") from None
+
+    def writes(self, osd: int) -> bool:
+        """Whether an OSD writes one block to its own disk in time."""
+        try:
+            self._helper.osd(osd, {"prefix": "bench", "count": 4096, "size": 4096}, _WRITE_S)
+        except StorageError:
+            return False
+        return True
 
     def try_volume(self, kind: Kind) -> None:
         """Create an empty volume, and delete it.  Raises :class:`StorageError`."""

@@ -108,6 +108,10 @@ class Servers:
         if lost.is_monitor:
             _fail_metadata_server(self._own(setup), lost)
 
+    def check_disk(self, setup: Setup, member: Member) -> bool:
+        """Its heartbeats would still be answered while its disk stalls."""
+        return self._own(setup).writes(member.number)
+
     def tend(self, setup: Setup) -> Survey:
         """The next survey shows what this call has changed."""
         cluster, ceph = setup.cluster, self._own(setup)

@@ -46,6 +46,9 @@ class HostStorageServers(StorageServers):
     def report_loss(self, setup: Setup, lost: Member, done: Done[None]) -> None:
         self._call("losses", lambda servers: servers.report_loss(setup, lost), done)
 
+    def check_disk(self, setup: Setup, member: Member, done: Done[bool]) -> None:
+        self._call("stalls", lambda servers: servers.check_disk(setup, member), done)
+
     def tend(self, setup: Setup, done: Done[Survey]) -> None:
         self._call("surveys", lambda servers: servers.tend(setup), done)
 

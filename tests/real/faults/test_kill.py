@@ -8,6 +8,8 @@ from typing import Any
 
 import pytest
 
+from runners.fence import LeaseFile
+
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, alive
 
@@ -69,6 +71,26 @@ def test_follower_is_killed_while_a_client_writes(cluster: Cluster) -> None:
     cluster.assert_kept(writer, "/follower-killed")
     status = cluster.ask("cluster.status")
     assert (status["leader"], status["term"]) == (leader, term), "a follower's return deposed the leader"
+
+
+def test_a_paused_host_keeps_its_service(cluster: Cluster) -> None:
+    """Its kernel answers, so its unit is neither withdrawn nor moved, and the stall is reported."""
+    cluster.await_whole()
+    cluster.submit("patient", "[Service]\nExecStart=/bin/sleep 1000\n[X-Argosy]\nPort=http\n")
+    cluster.start("patient")
+    before, lease = cluster.row("patient"), LeaseFile(cluster.dir / cluster.row("patient")["machine"] / "lease")
+    machine = before["machine"]
+    cluster.local("pause", machine)
+    try:
+        wait_until("the lease to be long over", lambda: lease.seconds_to_kill() < -2)
+        (row,) = wait_until("the report", lambda: [one for one in cluster.ask("machine.list") if one["problems"]])
+        assert (row["name"], row["state"]) == (machine, "ready") and row["problems"][0].startswith("host stalled")
+        assert [one["machine"] for one in cluster.ask("service.list")[0]["endpoints"]] == [machine]
+    finally:
+        cluster.local("resume", machine)
+    wait_until("the end of the stall", lambda: not any(one["problems"] for one in cluster.ask("machine.list")))
+    assert cluster.row("patient")["pid_or_container"] == before["pid_or_container"]
+    cluster.destroy("patient")
 
 
 @pytest.mark.thorough

@@ -218,7 +218,7 @@ def test_the_leases_of_a_large_fleet_last_longer_and_are_renewed_less_often(monk
         [machine] = [m for m in fleet.machines if m.name == "a1"]
         lease, renewals = machine.host.machine.view.id, _renewals(fleet)
         world.run(40.0)
-        assert 2 * 20 <= _renewals(fleet) - renewals <= 2 * 22  # 16 s, renewed after 2 s
+        assert 20 + 7 <= _renewals(fleet) - renewals <= 22 + 9  # after 2 s of 16, or 5.5 s without exclusive units
         assert machine.host.machine.view.id == lease
         machine.crash()
         voter = fleet.machines[0].host.raft.view

@@ -24,6 +24,7 @@ class SimCeph:
     def __init__(self, fleet: Fleet) -> None:
         self.fitness: dict[str, Fitness] = {}  # by machine, unless it is fit
         self.broken: set[str] = set()  # machines whose disks cannot be formatted
+        self.frozen: set[str] = set()  # machines whose disks complete no write
         self.files: set[str] = set()  # machines that have some
         self.reports: list[str] = []  # to the monitors
         self.repair_s = 2.0
@@ -90,6 +91,9 @@ class _Port(StorageServers):
 
     def report_loss(self, setup: Setup, lost: Member, done: Done[None]) -> None:
         self._later(lambda: self._ceph.reports.append(f"{self._name}: {lost.name} lost"), done)
+
+    def check_disk(self, setup: Setup, member: Member, done: Done[bool]) -> None:
+        self._later(lambda: member.name not in self._ceph.frozen, done)
 
     def tend(self, setup: Setup, done: Done[Survey]) -> None:
         self._later(lambda: self._ceph.tend(setup.cluster), done)

@@ -161,6 +161,16 @@ def test_the_monitors_learn_of_a_lost_machine_when_its_lease_ends(site: Site, lo
     assert site.reach("healthy")["copies"] == 3
 
 
+@pytest.mark.parametrize("is_frozen", [False, True], ids=["its disk works", "its disk is frozen"])
+def test_a_stalled_member_is_reported_only_if_its_disk_stalls(site: Site, is_frozen: bool) -> None:
+    site.ceph.frozen = {"m3"} if is_frozen else set()
+    site.machine("m3").pause(30)
+    site.world.run(5.5 if site.fleet.leader().name == "m3" else 4)
+    assert sorted(site.ceph.reports) == (["m1: m3 lost", "m2: m3 lost"] if is_frozen else [])
+    site.ceph.frozen = {"m3"}
+    site.wait(lambda: len(site.ceph.reports) == 2, 2)
+
+
 def test_daemons_outlive_their_host_and_restart_without_a_quorum(site: Site) -> None:
     before = site.log()
     site.machine("m2").crash(power=False)

@@ -1,0 +1,250 @@
+"""Tells a slow machine from a dead one by asking its kernel.  A part of the Raft peer, on the leader.
+
+It never changes what a renewal has promised to the fence.  Why that is safe: docs/decisions/84-knocks.md.
+"""
+
+from __future__ import annotations
+
+import heapq
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from brain import commands
+from brain.commands import Operation
+from brain.leases import LeaseKeeper
+from brain.store import Item, prefix_end
+from fleet.cluster import stalls
+from fleet.cluster.leases import LEASE_S
+from fleet.cluster.stalls import STALL_S_MAX, STALLS, StallRecord
+from fleet.records import ALIVE, PLACES, STATES, AliveRecord, PlaceRecord, StateRecord, key_of, name_in
+from fleet.version import OUTLASTS_STALLS, lacking
+from kernel.ports import KNOCK_S, Net
+
+from .distance import stored_machines
+from .state import Replica
+
+#: Seconds of silence after which the leader knocks; an idle link is acknowledged once a second.
+_SUSPECT_S: Final = 1.25
+#: Seconds between two looks at the machines, and the knocks of one look.
+_LOOK_S: Final = 0.14
+_KNOCKS_MAX: Final = 150
+#: Seconds between two readings of the machines' leases, and for which their units and records are not read again.
+_INDEX_S: Final = 1.0
+_KNOWN_S: Final = 5.0
+#: Seconds before the end of a lease at which a stall is recorded, so that the storage can check that machine's disk.
+_NOTICE_S: Final = 1.0
+#: Seconds of silence from which a machine with a long lease is likely to lose it.
+_MISSED_S: Final = 2.0
+
+
+@dataclass(slots=True)
+class _Machine:
+    """What the leader knows of the holder of one lease; times are monotonic."""
+
+    id: str
+    lease: int
+    renewed_at: float = -math.inf
+    late_at: float = -math.inf  # from when it counts as stalled
+    answered_at: float = -math.inf  # by its kernel
+    heard_at: float = -math.inf  # the later of the two
+    suspected_at: float = math.inf  # the first knock since then
+    knocked_at: float = -math.inf
+    is_refused: bool = False  # since the last renewal: its host process has died
+    address: str = ""
+    may_stall: bool = False
+    units_read_at: float = -math.inf
+
+
+class Presence:
+    """The machines as one term's leader sees them."""
+
+    def __init__(self, replica: Replica, net: Net, leases: LeaseKeeper) -> None:
+        #: seconds of silence after which a machine counts as dead
+        self.patience_s = LEASE_S
+        self._replica = replica
+        self._net = net
+        self._leases = leases
+        self._began = self._now = replica.now()
+        self._machines: dict[int, _Machine] = {}  # by lease
+        self._suspects: list[_Machine] = []
+        self._late: list[_Machine] = []  # whose leases are about to run out, or have
+        self._indexed_at = self._looked_at = self._records_read_at = -math.inf
+        self._indexed_revision = 0
+        self._is_on = False
+        self._addresses: dict[str, str] = {}
+
+    def look(self, now: float) -> bool:
+        """Collect the kernels' answers, and knock where there are none; returns whether a look was due."""
+        self._now = now
+        if now - self._looked_at < _LOOK_S:
+            return False
+        self._looked_at = now
+        self._index()
+        outcomes, since = self._net.knocks(), now - _SUSPECT_S
+        for machine in self._suspects if outcomes else ():
+            if (is_accepted := outcomes.get(machine.address)) is not None:
+                machine.is_refused |= not is_accepted
+                machine.answered_at = now if is_accepted else machine.answered_at
+        quiet = [machine for machine in self._machines.values() if machine.heard_at <= since or machine.late_at <= now]
+        self._suspects = [machine for machine in quiet if self._listen(machine) <= since]
+        self._late = [machine for machine in quiet if machine.late_at <= now]
+        unrefused = [machine for machine in self._suspects if not machine.is_refused]
+        for machine in heapq.nsmallest(_KNOCKS_MAX, unrefused, key=lambda one: one.knocked_at):
+            self._knock(machine)
+        return True
+
+    def end(self) -> None:
+        """The term is over."""
+        if self._machines:
+            self._net.stop_probing()
+
+    def _index(self) -> None:
+        """The lease of a planned restart is left out: its length is the limit."""
+        store = self._replica.store
+        if self._now - self._indexed_at < _INDEX_S or store.revision == self._indexed_revision:
+            return
+        self._indexed_at, self._indexed_revision, known = self._now, store.revision, self._machines
+        self._machines = {
+            item.lease: known.get(item.lease) or _Machine(name_in(ALIVE, key), item.lease)
+            for key, item in self._below(ALIVE)
+            if item.lease in known or (item.lease and not AliveRecord.load(item.value).restarting)
+        }
+
+    def _below(self, prefix: bytes) -> Iterator[tuple[bytes, Item]]:
+        return iter(self._replica.store.range(prefix, prefix_end(prefix)))
+
+    def _listen(self, machine: _Machine) -> float:
+        """When a machine was last heard of."""
+        held = self._replica.store.leases.get(machine.lease)
+        if held is None:
+            return math.inf
+        renewed_at = self._leases.deadline(machine.lease) - held.ttl_ms / 1000
+        if renewed_at > machine.renewed_at:
+            machine.renewed_at, machine.is_refused = renewed_at, False
+            machine.late_at = renewed_at + held.ttl_ms / 1000 - _NOTICE_S
+        if renewed_at <= self._now - _SUSPECT_S:
+            silent_s = 0.0 if machine.id == self._replica.machine else self._net.silent_s(machine.id)
+            machine.answered_at = max(machine.answered_at, self._now - silent_s)
+        machine.heard_at = max(renewed_at, machine.answered_at)
+        if machine.heard_at > self._now - _SUSPECT_S:
+            machine.suspected_at = math.inf
+        return machine.heard_at
+
+    def _knock(self, machine: _Machine) -> None:
+        if machine.suspected_at == math.inf:
+            self._read_records()
+            machine.suspected_at, machine.address = self._now, self._addresses.get(machine.id, "")
+        machine.knocked_at = self._now
+        if machine.address:
+            self._net.knock(machine.address)
+
+    def _is_dead(self, machine: _Machine) -> bool:
+        """Never before it was asked, however late this leader is."""
+        return machine.is_refused or self._looked_at - machine.suspected_at >= KNOCK_S
+
+    # -- leases that end later ---------------------------------------------------------------------
+
+    def spares(self, lease: int) -> bool:
+        """Whether a lease that has run out is kept for now."""
+        machine = self._machines.get(lease)
+        return (
+            machine is not None and (self._answers(machine) or not self._is_dead(machine)) and self._may_stall(machine)
+        )
+
+    def _answers(self, machine: _Machine) -> bool:
+        """Whether its kernel has answered lately, and well after its host fell silent."""
+        since = max(machine.renewed_at + KNOCK_S, self._now - self.patience_s)
+        return machine.answered_at > since and not machine.is_refused
+
+    def _is_holder(self, machine: _Machine) -> bool:
+        """A host that has started again answers, too, but has another lease."""
+        alive = self._replica.store.live.get(key_of(ALIVE, machine.id))
+        return alive is not None and alive.lease == machine.lease
+
+    def _may_stall(self, machine: _Machine) -> bool:
+        stalled_s = self._now - self._leases.deadline(machine.lease)
+        if (record := self._record_of(machine)) is not None:  # another leader may have seen the beginning
+            stalled_s = max(
+                stalled_s, (self._replica.log_time_ms() - StallRecord.load(record.value).since_ms) / 1000 - _NOTICE_S
+            )
+        if stalled_s >= STALL_S_MAX or not self._is_holder(machine) or not self._is_enabled():
+            return False
+        if self._now - machine.units_read_at >= _KNOWN_S:
+            machine.units_read_at, machine.may_stall = self._now, not stalls.awaits_replacement(self._places(machine))
+        return machine.may_stall
+
+    def _is_enabled(self) -> bool:
+        self._read_records()
+        return self._is_on
+
+    def _read_records(self) -> None:
+        if self._now - self._records_read_at >= _KNOWN_S:
+            self._records_read_at, records = self._now, stored_machines(self._replica.store)
+            self._is_on = not lacking(OUTLASTS_STALLS, records)
+            self._addresses = stalls.knock_addresses(records, self._replica.machine)
+
+    def _places(self, machine: _Machine) -> dict[str, PlaceRecord]:
+        prefix = key_of(PLACES, machine.id, "")
+        return {name_in(prefix, key): PlaceRecord.load(item.value) for key, item in self._below(prefix)}
+
+    def _record_of(self, machine: _Machine) -> Item | None:
+        item = self._replica.store.live.get(key_of(STALLS, machine.id))
+        return item if item is not None and item.lease == machine.lease else None
+
+    def record_changes(self) -> list[Operation]:
+        """The writes that make the records of stalls true."""
+        record = StallRecord(self._replica.log_time_ms()).dump() if self._late else b""
+        changes = [
+            commands.put_leased(key_of(STALLS, machine.id), record, machine.lease)
+            for machine in self._late
+            if self._record_of(machine) is None and self._answers(machine) and self._may_stall(machine)
+        ]
+        return changes + [commands.delete(key) for key, item in self._below(STALLS) if self._has_renewed(item.lease)]
+
+    def _has_renewed(self, lease: int) -> bool:
+        """A new leader gives every lease its full time, which does not count."""
+        held, deadline = self._replica.store.leases.get(lease), self._leases.deadline(lease)
+        renewed_at = deadline - held.ttl_ms / 1000 if held is not None else -math.inf
+        return renewed_at > max(self._began + KNOCK_S, self._now - KNOCK_S)
+
+    # -- leases that end earlier ----- --------------------------------------------------------------
+
+    def _is_probed(self, machine: _Machine) -> bool:
+        """Whether a lease outlasts the patience, and this leader is known to reach the machine's kernel."""
+        held = self._replica.store.leases.get(machine.lease)
+        is_long = held is not None and held.ttl_ms > self.patience_s * 1000
+        return is_long and machine.answered_at > machine.renewed_at - self.patience_s
+
+    def _silent_s(self, machine: _Machine) -> float:
+        """For how long a machine is known to be silent, if its lease does not show that; otherwise 0.
+
+        The lease of the previous leader began anew with this term, but its link shows when it fell silent.
+        """
+        if self._is_probed(machine):
+            return self._now - machine.heard_at
+        is_unrenewed = machine.renewed_at <= self._began + _LOOK_S and machine.id in self._replica.raft.config.voters
+        return self._now - machine.answered_at if is_unrenewed and machine.answered_at > -math.inf else 0.0
+
+    def abandoned(self) -> Iterator[int]:
+        """Leases of dead machines, on which no fence relies.  Their revocation must be proposed in this turn."""
+        log = self._replica.raft.log
+        if self._replica.keeper is None or log.applied < log.commit:
+            return  # a placement may be missing from the store
+        for machine in self._suspects:
+            is_due = self._silent_s(machine) >= self.patience_s and self._now - machine.units_read_at >= _INDEX_S
+            if is_due and self._is_dead(machine) and self._is_holder(machine) and self._is_enabled():
+                prefix = key_of(STATES, machine.id, "")
+                states = {name_in(prefix, key): StateRecord.load(item.value) for key, item in self._below(prefix)}
+                places = self._places(machine)
+                if stalls.needs_fence(places, states):
+                    machine.units_read_at, machine.may_stall = self._now, not stalls.awaits_replacement(places)
+                else:
+                    yield machine.lease
+
+    def missed(self, overdue: set[int]) -> set[int]:
+        """Correct the leases whose renewals are overdue: for a long one, the kernel's answers say more."""
+        probed = {lease: machine for lease, machine in self._machines.items() if self._is_probed(machine)}
+        silent = {lease for lease, machine in probed.items() if self._looked_at - machine.heard_at >= _MISSED_S}
+        return (overdue - probed.keys()) | silent
