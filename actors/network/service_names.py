@@ -27,6 +27,7 @@ from ..replica.messages import Range
 from ..store_client import Mirror, StoreClient
 from .departures import Departures
 from .followed import EveryService, FollowedNetwork, FollowedService, NotRead
+from .last_instances import LastInstances
 from .translator import Translator
 
 #: Services that one machine follows; and names and addresses that it looks for without having found them.
@@ -65,6 +66,7 @@ class ServiceNames(StoreClient):
         self._addresses: set[str] = set()  # whose names are being read
         self._stale_services: set[str] = set()
         self._stale_networks: set[str] = set()
+        self._last = LastInstances(self, self._on_any_change)
         self._is_due = self._is_applying = False
         self._updates = 0
 
@@ -245,6 +247,7 @@ class ServiceNames(StoreClient):
         for name in stale:
             with suppress(NotRead):
                 service = self._services[name].entry(name, self._state.config, self._every)
+                service = self._last.complete(name, self._table.services.get(name), service)
                 if service is None:
                     self._seek(name)
                 else:

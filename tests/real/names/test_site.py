@@ -201,6 +201,8 @@ def test_connections_to_a_lost_machine_are_reset(site: Site) -> None:
     clients = [subprocess.Popen(command, stdout=subprocess.PIPE, text=True) for command in commands]
     assert [client.stdout.readline() for client in clients] == ["connected\n"] * 2
     site.cut_power(2)
+    site.submit({"successor.container": files(site)["near.container"].replace("Service=both", "Service=db")})
+    site.ok("unit", "start", "successor")  # until then, the last instance keeps its connections
     assert [client.communicate(timeout=PATIENCE_S)[0] for client in clients] == ["reset\n"] * 2
-    assert "refused" in get(site, "near", "db")[0]
+    assert get(site, "near", "db")[0] == "near"
     assert {get(site, "plain", "both")[0] for _ in range(3)} == {"near"}

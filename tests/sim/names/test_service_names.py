@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from actors.network import followed, service_names
+from actors.network import followed, last_instances, service_names
 from actors.replica.messages import Propose
 from brain import commands
 from fleet.container.section import PrivateNetwork
@@ -248,8 +248,39 @@ def test_connections_are_reset_for_a_lost_machine_only(world: World) -> None:
     world.run(5)
     assert (site.serving("a1", "db"), site.names["a1"].disconnected) == (["m3"], [])
     site.machine("m3").crash()
+    world.run(30)
+    assert (site.serving("a1", "db"), site.names["a1"].disconnected) == (["m3"], []), "it has no successor yet"
+    site.do("unit.start", "one")
     site.wait(lambda: site.names["a1"].disconnected)
-    assert (site.serving("a1", "db"), site.names["a1"].disconnected) == ([], [Flows("tcp", address, lost)])
+    assert (site.serving("a1", "db"), site.names["a1"].disconnected) == (["m2"], [Flows("tcp", address, lost)])
+
+
+@pytest.mark.parametrize("end", ["its machine returns without it", "the limit"])
+def test_the_last_instance_on_a_lost_machine_is_not_kept_for_ever(
+    world: World, monkeypatch: pytest.MonkeyPatch, end: str
+) -> None:
+    monkeypatch.setattr(last_instances, "KEPT_S_MAX", 10.0 if end == "the limit" else 1000.0)
+    site = Site(world)
+    site.run(db=on("m3"))
+    site.resolve("a1", "db")
+    site.wait(lambda: site.serving("a1", "db") == ["m3"])
+    site.machine("m3").crash()
+    site.wait(lambda: site.state("m3") == "lost")
+    site.do("unit.unload", "db", no_block=True)
+    world.run(1)
+    assert site.serving("a1", "db") == ["m3"]
+    if end != "the limit":
+        site.machine("m3").start()
+    site.wait(lambda: not site.serving("a1", "db"), 10)
+
+
+def test_a_last_instance_that_fails_is_withdrawn_at_once(world: World) -> None:
+    site = Site(world)
+    site.run(db=on("m3"))
+    site.resolve("a1", "db")
+    site.wait(lambda: site.serving("a1", "db") == ["m3"])
+    site.end("db")
+    site.wait(lambda: not site.serving("a1", "db"), 0.1)
 
 
 def test_a_table_that_fails_or_is_lost_is_loaded_again(world: World) -> None:
