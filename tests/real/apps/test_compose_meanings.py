@@ -233,7 +233,7 @@ def test_an_operator_deploys_what_an_administrator_deployed_with_an_earlier_rele
 
     file = project.folder / "compose.yaml"
     file.write_text(file.read_text().replace('["rows:/rows"]', '["rows:/rows", "./settings.conf:/etc/settings.conf"]'))
-    assert "let it change the file ./settings.conf" in project.run(1, "deploy", ARGOSY_CONTEXT=context)
+    assert "let it change the file settings.conf" in project.run(1, "deploy", ARGOSY_CONTEXT=context)
     site.ok("app", "remove", name)
 
 
