@@ -45,6 +45,7 @@ from .leader.scheduler import Scheduler
 from .leader.timers import Timers
 from .leader.volume_operations import VolumeOperations
 from .leader.voter_manager import VoterManager
+from .local.volume_watch import VOLUME_WATCH, VolumeWatch
 from .lock_manager import LockManager
 from .machine import Identity, Machine
 from .network.attachments import ATTACHMENTS, Attachments
@@ -228,6 +229,8 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
             ImageCopier, identity.id, is_member, ports.images, ports.rng, raft, router, name=COPIER, limit=LIMIT
         )
         system.spawn(ImageCleaner, identity.id, ports.images, ports.clock, raft, router, name=CLEANER, limit=LIMIT)
+    if ports.presence is not None:  # likewise
+        system.spawn(VolumeWatch, identity.id, ports.presence, raft, name=VOLUME_WATCH, limit=LIMIT)
     actors.machine = system.spawn(Machine, identity, ports, raft, actors.secret_keys, name="machine", limit=LIMIT)
     if ports.network is not None and ports.bridge is not None and ports.containers is not None:
         parts = ports.network, ports.bridge, ports.containers

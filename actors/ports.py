@@ -19,6 +19,7 @@ from fleet.storage.server_port import StorageServers
 from fleet.updates.distribution import Distribution
 from fleet.volumes.backup_jobs import Backups
 from fleet.volumes.pauses import Pauses
+from fleet.volumes.presence import Presence
 from fleet.workloads import Containers, Processes
 from kernel.ports import Clock, Disk, Etcd, Net, PrivateFile, Rng, Slots, Volumes
 from kernel.replicated import Replicated
@@ -75,6 +76,8 @@ class Ports:
     announcer: Announcer | None = None
     #: None where only the store runs
     pauses: Pauses | None = None
+    #: None where only the store runs
+    presence: Presence | None = None
 
     def paused_within(self, seconds: float) -> float:
         """For how many of the last seconds a backup has paused units of this machine."""

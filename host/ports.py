@@ -33,6 +33,7 @@ from runners.storage.event_archive import SqliteArchive
 from runners.storage.sealing import SealedFile
 from runners.units.shipped_files import ShippedFiles, root_of
 from runners.volumes.port import MachineVolumes
+from runners.volumes.presence import SeenVolumes
 from transport import tls
 from transport.tcp import TcpNet
 
@@ -64,7 +65,9 @@ class HostPorts:
         self.supervisor = self._processes.supervisor
         prefix = f"argosy-{machine[:8]}-"
         self._containers = Containers(config.engine, loop, folder, machine, membership.cluster, prefix=prefix)
-        self._volumes = MachineVolumes(self._containers.engine, loop, base=folder, cluster=membership.cluster)
+        engine = self._containers.engine
+        self._presence = SeenVolumes(engine, loop, folder)
+        self._volumes = MachineVolumes(engine, loop, base=folder, cluster=membership.cluster, seen=self._presence)
         self._backups = HostBackups(folder, config.engine, membership.cluster)
         self._replicated = LazyVolumes(folder / "mounts")
         self._pauses = UnitPauses(folder)
@@ -97,6 +100,7 @@ class HostPorts:
             keyring=keyring,
             volumes=self._volumes,
             backups=self._backups,
+            presence=self._presence,
             replicated=self._replicated.port,
             pauses=self._pauses,
             storage_servers=self._storage_servers,
@@ -119,6 +123,7 @@ class HostPorts:
     def close(self) -> None:
         """Close the ports after the actors have stopped; units keep running."""
         self._volumes.close()
+        self._presence.close()
         self._replicated.close()
         self._storage_servers.close()
         self._files.close()

@@ -23,6 +23,7 @@ from runners.ceph.clients.place import Place
 from runners.ceph.clients.volumes import CephVolumes
 from runners.ceph.lazy import MOUNTS, folder_of_mounts
 from runners.ceph.servers.config import RUN_DIRECTORY
+from runners.containers import anchors
 from runners.containers.record import MACHINE
 from runners.network import engine_network, links
 from runners.network.programs import find_program, run_program
@@ -72,7 +73,8 @@ class Removal:
                     engine.stop(container)
                     engine.remove_container(container, force=True)
 
-            own = engine.containers(all=True, filters={"label": f"{MACHINE}={self._membership.machine}"})
+            labels = (f"{label}={self._membership.machine}" for label in (MACHINE, anchors.MACHINE))
+            own = [one for label in labels for one in engine.containers(all=True, filters={"label": label})]
             with ThreadPoolExecutor(8) as threads:
                 list(threads.map(remove, own))
             _say(f"Docker keeps its images, and the data of volumes in {engine.info()['DockerRootDir']}/volumes")

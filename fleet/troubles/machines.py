@@ -10,6 +10,8 @@ from msgspec.structs import replace
 from ..cluster.stalls import STALL_S_MAX
 from ..figures.values import Disk
 from ..records import Orders
+from ..volumes import presence
+from .missing_volumes import missing
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 
 #: The share of a disk, or of the store's quota, from which it is nearly full.
@@ -63,7 +65,9 @@ def of_problems(machine: str, name: str, problems: Sequence[str], cannot_write: 
     found: dict[str, Trouble] = {}
     for text in problems:
         summary, _, reason = text.partition(": ")
-        if summary != "store full":  # every voter reports it: see of_store
+        if summary == presence.PROBLEM:
+            found |= {one.id: one for one in (missing(machine, name, one) for one in presence.missing_in([text]))}
+        elif summary != "store full":  # every voter reports it: see of_store
             trouble = _of_problem(machine, name, summary, reason or summary, cannot_write)
             found.setdefault(trouble.id, trouble)
     return list(found.values())

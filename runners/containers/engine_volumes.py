@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 
+from . import anchors
 from .engine import CHANGE_S_MAX, Engine, Missing
 
 
@@ -31,6 +32,7 @@ def has_data(engine: Engine, volume: str) -> bool:
 
 def remove(engine: Engine, volume: str) -> None:
     """Remove a volume with its data, if it exists."""
+    anchors.release(engine, volume)
     with suppress(Missing):
         engine.call(CHANGE_S_MAX, lambda client: client.remove_volume(volume))
 

@@ -37,14 +37,14 @@ from ..container_guard import RECORD_FILE
 from ..images.pull import Cancelled
 from ..machine.processes import descendants, send_signal, visible_start
 from ..units.sessions import UnitSession
-from . import channels
+from . import anchors, channels
 from .engine import ContainerState, EngineUnavailable, Refused
 from .engine_calls import BackOff
 from .engine_log import Tail, write_note
 from .kept_volumes import KeptVolumes
 from .machine_commands import MachineCommands, Owner
 from .one_off import AttachedSession, Rendezvous
-from .record import REMOVED, UNIT, ContainerContext, ContainerRecord, RunningContainer
+from .record import CLUSTER, MACHINE, REMOVED, UNIT, ContainerContext, ContainerRecord, RunningContainer
 from .session import ContainerSession
 from .socket_session import SocketSession
 from .start import ContainerStart, LeaseOver
@@ -70,7 +70,10 @@ class ContainerHandle(Handle):
         self._ready = False  # Hello was reported; until then there is nothing to command
         self._folder = context.folder(unit)
         self._record = ContainerRecord.read(self._folder).in_boot(context.boot_id)
-        self._volumes = KeptVolumes(self._engine, unit, self._folder)
+        labels = {anchors.UNIT: unit, anchors.MACHINE: context.labels.get(MACHINE, "")}
+        labels[CLUSTER] = context.labels.get(CLUSTER, "")
+        self._anchor = anchors.Anchor(self._engine, context.name_of(unit), labels, self._folder)
+        self._volumes = KeptVolumes(self._engine, unit, self._folder, self._anchor)
         self._current: ContainerState | None = None
         self._stale: list[str] = []  # running containers of other runs
         self._start: ContainerStart | None = None
@@ -370,6 +373,15 @@ class ContainerHandle(Handle):
         self._watching = self._spawn(self._until_end(seen, self._watch))
         if self.is_fenced:
             self._spawn(self._ensure_guard())
+        if self._anchor.may_exist:
+            self._spawn(self._remove_anchor(seen))
+
+    async def _remove_anchor(self, seen: ContainerState) -> None:
+        """A container refers to the volumes again, unless it has ended meanwhile."""
+        with suppress(EngineUnavailable):
+            async with self._calls.lock(self.unit):
+                if self._is_current(seen):
+                    await self._call(self._anchor.remove)
 
     async def _ensure_guard(self) -> None:
         with suppress(OSError):  # it is checked regularly; no fenced container starts without it
@@ -493,7 +505,9 @@ class ContainerHandle(Handle):
             try:
                 async with self._calls.lock(self.unit):
                     for seen in await self._call(lambda: self._engine.labelled(self._labels)):
-                        await self._call(partial(self._volumes.remove_container, seen.id, True))
+                        await self._call(partial(self._volumes.remove_container, seen.id, True, is_leaving=True))
+                    if self._anchor.may_exist:
+                        await self._call(self._anchor.remove)
                 break
             except (EngineUnavailable, Refused):
                 await back_off.pause()

@@ -20,6 +20,7 @@ from fleet.volumes import of_images
 from kernel.atomic_file import write_atomically
 
 from . import engine_volumes
+from .anchors import Anchor
 from .engine import QUERY_S_MAX, Engine, Missing, Refused
 
 logger = logging.getLogger("argosy.containers")
@@ -32,7 +33,8 @@ _UNNAMED = re.compile(r"[0-9a-f]{64}")
 class KeptVolumes:
     """The volumes of one unit."""
 
-    def __init__(self, engine: Engine, unit: str, folder: Path) -> None:
+    def __init__(self, engine: Engine, unit: str, folder: Path, anchor: Anchor | None = None) -> None:
+        self._anchor = anchor
         self._engine = engine
         self._unit = unit
         self._path = folder / FILE
@@ -45,28 +47,46 @@ class KeptVolumes:
             with suppress(OSError):
                 self._path.touch(0o600)
 
-    def remove_container(self, container: str, force: bool) -> None:
-        """Remove a container, and those of its volumes that have neither a name nor data to keep."""
-        unnamed = self._unnamed(container) if self._is_enabled else {}
+    def remove_container(self, container: str, force: bool, is_leaving: bool = False) -> None:
+        """Remove a container, and those of its volumes that have neither a name nor data to keep.
+
+        The others get an anchor, unless the unit ``is_leaving`` the machine.
+        """
+        named, unnamed = self._volumes_of(container)
+        unnamed = unnamed if self._is_enabled else {}
         kept = {target: volume for target, volume in unnamed.items() if self._is_worth_keeping(target, volume)}
         if kept and not kept.items() <= (known := self._read()).items():
             logger.info("%s: the engine keeps its volumes %s", self._unit, kept)
             with suppress(OSError):  # a full disk must not prevent a stop
                 self._write(known | kept)
+        if not is_leaving and (named or kept):
+            self._protect({*named, *kept.values()})
         self._engine.remove(container, force, keeps_volumes=bool(kept))
         for target in unnamed.keys() - kept.keys():
             with suppress(Refused):
                 engine_volumes.remove(self._engine, unnamed[target])
 
-    def _unnamed(self, container: str) -> dict[str, str]:
-        """The volumes that the engine would delete with a container."""
+    def _protect(self, volumes: Collection[str]) -> None:
+        try:
+            if self._anchor is not None:
+                self._anchor.create(volumes)
+        except (Refused, OSError) as error:  # a full disk must not prevent a stop
+            logger.warning("%s: its volumes are not protected from 'docker volume prune': %s", self._unit, error)
+
+    def _volumes_of(self, container: str) -> tuple[set[str], dict[str, str]]:
+        """A container's local volumes with a name, and by mount point those that the engine would delete with it."""
         try:
             found = self._engine.call(QUERY_S_MAX, lambda client: client.inspect_container(container))
         except Missing:
-            return {}
+            return set(), {}
         given = _sources(found["HostConfig"]).values()
         mounted = {mount["Destination"]: mount.get("Name", "") for mount in found["Mounts"]}
-        return {target: name for target, name in mounted.items() if _UNNAMED.fullmatch(name) and name not in given}
+        named = {
+            mount["Name"] for mount in found["Mounts"] if mount.get("Driver") == "local" and mount["Name"] in given
+        }
+        return named, {
+            target: name for target, name in mounted.items() if _UNNAMED.fullmatch(name) and name not in given
+        }
 
     def _is_worth_keeping(self, target: str, volume: str) -> bool:
         try:

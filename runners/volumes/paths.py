@@ -17,7 +17,8 @@ from pathlib import Path
 from fleet.volumes.usage import STATE_ROOT, check_name
 from kernel.ports import VolumeError
 
-from ..containers.engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, Missing
+from ..containers import engine_volumes
+from ..containers.engine import QUERY_S_MAX, Engine, Missing
 
 _PRIVATE = "private"
 
@@ -84,7 +85,7 @@ class VolumeLocator:
     def remove(self, volume: str, directory: VolumeDirectory) -> None:
         """Remove a volume that is empty, or the engine's with its data; a mount point stays."""
         if not volume.startswith("/"):
-            self._engine.call(CHANGE_S_MAX, lambda client: client.remove_volume(volume))
+            engine_volumes.remove(self._engine, volume)
         elif not directory.is_fixed:
             public = self._state_root / Path(volume).relative_to(STATE_ROOT)
             if public.is_symlink():  # systemd's: no other would have been opened

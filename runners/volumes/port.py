@@ -38,6 +38,7 @@ from .attributes import set_attributes
 from .duplicates import copy_folder
 from .mounted import mirror
 from .paths import NoVolume, VolumeDirectory, VolumeLocator, path_of, remove_entry, size_of
+from .presence import SeenVolumes
 from .search import search
 from .staging import NotStaged, Staging, check_empty, copy_attributes, entries, remove_all
 from .stamps import stamp_of
@@ -133,8 +134,10 @@ class MachineVolumes:
         state_root: str = STATE_ROOT,
         base: Path | None = None,
         cluster: str = "",
+        seen: SeenVolumes | None = None,
     ) -> None:
         """``base``: the host's directory; ``cluster``: the id of its cluster."""
+        self._seen = seen
         self._base = base
         self._cluster = cluster
         self._engine = engine
@@ -369,6 +372,8 @@ class MachineVolumes:
     # -- replacing the data -----------------------------------------------------------------------
 
     def prepare(self, volume: str, operation: str, room: Room) -> bool:
+        if self._seen is not None:
+            self._seen.before_creation(volume)
         with self._open(volume, create=True, is_private=room.is_private) as directory:
             if directory.identity == room.source:
                 return False
@@ -384,6 +389,8 @@ class MachineVolumes:
         with self._staging(volume, operation) as staging:
             self._locator.check_unused(volume)
             staging.switch(replaces)
+        if self._seen is not None:
+            self._seen.accept(volume)
 
     def borrow(self, volume: str, operation: str, earlier: str) -> None:
         with self._staging(volume, operation) as staging:

@@ -15,6 +15,7 @@ from fleet.records import (
     STORAGE_ID,
     VOLUME_OPERATIONS,
     VOLUMES,
+    MachineRecord,
     VolumeCopy,
     VolumeOperation,
     VolumePhase,
@@ -23,7 +24,7 @@ from fleet.records import (
     names_in,
 )
 from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, Clients, ReplicatedVolume, VolumeUsage
-from fleet.volumes import old_copies
+from fleet.volumes import old_copies, presence
 from fleet.volumes import operations as volume_operations
 from fleet.volumes.usage import is_awaited
 from kernel._aliases import keep_old_names
@@ -183,12 +184,22 @@ def _row(fleet: FleetMirror, volume: str, machine: str, copy: VolumeCopy, last: 
         target = last.target_name if last.target != machine else ""
     elif copy.target:
         state, text = "moving", f"a client began a move to {target}; 'argosy volume cancel {volume}' ends it"
+    elif _has_disappeared(fleet, volume, machine):
+        failure = (
+            f"{volume_operations.summary(last)}; " if last is not None and last.phase is VolumePhase.FAILED else ""
+        )
+        state, text = "missing", f"{failure}it has disappeared from {copy.machine}: {presence.remedy(volume)}"
     elif last is not None and last.phase is VolumePhase.FAILED:
         text = volume_operations.summary(last)
     elif former := old_copies.origin(copy):
         state, text = "old", f"an old copy of {former.volume}; no unit uses it"
     units = [unit for unit in copy.units if fleet.unit(unit) is not None]
     return VolumeRow(volume, copy.machine, state if fleet.is_alive(machine) else "lost", target, units, text)
+
+
+def _has_disappeared(fleet: FleetMirror, volume: str, machine: str) -> bool:
+    record = fleet.find(MachineRecord, MACHINES, machine)
+    return record is not None and volume in presence.missing_in(record.problems)
 
 
 class Forgotten(Struct):
@@ -222,7 +233,7 @@ async def forget(call: Call, args: VolumeArguments) -> Forgotten:
         how = f"wait until it is back and has renamed it, or 'argosy machine remove {copy.machine}' first"
         raise Failed(f"{copy.machine} still has this data under the name {former}, where a unit would find it; {how}")
     using = units_using(call.fleet, machine, copy) if call.fleet.is_alive(machine) else []
-    if using:
+    if using and not _has_disappeared(call.fleet, args.volume, machine):
         raise BadRequest(f"{', '.join(using)} uses it on {copy.machine}: 'argosy unit unload {using[0]}' first")
     if not call.fleet.is_alive(machine) and _is_movable(call.fleet, args.volume, copy):  # its unit may return there
         name, old = old_copies.of(args.volume, copy, call.wall())

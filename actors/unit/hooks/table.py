@@ -10,6 +10,7 @@ from .ingress import IngressHook
 from .names import NamesHook
 from .network import NetworkHook
 from .ports import PortsHook
+from .presence import PresenceHook
 from .secrets import ContainerSecretsHook, ProcessSecretsHook
 from .storage_daemons import StorageDaemonHook
 from .token import TokenHook
@@ -20,6 +21,7 @@ HOOKS: tuple[type[Hook], ...] = (
     TokenHook,
     PortsHook,
     VolumesHook,
+    PresenceHook,
     DirectoriesHook,
     ProcessSecretsHook,  # writes the token too
     ContainerSecretsHook,

@@ -60,7 +60,7 @@ def await_no_one_off(desk: Project) -> None:
         names = [row["unit"] for row in desk.site.json("unit", "list")]
         for machine in desk.site.machines.values():
             with closing(machine.engine()) as engine:
-                names += [one["Labels"]["argosy.unit"] for one in engine.containers(all=True)]
+                names += [one["Names"][0] for one in engine.containers(all=True)]
         return [name for name in names if "-run-" in name]
 
     wait_until("the end of all one-off containers", lambda: not left())

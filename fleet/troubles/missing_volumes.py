@@ -1,0 +1,23 @@
+"""The trouble of a volume that has disappeared from its machine."""
+
+from __future__ import annotations
+
+from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
+
+
+def missing(machine: str, name: str, volume: str) -> Trouble:
+    """``machine`` and ``name``: the id and the name of the machine that reports it."""
+    forget = argosy("volume", "forget", volume, name)
+    return Trouble(
+        id=id_of(Kind.MACHINE_PROBLEM, machine, "volume-missing", volume),
+        kind=Kind.MACHINE_PROBLEM,
+        severity=Severity.CRITICAL,
+        subject=Subject.VOLUME,
+        name=volume,
+        machine=name,
+        summary=f"the volume {volume} has disappeared from {name}",
+        reason="it was deleted outside Argosy, or its disk is not mounted; its units do not start without it",
+        remedy=f"Put its data back, or let its units start empty with '{forget}'; to use a backup",
+        fix=argosy("volume", "restore", volume),
+        details=argosy("volume", "show", volume),
+    )
