@@ -23,7 +23,7 @@ PARTS = 256
 #: Seconds between two checks of a large repository; less than a day, so that each daily backup makes one.
 CHECK_INTERVAL_S = 20 * 3600.0
 _FACT = re.compile(r"argosy-fact=(\w+):(\w+)")
-_CHECKED = re.compile(r"argosy-checked=(\d{1,3})\+(\d{1,3})(:again)?")
+_CHECKED = re.compile(r"argosy-checked=(\d{1,3})\+(\d{1,3})(:again|:begun)?")
 
 
 class Fact(StrEnum):
@@ -75,7 +75,8 @@ class Part(NamedTuple):
 
     first: int
     parts: int
-    is_unfinished: bool = False  # its check has found damage that is not repaired
+    is_unfinished: bool = False  # its check has found damage, and the next backup repeats it
+    is_begun: bool = False  # its check has no result yet
 
     @property
     def subset(self) -> str:
@@ -90,7 +91,7 @@ class Part(NamedTuple):
     @property
     def tag(self) -> str:
         """The tag of the note of its check."""
-        return f"argosy-checked={self.first}+{self.parts}" + ":again" * self.is_unfinished
+        return f"argosy-checked={self.first}+{self.parts}" + ":again" * self.is_unfinished + ":begun" * self.is_begun
 
 
 WHOLE = Part(0, PARTS)
@@ -99,20 +100,21 @@ WHOLE = Part(0, PARTS)
 def _part_of(note: Snapshot) -> Part | None:
     for found in filter(None, map(_CHECKED.fullmatch, note.tags)):
         if int(found[1]) < PARTS and int(found[2]).bit_count() == 1 and int(found[2]) <= PARTS:
-            return Part(int(found[1]), int(found[2]), bool(found[3]))
+            return Part(int(found[1]), int(found[2]), found[3] == ":again", found[3] == ":begun")
     return None
 
 
-def due_part(snapshots: Sequence[Snapshot], days: int, now: float) -> Part | None:
+def due_part(snapshots: Sequence[Snapshot], days: int, now: float, is_urgent: bool = False) -> Part | None:
     """The part to check now, so that all is read within so many days; None if the last check is recent."""
     checks = [(one.time, part) for one in snapshots if one.volume == NOTE and (part := _part_of(one))]
     checks = [check for check in checks if check[0] < now + CHECK_INTERVAL_S]  # a wrong clock must not end them
     checked_at, last = checks[-1] if checks else (now - 86400.0, WHOLE)
     if last.is_unfinished:
         return last
-    if now - checked_at < CHECK_INTERVAL_S:
+    if now - checked_at < CHECK_INTERVAL_S and not is_urgent:
         return None
     parts = 1
+    first = last.first if last.is_begun else (last.first + last.parts) % PARTS
     while parts < PARTS and parts / PARTS < (now - checked_at) / (days * 86400.0):
         parts *= 2
-    return Part((last.first + last.parts) % PARTS // parts * parts, parts)
+    return Part(first // parts * parts, parts)

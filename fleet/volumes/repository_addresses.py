@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 
-_IN_ADDRESS = re.compile(r"[a-z0-9]+:(?:(?:[a-z]+:)?//)?[^/:@]*:(?!//)(.*)@", re.DOTALL)
+_IN_ADDRESS = re.compile(r"(?:(?:[a-z0-9]+:){1,2}//|rest:|s3:)[^/:@\s]*:(?!//)(.*)@", re.DOTALL)
 _IN_TEXT = re.compile(r"(?<=://)(?:[^/\s:@]*:[^\n]*|[^/\s]*)@")
 #: Shorter pieces of a password are replaced only between quotes, or they would garble the message.
 _PIECE_CHARS_MIN = 4

@@ -11,6 +11,7 @@ from fleet.volumes.backup_jobs import DUMP_FILE
 from kernel.backups import Repository
 from kernel.ports import VolumeError
 
+from ..restic.process import Call
 from ..volumes import restic
 
 PIECE_BYTES = 1024 * 1024
@@ -23,8 +24,8 @@ class _Dump:
     def __init__(self, repository: Repository, snapshot: str, base: Path | None) -> None:
         self.offset = 0
         self._cleanup = ExitStack()
-        reading = restic.driver(repository, base).reading(["dump", snapshot, f"/{DUMP_FILE}"])
-        self._call = self._cleanup.enter_context(reading)
+        self._reading = restic.driver(repository, base).reading(["dump", snapshot, f"/{DUMP_FILE}"])
+        self._call: Call | None = None  # it begins with the first request, which has time for that
         self._timer = self._close_later()
 
     def _close_later(self) -> threading.Timer:
@@ -37,6 +38,7 @@ class _Dump:
         self._timer.cancel()
         self._timer = self._close_later()
         try:
+            self._call = self._call or self._cleanup.enter_context(self._reading)
             piece = self._call.read(PIECE_BYTES)
         except (VolumeError, ValueError) as error:  # the second: it was closed
             raise VolumeError(f"the dump is incomplete: {error}") from None

@@ -11,10 +11,12 @@ import re
 import tempfile
 import time
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext, suppress
 from typing import NamedTuple
 
 import msgspec
 
+from fleet.apps.backups.catalog import IMAGE
 from fleet.sizes import format_size
 from fleet.volumes import backup_notes
 from fleet.volumes.backup_jobs import Flaw
@@ -56,32 +58,42 @@ class _Stats(msgspec.Struct):
     total_size: int
 
 
-def check(snapshots: Sequence[Snapshot], days: int) -> Flaw | None:
+def check(snapshots: Sequence[Snapshot], days: int, is_urgent: bool = False) -> Flaw | None:
     """Check the part of the repository that is due; raises :class:`VolumeError` if that cannot be done."""
-    if (part := backup_notes.due_part(snapshots, days, time.time())) is None:
+    if (part := backup_notes.due_part(snapshots, days, time.time(), is_urgent)) is None:
         return None
     size = _size(_intact(snapshots))
     is_small = size is not None and size <= SMALL_BYTES
     was_unfinished, part = part.is_unfinished, WHOLE if is_small else Part(part.first, part.parts)
-    found = _read(part)
-    if found.packs or found.has_bad_index:  # a deletion that ran meanwhile looks like damage
-        found = _read(part)
+    if not is_small and not was_unfinished:  # or all backups that end meanwhile would check the same part
+        with suppress(VolumeError):  # the index may be damaged
+            repository.save_note([part._replace(is_begun=True).tag])
+    found = _read(part, is_small)
+    if found.packs or found.has_bad_index or (found.errors and not _LOST.search(found.errors)):
+        found = _read(part, is_small)  # a deletion that ran meanwhile looks like damage
     if not found.packs and part != WHOLE and _UNREADABLE.search(found.errors):  # a directory, in some other part
-        found = _read(part := WHOLE)
+        found = _read(part := WHOLE, is_small)
     flaw = _mend(found) if found.errors else None
     if flaw is None:
         what = "all" if part == WHOLE else f"part {part.subset}"
         logger.info("checked %s of the repository%s", what, f" ({format_size(size)})" if size else "")
     if flaw is not None or was_unfinished or not is_small:
-        repository.save_note([part._replace(is_unfinished=flaw is not None).tag])
+        with suppress(VolumeError):  # the finding matters more than its record
+            repository.save_note([part._replace(is_unfinished=flaw is not None).tag])
     return flaw
+
+
+def suggests_damage(error: str) -> bool:
+    """Whether a backup may have failed because it could not read the repository's index, or an earlier backup."""
+    return bool(_UNREADABLE.search(error)) or "could be damaged" in error
 
 
 def clear_mended(snapshots: Sequence[Snapshot], is_own: Callable[[Snapshot], bool]) -> None:
     """Take the mark from the damaged backups whose data has been saved again; older ones are less likely to be."""
     mended, hopeless = list[Snapshot](), set[tuple[str, str, str]]()
     for one in reversed([one for one in snapshots if one.is_damaged and is_own(one)]):
-        if (kind := (one.volume, one.series, one.dump)) in hopeless or _size([one], "--no-cache") is None:
+        kind = (one.id if one.volume == IMAGE else one.volume, one.series, one.dump)
+        if kind in hopeless or _size([one], "--no-cache") is None:
             hopeless.add(kind)
         else:
             mended.append(one)
@@ -94,10 +106,12 @@ def _intact(snapshots: Sequence[Snapshot]) -> list[Snapshot]:
     return [one for one in snapshots if not one.is_damaged and one.volume != NOTE]
 
 
-def _read(part: Part) -> _Findings:
-    """Without a lock, since that of ``restic check`` would keep all backups waiting."""
+def _read(part: Part, is_short: bool) -> _Findings:
+    """Without the lock of ``restic check``, which would keep all backups waiting."""
     arguments = ["check", "--quiet", "--no-lock", f"--read-data-subset={part.subset}"]
-    result = repository.restic().attempt(arguments, gives_up=_HOPELESS)
+    restic = repository.restic()
+    with nullcontext() if is_short else restic.shared_lock():
+        result = restic.attempt(arguments, gives_up=_HOPELESS)
     errors = (result.errors or result.message) if result.status else ""
     return _Findings(sorted(set(_BAD_PACK.findall(errors))), bool(_BAD_INDEX.search(errors)), errors)
 

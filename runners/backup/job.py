@@ -15,13 +15,14 @@ from typing import Protocol
 from uuid import uuid4
 
 from fleet.apps.backups import catalog
-from fleet.volumes import backups
+from fleet.volumes import backups, presence
 from fleet.volumes.backup_jobs import (
     DUMP_TAG,
     RUN_TAG,
     SAFE_TAG,
     UNSAFE_TAG,
     BackupJob,
+    Flaw,
     NotCaptured,
     Unsafe,
     exit_status,
@@ -35,6 +36,7 @@ from kernel.ports import VolumeError
 
 from ..restic import layout
 from ..volumes.paths import VolumeDirectory, VolumeLocator, path_of, size_of
+from ..volumes.presence import has_disappeared
 from . import processes, repository, upkeep
 from .capture import capture
 from .mirror import TREE
@@ -75,7 +77,7 @@ class BackupRun:
         self._id = uuid4().hex
         self._writers: dict[str, list[Writer]] = {}
         self._unsafe: list[Unsafe] = []
-        self._failed: set[str] = set()
+        self._failed: dict[str, str] = {}  # the error of each volume
         self._has_saved = False
 
     def run(self) -> int:
@@ -83,8 +85,11 @@ class BackupRun:
         job, flaw = self._job, None
         repository.ensure()
         self._save()
-        if self._has_saved and not catalog.application_of(job.series):  # an application's own service does that
-            flaw = upkeep.after_backup(job.rules, self._is_own, self._save)
+        if not catalog.application_of(job.series):  # an application's own service does the rest
+            if was_damaged := upkeep.repairs_cause(job.rules, " ".join(self._failed.values())):
+                self._save()
+            flaw = upkeep.after_backup(job.rules, self._is_own, self._save) if self._has_saved else None
+            flaw = Flaw.REPAIRED if was_damaged and flaw is not Flaw.DAMAGED else flaw
         return 1 if self._failed else exit_status(next(iter(self._unsafe), None), flaw)
 
     def _is_own(self, snapshot: Snapshot) -> bool:
@@ -231,6 +236,8 @@ class BackupRun:
         return [f"--host={host}", *(f"--tag={tag}" for tag in tags)]
 
     def _open(self, volume: str, cleanup: ExitStack) -> VolumeDirectory:
+        if has_disappeared(self._base, volume):  # an empty one in its place must not become the latest backup
+            raise VolumeError(f"it has disappeared from this machine; {presence.remedy(volume)}")
         if not volume.startswith("/") and (path := Path(self._locator.path(volume))).is_mount():  # also by a driver
             folder, parent = (os.open(one, os.O_DIRECTORY) for one in (path, path.parent))
             cleanup.callback(os.close, folder)
@@ -247,7 +254,7 @@ class BackupRun:
             yield
         except (VolumeError, OSError) as error:
             logger.warning("%s: %s", volume, error)
-            self._failed.add(volume)
+            self._failed[volume] = str(error)
 
 
 def _layout_tags(folder: str) -> list[str]:

@@ -61,6 +61,11 @@ def snapshots() -> list[Snapshot]:
     return read_listing(restic().run(["snapshots", "--no-lock", "--json"]).output, os.environ.get(CLUSTER_VARIABLE, ""))
 
 
+def cluster_tags() -> list[str]:
+    """The tag that marks a snapshot as this cluster's."""
+    return [CLUSTER_TAG + cluster] if (cluster := os.environ.get(CLUSTER_VARIABLE)) else []
+
+
 def time_option(moment: float) -> str:
     """The option that gives a backup the time of its data, instead of that of its upload."""
     return f"--time={datetime.fromtimestamp(moment, UTC):%Y-%m-%d %H:%M:%S.%f}"
@@ -70,23 +75,23 @@ def save_files(folder: str, options: Sequence[str], check: Check = lambda: None)
     """Back a directory up, and return the id; an exception of ``check`` interrupts that."""
     staging = f"{glob.escape(os.path.realpath(folder))}/**/{STAGING_PREFIX}*-*"
     snapshot, errors = _save([*options, f"--exclude={staging}", "."], folder=folder, check=check)
-    if re.search(r"^error(?!.*no such file or directory)", errors, re.MULTILINE):
+    if unread := re.search(r"^error(?!.*no such file or directory).*", errors, re.MULTILINE):
         note_fact(snapshot, Fact.INCOMPLETE)
         with suppress(VolumeError):  # earlier versions do not read notes
             tag(snapshot, add=INCOMPLETE_TAG)
-        raise VolumeError("the backup lacks files that could not be read")
+        raise VolumeError(f"the backup lacks files that could not be read ({unread[0][:300]})")
     return snapshot
 
 
 def save_dump(source: Source, options: Sequence[str]) -> None:
     """Back a stream up.  No snapshot is made unless the stream ends without an error."""
-    _save([*options, "--stdin", f"--stdin-filename={DUMP_FILE}"], source=source)
+    _save([*options, "--force", "--stdin", f"--stdin-filename={DUMP_FILE}"], source=source)
 
 
 def save_note(tags: Sequence[str]) -> None:
     """Record what :mod:`fleet.volumes.backup_notes` reads."""
     options = [f"--host={NOTE}", *(f"--tag={tag}" for tag in (*tags, RUN_TAG + uuid4().hex))]
-    _save([*options, "--stdin", "--stdin-filename=note"], source=lambda: [uuid4().bytes], is_logged=False)
+    _save([*options, "--force", "--stdin", "--stdin-filename=note"], source=lambda: [uuid4().bytes], is_logged=False)
 
 
 def note_fact(snapshot: str, fact: Fact) -> None:
@@ -120,7 +125,7 @@ def _save(
     arguments: list[str], folder: str = "/", check: Check = lambda: None, source: Source = tuple, is_logged: bool = True
 ) -> tuple[str, str]:
     """Returns the new snapshot's id, and restic's complaints."""
-    own = [f"--tag={CLUSTER_TAG}{cluster}"] if (cluster := os.environ.get(CLUSTER_VARIABLE)) else []
+    own = [option for tag in cluster_tags() if (option := f"--tag={tag}") not in arguments]
     result = restic().run(
         ["backup", *own, *arguments], LOCK_S, folder=folder, check=check, source=source, tolerated=_PARTIAL
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable
+from contextlib import suppress
 
 from fleet.apps.backups import expiry
 from fleet.volumes.backup_jobs import Flaw
@@ -23,24 +24,35 @@ OVERDUE_MAX = 10
 
 def after_backup(policy: Policy, is_own: Callable[[Snapshot], bool], back_up_again: Callable[[], None]) -> Flaw | None:
     """Returns the worst flaw.  ``is_own``: whether a snapshot is of the volumes or the application just saved."""
-    snapshots, flaw = repository.snapshots(), None
-    try:
-        flaw = integrity.check(snapshots, policy.check_days) if policy.check_days else None
-    except VolumeError as error:
-        logger.warning("warning: the backup is saved, but the repository could not be checked: %s", error)
-        flaw = Flaw.NOT_CHECKED
-    if flaw is Flaw.REPAIRED:
-        newest = {(one.volume, one.dump): one for one in repository.snapshots() if one.is_own and is_own(one)}
-        if any(one.is_damaged for one in newest.values()):
-            logger.info("repeating the backup, to save the damaged data again")
-            back_up_again()
-    has_marks = any(one.is_damaged and is_own(one) for one in snapshots)
-    if flaw is Flaw.REPAIRED or (flaw is None and has_marks and policy.check_days):  # never while damage is unrepaired
-        integrity.clear_mended(repository.snapshots(), is_own)
-        snapshots = repository.snapshots()
+    snapshots = repository.snapshots()
+    flaw = _check(snapshots, policy)
+    if flaw is Flaw.REPAIRED and _has_marks(repository.snapshots(), is_own):
+        logger.info("repeating the backup, to save the damaged data again")
+        back_up_again()
+    if flaw is Flaw.REPAIRED or (flaw is None and policy.check_days and _has_marks(snapshots, is_own)):
+        with suppress(VolumeError):  # the next backup tries again
+            integrity.clear_mended(repository.snapshots(), is_own)
+            snapshots = repository.snapshots()
     if flaw in (Flaw.REPAIRED, Flaw.DAMAGED) or policy.keep == KEEP_ALL:  # the oldest backups may be the best now
         return flaw
     return _delete_expired(snapshots, policy, is_own) or flaw
+
+
+def repairs_cause(policy: Policy, error: str) -> bool:
+    """Whether a backup has failed because of damage, and that is repaired now."""
+    return integrity.suggests_damage(error) and _check(repository.snapshots(), policy, True) is Flaw.REPAIRED
+
+
+def _check(snapshots: list[Snapshot], policy: Policy, is_urgent: bool = False) -> Flaw | None:
+    try:
+        return integrity.check(snapshots, policy.check_days, is_urgent) if policy.check_days else None
+    except VolumeError as error:
+        logger.warning("warning: the repository could not be checked: %s", error)
+        return Flaw.NOT_CHECKED
+
+
+def _has_marks(snapshots: list[Snapshot], is_own: Callable[[Snapshot], bool]) -> bool:
+    return any(one.is_damaged and is_own(one) for one in snapshots)
 
 
 def _delete_expired(snapshots: list[Snapshot], policy: Policy, is_own: Callable[[Snapshot], bool]) -> Flaw | None:

@@ -158,13 +158,15 @@ def dig_holes(folder: int, check: Callable[[], None]) -> None:
     punch.argtypes = ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64
     for entry in (one for one in walk(folder) if stat.S_ISREG(one.info.st_mode) and one.info.st_size >= len(_BLOCK)):
         with suppress(PermissionError), _closing(os.open(entry.name, os.O_RDWR, dir_fd=entry.parent)) as file:
-            offset = 0
+            offset, attributes = 0, attributes_of(file)
             with suppress(OSError):  # no data follows
                 while piece := os.pread(file, _PIECE_BYTES, offset := os.lseek(file, offset, os.SEEK_DATA)):
                     check()
                     for begin, end in _runs(piece, are_zeros=True):
                         punch(file, _PUNCH_HOLE, offset + begin, end - begin)
                     offset += len(piece)
+            set_attributes(file, attributes)  # a write removes capabilities, and may clear set-user-ID bits
+            os.fchmod(file, stat.S_IMODE(entry.info.st_mode))
             os.utime(file, ns=(entry.info.st_atime_ns, entry.info.st_mtime_ns))
 
 

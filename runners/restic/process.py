@@ -160,10 +160,7 @@ class Restic:
             # restic inherits both ends, so only shutdown(2) ends its input: the death of this process does not
             with self._started(arguments, theirs, output, folder, ours.fileno()) as call:
                 theirs.close()
-                with suppress(BrokenPipeError, ConnectionResetError):
-                    for piece in source():
-                        ours.sendall(piece)
-                    ours.shutdown(socket.SHUT_WR)
+                _send(source, ours)
                 while call.process.poll() is None and time.monotonic() < deadline:
                     if gives_up is not None and gives_up.search(call.errors()):
                         break
@@ -196,11 +193,24 @@ class Restic:
             _await_output(call, check)
             yield call
 
+    @contextmanager
+    def shared_lock(self) -> Iterator[None]:
+        """Keep others from deleting data during the block, if the repository has more than about 1,000 blobs.
+
+        restic has no command for that.  One that lists the blobs keeps its lock until its output has been read.
+        """
+        with self.reading(["list", "blobs"]) as call:
+            yield
+            with suppress(VolumeError):
+                while call.read(_STDERR_BYTES_MAX):
+                    pass
+
     def remove_dead_locks(self) -> None:
         """Remove the locks that killed processes of this machine have left.  What fails is left for the next call."""
         for name, file in locks.dead(self._holders, self.address):
-            if self._unlock(name):
-                file.unlink(missing_ok=True)
+            if not self._unlock(name):
+                return
+            file.unlink(missing_ok=True)
 
     def _give_way(self, attempts: int, check: Check) -> None:
         self.remove_dead_locks()
@@ -280,6 +290,16 @@ def require_restic() -> str:
     if (program := shutil.which("restic")) is None:
         raise VolumeError("restic is not installed (Debian: apt-get install restic)")
     return program
+
+
+def _send(source: Source, to: socket.socket) -> None:
+    """Write a whole stream and its end, unless restic has ended."""
+    for piece in source():
+        try:
+            to.sendall(piece)
+        except (BrokenPipeError, ConnectionResetError):
+            return
+    to.shutdown(socket.SHUT_WR)
 
 
 def _await_output(call: Call, check: Check) -> str:

@@ -21,10 +21,11 @@ from fleet.apps.backups.manifest import FORMAT, Inventory, Manifest
 from fleet.apps.backups.tasks import BackupTask
 from fleet.files.archive import PIECE_BYTES
 from fleet.version import VERSION
-from fleet.volumes.backup_jobs import RUN_TAG, SAFE_TAG, BackupJob, Unsafe, exit_status, host_name
+from fleet.volumes.backup_jobs import RUN_TAG, SAFE_TAG, BackupJob, Flaw, Unsafe, exit_status, host_name
 from fleet.volumes.backup_policy import KEEP_ALL, POLICY_TAG, Policy
 from kernel.backups import Snapshot
 from kernel.errors import Failed
+from kernel.ports import VolumeError
 from runners.backup import repository, upkeep
 
 from ...session import ClientSession
@@ -44,10 +45,17 @@ _LOG_LINES = 5
 def back_up(session: ClientSession, task: BackupTask, unit: str) -> int:
     """Make a backup as the service ``unit``, check the repository and delete old backups; returns the exit status."""
     repository.restic().remove_dead_locks()
-    made, series = [_make(session, task, unit)], catalog.series_of(task.application)
+    series, was_damaged = catalog.series_of(task.application), False
+    try:
+        made = [_make(session, task, unit)]
+    except (Failed, VolumeError) as error:
+        if not (was_damaged := upkeep.repairs_cause(task.rules, str(error))):
+            raise
+        made = [_make(session, task, unit)]
     flaw = upkeep.after_backup(
         task.rules, lambda one: one.series == series, lambda: made.append(_make(session, task, unit))
     )
+    flaw = Flaw.REPAIRED if was_damaged and flaw is not Flaw.DAMAGED else flaw
     reasons = {one.unsafe for one in made[-1].volumes.values()}
     return exit_status(next((cause for cause in Unsafe if cause.reason in reasons), None), flaw)
 
@@ -130,11 +138,10 @@ class _Attempt:
         """Have each machine capture its volumes, all at the same time."""
         task, files = self._task, list[UnitFile]()
         policy = Policy(KEEP_ALL, dump_s=task.rules.dump_s)
+        tags = (self._tag, *repository.cluster_tags())  # a machine of version 0.4.0 does not add the second
         for number, (machine, volumes) in enumerate(sorted(inventory.volumes.items()), 1):
             logger.info("saving %s on %s", ", ".join(volumes), machine)
-            job = BackupJob(
-                tuple(volumes), task.repository, 0, task.max_pause, self._series, (self._tag,), True, policy
-            )
+            job = BackupJob(tuple(volumes), task.repository, 0, task.max_pause, self._series, tags, True, policy)
             files.append(UnitFile(tasks.capture_unit(self._unit, number), job.unit()))
         self._destroy_captures()  # of a run that was killed
         if not files:

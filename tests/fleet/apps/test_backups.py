@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import io
+
 import msgspec
 import pytest
 from msgspec.structs import replace
 
-from fleet.apps.backups import catalog, storage
+from fleet.apps.backups import catalog, image_tags, storage
 from fleet.apps.backups.catalog import IMAGE, MANIFEST, ORPHAN_S
-from fleet.apps.backups.manifest import Manifest
+from fleet.apps.backups.manifest import Image, Inventory, Manifest
 from fleet.apps.backups.tasks import BackupTask
+from fleet.apps.records import Contents, Part
+from fleet.images import names
 from fleet.unitfile import parser
 from fleet.volumes.usage import Volumes
 from kernel.backups import Snapshot
@@ -84,3 +88,30 @@ def test_a_manifest_that_cannot_be_read_says_why() -> None:
         Manifest.load(msgspec.msgpack.encode({"format": 2, "argosy": "9.0.0"}))
     with pytest.raises(ValueError, match="damaged"):
         Manifest.load(b"\x85")
+
+
+def test_no_more_of_a_manifest_is_read_than_its_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("fleet.apps.backups.manifest.MANIFEST_BYTES_MAX", 1000)
+    inventory, stream = Inventory(1, Contents(), {}, [], [], [], [], []), io.BytesIO(bytes(5000))
+    small, large = (Manifest(1, "", inventory, {}, {"key": bytes(size)}) for size in (10, 1000))
+    assert Manifest.read(io.BytesIO(small.dump()).read) == small
+    for work in (large.dump, lambda: Manifest.read(stream.read)):
+        with pytest.raises(ValueError, match="manifest_bytes_max"):
+            work()
+    assert stream.tell() == 1001
+
+
+@pytest.mark.parametrize(
+    ("used_as", "saved_as", "is_trusted", "restored_as"),
+    [
+        ("localhost/my_shop/local/box/1", "localhost/site/local/box/1", True, "localhost/my_shop/local/box/1:latest"),
+        ("localhost/my_shop/web:2", "localhost/my_shop/web:2", False, "localhost/my_shop/web:2"),
+        ("box:1", "box:1", False, "localhost/my_shop/local/box/1:latest"),
+        ("box:1", "box:1", True, "box:1"),
+    ],
+)
+def test_images_get_tags_of_their_application(used_as: str, saved_as: str, is_trusted: bool, restored_as: str) -> None:
+    digest = "sha256:" + "a" * 64
+    contents = Contents({"web.service": Part(f"[Container]\nImage={names.pinned(used_as, digest)}\n", "")})
+    saved = Inventory(1, contents, {}, [Image(digest, saved_as, "", [])], [], [], [], [])
+    assert [one.tag for one in image_tags.for_restore("my_shop", saved, is_trusted).images] == [restored_as]

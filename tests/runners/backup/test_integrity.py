@@ -13,6 +13,7 @@ import pytest
 from fleet.volumes.backup_jobs import Flaw
 from fleet.volumes.backup_policy import Policy
 from runners.backup import integrity, repository
+from runners.restic.process import Locked
 from runners.volumes import restic
 from tests.real import s3
 
@@ -66,6 +67,23 @@ def test_the_next_backup_finds_damage_and_is_whole(machine, each_restic, rows, d
     assert machine.back_up(policy=CHECKED) == 0
 
 
+def test_damage_that_fails_the_backup_itself_is_repaired_too(machine, each_restic, rows):
+    assert machine.back_up() == 0
+    DAMAGES["a bit of the index"](machine.folder / "repository")
+    shutil.rmtree(os.environ["RESTIC_CACHE_DIR"])
+    assert machine.back_up(policy=CHECKED) == Flaw.REPAIRED.status
+    assert [(machine.restored(one) / "rows").read_bytes() for one in saved()] == [rows, rows]
+
+
+def test_no_deletion_runs_under_the_check_of_a_large_repository(machine, each_restic):
+    for number in range(1500):
+        (machine.lib / f"a/{number}").write_text(str(number))
+    assert machine.back_up() == 0
+    with repository.restic().shared_lock(), pytest.raises(Locked):
+        repository.forget(saved())
+    assert not machine.locks()
+
+
 def test_a_backup_whose_data_is_gone_stays_marked_and_displaces_no_other(machine, rows, caplog):
     assert machine.back_up() == 0
     flip(largest(machine.folder / "repository"))
@@ -82,12 +100,14 @@ def test_damage_that_cannot_be_repaired_now_fails_each_backup_until_it_is(machin
     monkeypatch.setattr(integrity, "REPAIR_WAIT_S", 0)
     monkeypatch.setattr(integrity, "SMALL_BYTES", 0)
     assert machine.back_up() == 0
+    (machine.lib / "b/rows").write_bytes(os.urandom(MIB))
+    assert machine.back_up("b") == 0
     flip(largest(machine.folder / "repository"))
-    with repository.restic().reading(["dump", "latest", "/"]):  # another reader has a lock
+    with repository.restic().reading(["dump", "latest", "/rows"]):  # the restore of b has a lock
         assert machine.back_up(policy=Policy(check_days=1)) == Flaw.DAMAGED.status
-        assert [one.is_damaged for one in saved()] == [True, True]
+        assert [one.is_damaged for one in saved()] == [True, False, True]
     assert machine.back_up(policy=CHECKED) == Flaw.REPAIRED.status
-    assert [one.is_safe for one in saved()] == [True] * 4
+    assert [one.is_safe for one in saved()] == [True] * 5
 
 
 def test_a_large_repository_is_checked_in_parts_and_once_a_day(machine, rows, monkeypatch, caplog):

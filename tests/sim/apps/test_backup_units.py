@@ -1,0 +1,54 @@
+"""The units of backups: their settings, and their end."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from fleet.apps.backups.tasks import BackupTask
+from fleet.volumes.backup_policy import KEEP_ALL, Policy
+
+from ..files.site import act_as, open_site, until
+from ..shell import Shell
+from .shop import arguments, service
+
+VOLUME = "/var/lib/rows"
+
+
+@pytest.fixture
+def shell() -> Iterator[Shell]:
+    with open_site(agents=0) as shell:
+        shell.ask("secret.set", {"name": "restic-password", "value": b"x"})
+        shell.ask("app.deploy", arguments({"db": service(more="[Service]\nStateDirectory=rows\n")}))
+        until(shell, lambda: shell.ask("app.status", {"name": "shop"})["state"] == "running")
+        yield shell
+
+
+def policy_after(shell: Shell, *options: str) -> Policy:
+    shell.ok("app", "backup", "shop", "--no-block", *options)
+    return BackupTask.of_unit(shell.ok("unit", "cat", "backup.shop")).rules
+
+
+def test_settings_stay_but_a_takeover_holds_for_one_repository(shell: Shell) -> None:
+    assert policy_after(shell, "/first", "--keep=3", "--keep-weekly=8", "--dump-timeout=9h").dump_s == 9 * 3600
+    assert policy_after(shell, "--take-over").taken_over == policy_after(shell).taken_over > 0
+    assert policy_after(shell, "/second", "--dump-timeout=4h") == Policy(3, weekly=8)
+    assert policy_after(shell, "--keep=all").keep == policy_after(shell).keep == KEEP_ALL
+    for option in ("--keep=0", "--keep=some", "--keep-daily=1", "--dump-timeout=0", "--dump-timeout=infinity"):
+        assert shell.run("app", "backup", "shop", option).exit_code == 2
+
+
+@pytest.mark.parametrize("is_operator", [False, True])
+def test_a_running_backup_is_listed_and_ends_with_its_application(shell: Shell, is_operator: bool) -> None:
+    shell.ok("app", "backup", "shop", "rest:https://me:secret@example.com/", "--every=daily", "--no-block")
+    shell.ok("app", "backup", "shop", "/elsewhere", "--no-block")
+    shell.ask(
+        "unit.submit", {"files": [{"name": "backup.shop.mine.service", "content": "[Service]\nExecStart=/bin/x\n"}]}
+    )
+    assert "argosy unit stop backup.shop.service" in shell.ok("cluster", "operations")
+    if is_operator:
+        act_as(shell, role="operator", applications=["shop"])
+    output = shell.ok("app", "remove", "shop")
+    assert "example.com/ are kept" in output and "secret" not in output
+    assert shell.units() == {"backup.shop.mine"}
