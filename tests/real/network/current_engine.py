@@ -18,8 +18,11 @@ def search_path() -> str:
     return f"{root}/usr/sbin:{root}/usr/bin"
 
 
-def unpacked(name: str, *packages: str, suite: str = "unstable") -> Path:
-    """A directory with the files of packages from a suite of Debian, which are downloaded on first use."""
+def unpacked(name: str, *packages: str, suite: str = "unstable", whole: bool = False) -> Path:
+    """A directory with the files of packages from a suite of Debian, which are downloaded on first use.
+
+    ``whole``: with everything that they depend on.
+    """
     root = ROOT / ".cache" / name
     root.parent.mkdir(exist_ok=True)
     with root.with_suffix(".lock").open("w") as lock:
@@ -27,13 +30,13 @@ def unpacked(name: str, *packages: str, suite: str = "unstable") -> Path:
         if not root.exists():
             with tempfile.TemporaryDirectory(dir=root.parent) as temporary:
                 folder = Path(temporary)
-                for package in _download(folder, suite, *packages):
+                for package in _download(folder, suite, *packages, whole=whole):
                     _run("dpkg-deb", "--extract", str(package), str(folder / "root"))
                 (folder / "root").rename(root)
     return root
 
 
-def _download(folder: Path, suite: str, *packages: str) -> list[Path]:
+def _download(folder: Path, suite: str, *packages: str, whole: bool) -> list[Path]:
     """Fetch packages from the mirror that apt uses here, with lists of their own."""
     mirrors = _run("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()
     assert mirrors, "apt knows no mirror of Debian; as root: apt-get update"
@@ -48,6 +51,11 @@ def _download(folder: Path, suite: str, *packages: str) -> list[Path]:
     }
     options = [f"-o{key}={value}" for key, value in settings.items()]
     _run("apt-get", *options, "update", "--error-on=any")
+    if whole:
+        (folder / "status").touch()
+        empty = (f"-oDir::State::status={folder}/status", "-oDebug::NoLocking=1")
+        _run("apt-get", *options, *empty, "install", "--yes", "--download-only", "--no-install-recommends", *packages)
+        return list(folder.glob("archives/*.deb"))
     _run("env", "-C", str(folder), "apt-get", *options, "download", *(f"{name}/{suite}" for name in packages))
     return list(folder.glob("*.deb"))
 
