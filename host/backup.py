@@ -57,6 +57,7 @@ class LocalHost:
         self._client = LocalClient(base / SOCKET_NAME)
         self._snapshot = _snapshot_name()
         self._loans: dict[str, backup_verbs.LoanAction] = {}  # by volume: the request that renews it
+        self._shortage = ""  # why the host wants the snapshots back
 
     def sizes(self, volumes: tuple[str, ...]) -> dict[str, int]:
         """The size of each of these volumes that is replicated."""
@@ -65,7 +66,7 @@ class LocalHost:
     def take(self, volumes: list[str]) -> None:
         """Take this run's snapshot of each volume, unless it exists."""
         for volume in (one for one in volumes if one not in self._loans):
-            self._loan(volume, "take", str)
+            self._shortage = self._loan(volume, "take", str)
             self._loans[volume] = "keep"
             threading.Thread(target=self._renew, args=(volume,), daemon=True).start()
 
@@ -73,6 +74,11 @@ class LocalHost:
         """The folder with the files of a snapshot."""
         self._loans[volume] = "mount"
         return self._loan(volume, "mount", str)
+
+    def check_room(self) -> None:
+        """Raise :class:`VolumeError` if the snapshots are about to fill the storage."""
+        if self._shortage:
+            raise VolumeError(f"the backup was interrupted, because {self._shortage}")
 
     def release(self, volumes: list[str]) -> None:
         """Unmount and delete the snapshots."""
@@ -87,7 +93,9 @@ class LocalHost:
         """This also makes a restarted host process keep the mount."""
         while action := self._loans.get(volume):
             with suppress(VolumeError):
-                self._loan(volume, action, str)
+                self._shortage = self._loan(volume, "keep", str)
+                if action == "mount" and volume in self._loans:
+                    self._loan(volume, action, str)
             time.sleep(_WAIT_S)
 
     def _loan(self, volume: str, action: backup_verbs.LoanAction, kind: type[T]) -> T:

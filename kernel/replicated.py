@@ -96,10 +96,12 @@ class Attachment(NamedTuple):
 
 
 class Usage(NamedTuple):
-    """The bytes of a mounted volume, as ``df`` shows them."""
+    """The bytes of a mounted volume, as ``df`` shows them; and its inodes, if their number is limited."""
 
     size: int
     used: int
+    inodes: int = 0
+    inodes_used: int = 0
 
 
 class StoredSnapshot(NamedTuple):

@@ -15,7 +15,7 @@ from brain.store import Item, Store, prefix_end
 from fleet.records import PLACES, VOLUME_OPERATIONS, VOLUMES, PlaceRecord, VolumeOperation, key_of, name_in
 from fleet.storage.cluster import CLIENT_KEY
 from fleet.storage.snapshots import SNAPSHOTS
-from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, Clients, ReplicatedVolume, VolumeUsage
+from fleet.storage.volumes import CLIENTS, REFUSAL_CHARS_MAX, REPLICATED, USAGE, Clients, ReplicatedVolume, VolumeUsage
 
 from .storage_keys import serves_with
 
@@ -56,7 +56,8 @@ def _is_valid(put: PutView) -> bool:
         usage = VolumeUsage.load(put.value)
     except (msgspec.DecodeError, UnicodeError, RecursionError):
         return False
-    return put.key.startswith(USAGE) and 0 <= usage.used <= usage.size < 2**63
+    is_possible = 0 <= usage.used <= usage.size < 2**63 and 0 <= usage.inodes_used <= usage.inodes < 2**63
+    return put.key.startswith(USAGE) and is_possible and len(usage.refusal) <= REFUSAL_CHARS_MAX
 
 
 def _below(store: Store, prefix: bytes) -> list[tuple[bytes, Item]]:

@@ -7,7 +7,7 @@ import logging
 from brain import commands
 from fleet.records import key_of
 from fleet.storage.snapshots import SNAPSHOTS
-from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, ReplicatedVolume, VolumeUsage
+from fleet.storage.volumes import CLIENTS, REFUSAL_CHARS_MAX, REPLICATED, USAGE, ReplicatedVolume, VolumeUsage
 from kernel.replicated import StorageError, StorageTimeout, Stored
 
 from .link import Link
@@ -55,14 +55,19 @@ async def delete(link: Link, volume: str) -> None:
         logger.info("the replicated volume %s is deleted", volume)
 
 
-async def measure(link: Link, volume: Stored) -> None:
-    """Store how full a mounted volume is, if that has changed noticeably."""
-    now, key = VolumeUsage(*await link.call(link.port.usage, volume)), key_of(USAGE, volume.name)
+async def measure(link: Link, volume: Stored, refused: tuple[int, str] = (0, "")) -> None:
+    """Store how full a mounted volume is, if that has changed noticeably.  ``refused``: a failed growth, and why."""
+    found, key = await link.call(link.port.usage, volume), key_of(USAGE, volume.name)
+    now = VolumeUsage(*found, refused[0], refused[1][-REFUSAL_CHARS_MAX:])
     item = await link.store.get(key)
-    known = VolumeUsage.load(item.value) if item is not None else None
-    if known is None or known.size != now.size or abs(known.used - now.used) > USAGE_STEP * now.size:
+    if item is None or _has_changed(VolumeUsage.load(item.value), now):
         exists = commands.compare(key_of(CLIENTS, volume.name), "create", ">", 0)
         await link.store.write([commands.put(key, now.dump())], [exists])
+
+
+def _has_changed(known: VolumeUsage, now: VolumeUsage) -> bool:
+    change = max(abs(known.used - now.used), abs(known.filled - now.filled))
+    return (known.size, known.refused_size) != (now.size, now.refused_size) or change > USAGE_STEP * now.size
 
 
 async def is_answered(link: Link) -> bool:

@@ -7,9 +7,11 @@ from contextlib import suppress
 
 from brain import commands
 from fleet.records import key_of
-from fleet.storage.volumes import REPLICATED, USAGE, ReplicatedVolume
+from fleet.storage import pressure
+from fleet.storage.status import STATUS, StorageStatus
+from fleet.storage.volumes import REPLICATED, USAGE, ReplicatedVolume, VolumeUsage
 from kernel.actor import Ref, handles
-from kernel.errors import Missing
+from kernel.errors import Failed, Missing
 from kernel.replicated import Replicated, Stored
 
 from ..operator.verbs.backup import LOAN_S, LoanArguments
@@ -37,8 +39,8 @@ class SnapshotLender(StoreClient):
     @handles(LoanArguments)
     async def _on_request(self, request: LoanArguments) -> int | str:
         volume, name = request.volume, request.snapshot
-        _, found = await self.ask(self.raft_ref, Range(key_of(REPLICATED, volume)), READ_S)
-        record = ReplicatedVolume.load(found[0][1].value) if found else None
+        found = await self._value(key_of(REPLICATED, volume))
+        record = ReplicatedVolume.load(found) if found else None
         if record is None or not record.is_active:
             if request.action != "size":
                 raise Missing(f"{volume} is no longer a replicated volume")
@@ -50,6 +52,10 @@ class SnapshotLender(StoreClient):
         if request.action == "return":
             await self._delete(volume, snapshot)
             return ""
+        if request.action == "take" and (volume, name) not in self._ends:
+            usage = await self._value(key_of(USAGE, record.name))
+            if why := await self._shortage(VolumeUsage.load(usage).used if usage else 0):
+                raise Failed(f"{volume} was not backed up, because {why}")
         self._ends[volume, name] = self.now() + LOAN_S
         self.start_task(self._expire(volume, snapshot, self._ends[volume, name]))
         if request.action == "mount":
@@ -57,7 +63,16 @@ class SnapshotLender(StoreClient):
         if request.action == "take":
             await self._link.call(self._port.take_snapshot, record.stored, name)
             self.start_task(self._announce(record.stored))
-        return ""
+            return ""
+        return await self._shortage()  # the backup then ends, and returns the snapshot
+
+    async def _shortage(self, data: int = 0) -> str:
+        status = await self._value(STATUS)
+        return pressure.backup_shortage(StorageStatus.load(status), data) if status else ""
+
+    async def _value(self, key: bytes) -> bytes:
+        _, found = await self.ask(self.raft_ref, Range(key), READ_S)
+        return bytes(found[0][1].value) if found else b""
 
     async def _announce(self, volume: Stored) -> None:
         """Have the leader count the snapshots now, so that others yield in time.  Agents may write only the usage."""

@@ -17,7 +17,7 @@ from fleet.storage.status import STATUS, Health
 from fleet.storage.volumes import CLIENTS, REPLICATED, Client, Clients, ReplicatedVolume
 from kernel.actor import Ref, handles
 from kernel.errors import Missing
-from kernel.replicated import Attachment, Connection, Replicated, StorageError, Stored, lineage
+from kernel.replicated import Attachment, Connection, Replicated, StorageError, StorageTimeout, Stored, lineage
 
 from ..store_client import Mirror, StoreClient
 from . import chores, takeover
@@ -56,6 +56,7 @@ class Mounter(StoreClient):
         self._holds: dict[Stored, set[Hold]] = {}
         self._attached: dict[Stored, Attachment] | None = None  # None: they must be listed
         self._sizes: dict[Stored, int] = {}  # to which mounted volumes have grown
+        self._refused: dict[Stored, tuple[int, str]] = {}  # the sizes to which they have failed to grow, and why
         self._due: dict[tuple[str, Stored | None], float] = {}  # by chore; infinite while it runs
         self._failures: dict[tuple[str, Stored | None], str] = {}
         self._problem = ""
@@ -250,12 +251,23 @@ class Mounter(StoreClient):
     def _on_detached(self, stored: Stored) -> None:
         self._holds.pop(stored, None)
         self._sizes.pop(stored, None)
+        self._refused.pop(stored, None)
         self._attached = None
 
     async def _grow(self, record: ReplicatedVolume) -> None:
-        await self._link.call(self._port.grow, record.stored, record.size)
-        self._sizes[record.stored] = record.size
-        await chores.measure(self._link, record.stored)
+        stored = record.stored
+        try:
+            await self._link.call(self._port.grow, stored, record.size)
+        except StorageError as error:
+            if stored.kind == "block" and not isinstance(error, StorageTimeout):
+                self._refused[stored] = record.size, str(error)
+            raise
+        self._sizes[stored] = record.size
+        self._refused.pop(stored, None)
+        await self._measure(stored)
+
+    async def _measure(self, stored: Stored) -> None:
+        await chores.measure(self._link, stored, self._refused.get(stored, (0, "")))
 
     # -- finding work; the mirrors only say where to look -----------------------------------------
 
@@ -313,7 +325,7 @@ class Mounter(StoreClient):
         elif found.is_mounted:
             if self._sizes.get(stored) != record.size:
                 self._begin("grow", stored, partial(self._grow, record))
-            self._begin("measure", stored, partial(chores.measure, link, stored), MEASURE_S)
+            self._begin("measure", stored, partial(self._measure, stored), MEASURE_S)
             if lineage(stored.name)[1]:
                 self._begin("consolidate", stored, partial(link.call, self._port.consolidate, stored), CONSOLIDATE_S)
             if self.now() > self._began + TRIM_S:

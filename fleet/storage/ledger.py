@@ -13,7 +13,7 @@ from .volumes import DEFAULT_SIZE, ReplicatedVolume, VolumeUsage, creation_refus
 
 #: Sizes that Argosy chooses are multiples of the first, and a new volume has at most the second.
 STEP_BYTES, FIRST_BYTES_MAX = 64 * 1024**2, 10 * 1024**3
-#: The share of a volume that is used when it grows.
+#: The share of a volume's bytes or inodes that is used when it grows.
 GROWS_AT = 0.7
 
 
@@ -80,7 +80,7 @@ class Ledger:
         if not record.grows or not record.is_active or usage is None or self.cluster is None:
             return record.size
         spare = min(self.free // 2, self.free - self.cluster.room // 10)  # the last tenth is for others
-        if usage.used < GROWS_AT * record.size or spare <= 0:
+        if usage.filled < GROWS_AT * record.size or spare <= 0:
             return record.size
         return min(record.size + _rounded(min(max(record.size, STEP_BYTES), spare)), SIZE_MAX)
 

@@ -10,12 +10,18 @@ from collections.abc import Container, Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
+from ..sizes import format_size
 from .ledger import Ledger
 from .snapshots import BACKUP, RESTORE, Snapshots, VolumeSnapshot, precious
+from .status import StorageStatus
 from .volumes import ReplicatedVolume
 
 #: The share of a volume that is used when it counts as about to fill up.
 STARVING = 0.9
+#: The share of the fullest disk at which a backup gives its snapshot up.  Ceph stops all writes at 0.95.
+_BACKUPS_END = 0.9
+#: The share of a volume's data that there must be room to overwrite when a backup begins.
+_OVERWRITTEN = 0.2
 
 
 class Victim(NamedTuple):
@@ -62,7 +68,7 @@ def reclaimed(ledger: Ledger, busy: Container[str] = ()) -> tuple[str, list[Vict
         ledger = _without(ledger, victim)
     for volume, record in ledger.volumes.items():
         usage = ledger.usage.get(record.name)
-        is_starving = usage is not None and usage.used >= STARVING * max(usage.size, _usable(record))
+        is_starving = usage is not None and usage.filled >= STARVING * max(usage.size, _usable(record))
         if not is_starving or not record.grows or ledger.grown_size(record) > record.size:
             continue
         copies = [(one, entries) for one, entries in _all(ledger, busy) if one.snapshot.cause == RESTORE]
@@ -85,3 +91,16 @@ def _without(ledger: Ledger, victim: Victim) -> Ledger:
     record = ledger.volumes[victim.volume]
     left = Snapshots(tuple(one for one in ledger.snapshots_of(record) if one != victim.snapshot))
     return replace(ledger, snapshots={**ledger.snapshots, record.name: left})
+
+
+def backup_shortage(status: StorageStatus, data: int = 0) -> str:
+    """Why the disks have no room for a backup's snapshot; empty if they have.  ``data``: the bytes of a new one.
+
+    The budget does not decide this, since a volume with more than half of the room could then never be backed up.
+    """
+    if not status.size or status.used + _OVERWRITTEN * data < _BACKUPS_END * status.size:
+        return ""
+    return (
+        f"the replicated storage has no room for a snapshot: {format_size(status.used)} of {format_size(status.size)} "
+        "are used, and all volumes would wait if it became full; delete snapshots or volumes, or enlarge its disks"
+    )

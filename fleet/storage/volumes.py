@@ -25,6 +25,8 @@ CLIENTS, USAGE = STORAGE + b"clients/", STORAGE + b"usage/"
 
 DEFAULT_SIZE = 1024**3
 REPLICATED_MAX = 1_000
+#: The most characters of :attr:`VolumeUsage.refusal`.
+REFUSAL_CHARS_MAX = 300
 _STEM_CHARS_MAX = 70
 
 
@@ -79,11 +81,24 @@ class Clients(Record, frozen=True):
     entries: tuple[Client, ...] = ()
 
 
-class VolumeUsage(Record, frozen=True):
-    """The bytes of a volume, as ``df`` last showed them."""
+class VolumeUsage(Record, frozen=True, omit_defaults=True):
+    """The bytes and the inodes of a volume, as ``df`` last showed them."""
 
     size: int
     used: int
+    inodes: int = 0  # 0: they are not limited
+    inodes_used: int = 0
+    refused_size: int = 0  # the size to which its file system has failed to grow,
+    refusal: str = ""  # and why
+
+    @property
+    def filled(self) -> int:
+        """The used bytes, or the same share of its size as is used of its inodes, whichever is more."""
+        return max(self.used, self.size * self.inodes_used // max(1, self.inodes))
+
+    def refusal_of(self, size: int) -> str:
+        """Why the volume has not grown to this size; empty unless that has failed."""
+        return self.refusal if self.refused_size == size else ""
 
 
 def new_volume(volume: str, unique: str, kind: Kind = "block", size: int = 0, sync: bool = True) -> ReplicatedVolume:

@@ -56,15 +56,33 @@ def of_storage(cluster: str, ledger: Ledger, status: StorageStatus) -> Iterator[
 def _full_volumes(ledger: Ledger) -> Iterator[Trouble]:
     for volume, record in ledger.volumes.items():
         usage = ledger.usage.get(record.name)
-        if record.is_active and usage is not None and usage.used >= NEARLY_FULL * usage.size > 0:
+        if not record.is_active or usage is None:
+            continue
+        if why := usage.refusal_of(record.size):
+            yield Trouble(
+                id=id_of(Kind.VOLUME_FULL, volume, "resize"),
+                kind=Kind.VOLUME_FULL,
+                severity=Severity.WARNING,
+                subject=Subject.VOLUME,
+                name=volume,
+                summary=f"volume {volume} has failed to grow to {format_size(record.size)}",
+                reason=why,
+                remedy="Remove the cause on its machine, which keeps trying, or move the volume off that machine",
+                fix=argosy("machine", "drain", "MACHINE"),
+                details=argosy("volume", "list"),
+            )
+        if usage.filled >= NEARLY_FULL * usage.size > 0:
+            lacks_inodes = usage.filled > usage.used
+            files = f"it has {usage.inodes_used:,} of at most {usage.inodes:,} files"
+            share = files if lacks_inodes else _share(usage.used, usage.size)
             yield Trouble(
                 id=id_of(Kind.VOLUME_FULL, volume),
                 kind=Kind.VOLUME_FULL,
                 severity=Severity.WARNING,
                 subject=Subject.VOLUME,
                 name=volume,
-                summary=f"volume {volume} is running out of space",
-                reason=f"{_share(usage.used, usage.size)}; the storage has {format_size(ledger.free)} free",
+                summary=f"volume {volume} is running out of {'inodes' if lacks_inodes else 'space'}",
+                reason=f"{share}; the storage has {format_size(ledger.free)} free",
                 remedy="Delete files in it, or enlarge it",
                 fix=argosy("volume", "resize", volume, "SIZE"),
                 details=argosy("volume", "list"),

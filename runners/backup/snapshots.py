@@ -26,6 +26,9 @@ class Snapshots(Protocol):
     def mount(self, volume: str) -> str:
         """The folder with the files of a snapshot."""
 
+    def check_room(self) -> None:
+        """Fail if the snapshots are about to fill the storage; returns at once."""
+
     def release(self, volumes: list[str]) -> None:
         """Unmount and delete the snapshots."""
 

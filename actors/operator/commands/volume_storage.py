@@ -10,7 +10,7 @@ from fleet.records import VOLUMES, key_of
 from fleet.sizes import format_size
 from fleet.storage import choices, conversions
 from fleet.storage.ledger import Ledger
-from fleet.storage.volumes import REPLICATED, ReplicatedVolume, VolumeState
+from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, Clients, ReplicatedVolume, VolumeState, VolumeUsage
 from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.volume_storage import SIZE_MAX, SIZE_MIN
 from fleet.version import REPLICATES_STORAGE
@@ -26,6 +26,9 @@ from ..verbs.volume import ReplicateArguments, ResizeArguments, SnapshotsArgumen
 from .volume_operations import OperationRow, begin_operation, draft_operation, draft_replicated, require_mounter
 from .volume_restores import choose_snapshot, kept_of, snapshots_of
 from .volumes import all_copies, commit_change, find_copy, refuse_busy, running_on
+
+#: Seconds for which a resize waits for its outcome.  A later failure is reported as a trouble.
+_GROW_S = 8.0
 
 
 class Resized(Struct):
@@ -101,7 +104,24 @@ async def resize(call: Call, args: ResizeArguments) -> Resized:
         raise Failed(f"{args.volume} cannot grow: {why}")
     step = storage_ledger.put_volume(args.volume, replace(record, size=args.size))
     await commit_change(call, args.volume, guards, [step])
+    if why := await _growth_refusal(call, replace(record, size=args.size), ledger.usage.get(record.name), more):
+        raise Failed(f"{args.volume} has not grown, and its machine keeps trying: {why}")
     return Resized(args.volume, args.size, ledger.free - more)
+
+
+async def _growth_refusal(call: Call, record: ReplicatedVolume, before: VolumeUsage | None, more: int) -> str:
+    """Wait briefly for the machine that mounts a block volume; returns why it has failed to grow it."""
+    fleet = call.fleet
+
+    def outcome() -> list[str] | None:
+        now, clients = fleet.find(VolumeUsage, USAGE, record.name), fleet.find(Clients, CLIENTS, record.name)
+        if before is None or now is None or clients is None or not clients.entries:
+            return [""]
+        why = now.refusal_of(record.size)
+        return [why] if why or not more or now.size > before.size else None
+
+    found = await call.until(outcome, _GROW_S) if record.kind == "block" else None
+    return found[0] if found else ""
 
 
 async def delete(call: Call, args: VolumeArguments) -> None:

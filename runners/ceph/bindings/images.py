@@ -35,7 +35,7 @@ class Images:
                 snapshots = _snapshots(image)
             for snapshot in snapshots:
                 self.delete_snapshot(name, snapshot)
-        with self._cluster.open_ioctx(self._pool) as pool, suppress(rbd.ImageNotFound):
+        with self._pool_for(frees=True) as pool, suppress(rbd.ImageNotFound):
             rbd.RBD().remove(pool, name)
 
     def names(self, prefix: str) -> list[str]:
@@ -103,7 +103,7 @@ class Images:
     def retire(self, name: str) -> None:
         """Free what an image that will never be mounted again has beside its snapshots; delete it if it has none."""
         with suppress(rbd.ImageNotFound):
-            with self._open(name, writable=True) as image:
+            with self._open(name, writable=True, frees=True) as image:
                 if is_needed := bool(list(image.list_snaps())):  # also a deleted one, while a clone reads it
                     image.resize(0)
             if not is_needed:
@@ -131,13 +131,21 @@ class Images:
             for child in children:
                 if child["pool"] == self._pool and child["image"].startswith(f"{name}+"):
                     self.delete_clone(child["image"])
-            with self._open(name, writable=True) as image:
+            with self._open(name, writable=True, frees=True) as image:
                 image.remove_snap(snapshot)
 
     @contextmanager
-    def _open(self, name: str, writable: bool = False) -> Iterator[rbd.Image]:
-        with self._cluster.open_ioctx(self._pool) as pool, rbd.Image(pool, name, read_only=not writable) as image:
+    def _open(self, name: str, writable: bool = False, frees: bool = False) -> Iterator[rbd.Image]:
+        with self._pool_for(frees) as pool, rbd.Image(pool, name, read_only=not writable) as image:
             yield image
+
+    @contextmanager
+    def _pool_for(self, frees: bool) -> Iterator[rados.Ioctx]:
+        """Writes wait while a disk is full.  Those that free space must not, or it would stay full."""
+        with self._cluster.open_ioctx(self._pool) as pool:
+            if frees:
+                pool.set_osdmap_full_try()
+            yield pool
 
 
 def _snapshots(image: rbd.Image) -> list[str]:

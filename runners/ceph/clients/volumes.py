@@ -177,9 +177,10 @@ class CephVolumes(Replicated):
 
     def usage(self, volume: Stored) -> Usage:
         with self._about(volume, "measured") as place:
-            command = ("stat", "--file-system", "--format=%S %b %a", self._mounted(place))
-            unit, total, available = map(int, place.programs.run(*command, timeout_s=_USAGE_S).split())
-            return Usage(unit * total, unit * (total - available))
+            command = ("stat", "--file-system", "--format=%S %b %a %c %d", self._mounted(place))
+            unit, total, available, inodes, unused = map(int, place.programs.run(*command, timeout_s=_USAGE_S).split())
+            limited = (inodes, inodes - unused) if volume.kind == "block" else ()
+            return Usage(unit * total, unit * (total - available), *limited)
 
     def trim(self, volume: Stored) -> None:
         with self._about(volume, "trimmed") as place:
