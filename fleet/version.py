@@ -82,6 +82,7 @@ HAS_BACKUP_POLICIES = Feature("0.5.0", Scope.ALL, "a setting of backups other th
 UNDOES_RESTORES = Feature("0.5.0", Scope.ALL, "undoing the restore of a local volume, or 'app rollback --data'")
 ENCRYPTS_FILES = Feature("0.5.0", Scope.ALL, "encrypting private files")
 OUTLASTS_STALLS = Feature("0.5.0", Scope.ALL, "keeping units through a stall, or without a quorum")
+TENDS_STORAGE = Feature("0.5.0", Scope.ALL, "'storage configure', 'volume repair', or a storage with aes256k keys")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 
