@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +16,8 @@ from actors.replica.messages import ChangeConfig, MemberInfo, Query, Range, Repl
 from actors.replica.state import TICK_S
 from fleet.records import AGENTS, MACHINES, AgentRecord, MachineRecord, key_of
 from kernel.actor import Ref
+from transport.handshake import GUEST, Hello
+from transport.identities import HostNet, identify
 
 from .config import HostConfig
 from .membership import HostError, Membership
@@ -24,6 +28,10 @@ logger = logging.getLogger("argosy.host")
 RETRY_S = 0.1
 #: Seconds between two polls of an agent for the list of voters.
 VOTERS_S = 30.0
+#: Seconds between two looks of a member at its own entry in the member list.
+ENTRY_S = 5.0
+#: Seconds between two searches at the addresses of ``--join``: doubling from the first to the last.
+SEARCH_S_FIRST, SEARCH_S_LAST = 1.0, 16.0
 
 
 async def ask(actor: Ref, message: Any) -> Any:
@@ -80,6 +88,49 @@ async def publish_addresses(
                     membership.wants_vote = False
                     membership.save(folder)
         await asyncio.sleep(RETRY_S)
+
+
+async def keep_published(
+    raft: Ref,
+    folder: Path,
+    membership: Membership,
+    member: tuple[str, str, str],
+    may_replace: Callable[[str, bool], Awaitable[bool]],
+) -> None:
+    """Publish this voter's addresses, and again if a clone has put its own in their place."""
+    is_published = False
+    while True:
+        status: ReplicaStatus = await _ask_until_answered(raft, Status())
+        known = status.info.get(membership.machine)
+        if known is None:  # it has just joined
+            await asyncio.sleep(RETRY_S)
+            continue
+        has_moved = known.address != member[1]
+        if await may_replace(known.address, not is_published) if has_moved else not is_published:
+            await publish_addresses(raft, folder, membership, member, may_promote=False)
+            is_published = True
+        with suppress(OSError):  # a full disk
+            _save_seeds(folder, membership, status.info)
+        await asyncio.sleep(ENTRY_S)
+
+
+async def find_moved(net: HostNet, addresses: Sequence[str]) -> None:
+    """While members do not answer at their listed addresses, look for them at those of ``--join``.
+
+    Without a quorum, members that have moved cannot publish their new addresses.
+    """
+    guest, pause = Hello("", "", "", GUEST, 0), SEARCH_S_FIRST
+    while net.client_tls is not None:
+        await asyncio.sleep(pause)
+        if not net.lacks_links():
+            pause = SEARCH_S_FIRST
+            continue
+        unknown = sorted(set(addresses).difference(net.linked().values()))
+        answers = await asyncio.gather(*(identify(address, net.client_tls, net.cluster, guest) for address in unknown))
+        for address, hello in zip(unknown, answers, strict=True):
+            if hello is not None and net.redirect(hello.machine, address):
+                logger.warning("--join: member %s has moved to %s", hello.machine, address)
+        pause = min(2 * pause, SEARCH_S_LAST)
 
 
 async def await_founding(raft: Ref, machine: str) -> None:

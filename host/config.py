@@ -65,7 +65,10 @@ class HostConfig:
     tls_client_required: bool = _option("Whether clients then need a certificate; default: they do.", True)
     tls_crl: str = _option("A list of revoked certificates of clients.")
     bootstrap: bool = _option("Found a new cluster with this host.", False)
-    join: list[str] = field(default_factory=list, metadata={"help": "HOST:PORT[,HOST:PORT...] of the cluster to join."})
+    join: list[str] = field(
+        default_factory=list,
+        metadata={"help": "HOST:PORT[,HOST:PORT...] of the cluster to join, or of its moved voters."},
+    )
     token: str = _option("What 'argosy cluster token' printed.")
     metadata: dict[str, str] = field(
         default_factory=dict, metadata={"help": "KEY=VALUE, a label that units choose machines by; repeatable."}

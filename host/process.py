@@ -37,17 +37,18 @@ from runners.machine.distribution import HostDistribution, is_system_service
 from runners.machine.turn_meter import TurnMeter
 from runners.storage.sealing import SealedFile
 from transport import tls
-from transport.handshake import AGENT, MACHINE
+from transport.handshake import AGENT, MACHINE, Hello
+from transport.identities import HostNet
 from transport.identity import IdentityFolder
-from transport.tcp import TcpNet
 
-from .addresses import ask, await_founding, check_agent, follow_voters, publish_addresses
+from .addresses import ask, await_founding, check_agent, find_moved, follow_voters, keep_published, publish_addresses
 from .api import ClientApi, make_exporter, serve_metrics
 from .certificates import CertificateKeeper
 from .client_tls import ServerCertificate, client_tls, expiry_metrics
 from .config import HostConfig
 from .data_directory import check_data
 from .facts import VERSION, machine_identity
+from .identity import IdentityGuard
 from .join import join_cluster
 from .listeners import listen_addresses, member_of, published, resolve, tls_names
 from .membership import HostError, Membership, found_cluster, keyring_path, lock_directory
@@ -65,7 +66,7 @@ class HostProcess:
     """The running host; with ``store_only`` a member of the store and its API, without units."""
 
     # Set by start().
-    net: TcpNet
+    net: HostNet
     actors: HostActors
     _host_ports: HostPorts
     _watchdog: Watchdog
@@ -185,9 +186,8 @@ class HostProcess:
                 self._record_changed,
             )
         role = AGENT if self._is_agent else MACHINE
-        self.net = TcpNet(
-            self._loop, member.cluster, member.machine, rng.token(), rng.below, listening, dialing, role, self._peer_tls
-        )
+        own = Hello(member.cluster, member.machine, rng.token(), role, 0)
+        self.net = HostNet(self._loop, own, rng.below, (listening, dialing), self._peer_tls)
         told = self._store_only.peer_addresses if self._store_only is not None else ()
         for address in told or (self.config.transport,):
             try:
@@ -240,14 +240,21 @@ class HostProcess:
     async def _exchange_addresses(self) -> None:
         """Publish this host's addresses, and save those of the other members."""
         raft, member = self.actors.raft, self.membership
-        if not self._is_agent:
-            await publish_addresses(raft, self.folder, member, member_of(self.config), may_promote=False)
-            return
+        guard = IdentityGuard(self.config, self.folder, member)
+        guard.settle()
+        self.net.on_twin = guard.saw_twin
+        self._run(guard.watch(partial(self.actors.system.problems.report, "identity"), self.net.incarnation))
+        if self.config.join:
+            self._run(find_moved(self.net, self.config.join))
         try:
-            await check_agent(raft, member.machine, self.config)
+            if self._is_agent:
+                await check_agent(raft, member.machine, self.config)
+                await follow_voters(raft, self.folder, member)
+            else:
+                may_replace = partial(guard.may_replace, incarnation=self.net.incarnation)
+                await keep_published(raft, self.folder, member, member_of(self.config), may_replace)
         except HostError as error:
             self.end(error)
-        await follow_voters(raft, self.folder, member)
 
     async def _publish_and_serve(self, store_only: StoreOnly, addresses: list[tuple[str, int]]) -> None:
         raft, config = self.actors.raft, self.config
@@ -295,6 +302,7 @@ def run(config: HostConfig) -> int:
             raise HostError(
                 f"{folder} belongs to no cluster yet: --bootstrap founds one, --join ADDR --token T joins one"
             )
+    IdentityGuard(config, folder, membership).check()
     if config.resync:
         from .repair import resync
 
