@@ -18,6 +18,7 @@ from cli.etcd_flags import table as etcd_flags
 from cli.main import SECTIONS, cli
 from fleet.container import companion_keys, pods
 from fleet.container import keys as container_keys
+from fleet.programs import PROGRAMS
 from fleet.unitfile import keys, native, timer
 from fleet.version import FEATURES
 from host import config
@@ -249,6 +250,21 @@ def features() -> Iterator[str]:
     yield table(("feature", "version", "needed on"), [(one.what, one, one.scope.value) for one in reversed(FEATURES)])
 
 
+def programs() -> Iterator[str]:
+    """The supported versions of the programs that hosts run."""
+    yield (
+        "`argosy machine add` warns of an unsupported version, and `argosy doctor` reports it. The machine\n"
+        "still joins, and runs everything else. Supported versions that are not listed as tested have not been run."
+    )
+    rows = [(one.name, one.needed_for, one.supported, one.tested, one.otherwise) for one in PROGRAMS]
+    yield table(("program", "needed for", "supported", "tested", "with another version"), rows)
+    yield (
+        "Ubuntu 22.04 has HAProxy 2.4 and restic 0.12, so it cannot run the ingress or share backups with later\n"
+        "distributions until you install newer ones. Debian's lego lacks some DNS providers, among them Cloudflare.\n"
+        "Replicated volumes are formatted without the features that e2fsprogs 1.46 does not know."
+    )
+
+
 def pages() -> dict[Path, str]:
     """The text of each page."""
     return {
@@ -256,6 +272,7 @@ def pages() -> dict[Path, str]:
         REFERENCE / "configuration.md": page("Configuration of a host", "the fields of HostConfig", configuration()),
         REFERENCE / "unit-keys.md": page("Keys of unit files", "the parser's tables", unit_keys()),
         REFERENCE / "features.md": page("Features by version", "the table of features", features()),
+        REFERENCE / "programs.md": page("Outside programs", "the table of programs", programs()),
         REFERENCE / "metrics.md": page("Metrics", "the catalogue of metrics", metrics()),
     }
 

@@ -513,6 +513,7 @@ class DistributionState(Record, frozen=True):
     updates: int | None = None  # pending packages; None: not known
     is_disruptive: bool = False  # they restart the engine or the storage
     problem: str = ""  # why the last search has failed
+    programs: dict[str, str] = {}  # by name, the versions of those in fleet/programs.py that are installed
 
 
 class MachineRecord(Record, frozen=True):

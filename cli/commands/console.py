@@ -23,8 +23,9 @@ LINK_CHARS_MAX = 8192
     "--port", default=0, type=click.IntRange(0, 65535), metavar="PORT", help="Listen on this port, not on a random one."
 )
 @click.option("--no-browser", is_flag=True, help="Only print the URL.")
+@click.option("--token", "has_token", is_flag=True, help="Print a URL that admits one browser of any user; for WSL.")
 @pass_session
-def console(session: ClientSession, link: str, port: int, no_browser: bool) -> None:
+def console(session: ClientSession, link: str, port: int, no_browser: bool, has_token: bool = False) -> None:
     """Open the web console, with your role, until Ctrl-C.
 
     It listens on 127.0.0.1, and answers only your own user.  LINK is the address of a view in somebody's console,
@@ -41,7 +42,7 @@ def console(session: ClientSession, link: str, port: int, no_browser: bool) -> N
         die(f"cannot listen on port {port}: {os.strerror(error.errno or 0)}; choose another --port, or none", FAILED)
     with listening:
         shown = str(context) if context.exists() else session.endpoints[0]
-        launch.run(session, listening, shown, fragment, opens_browser=not no_browser)
+        launch.run(session, listening, shown, fragment, opens_browser=not no_browser, has_token=has_token)
 
 
 def fragment_of(link: str) -> str:

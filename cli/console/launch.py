@@ -16,6 +16,7 @@ from . import peers
 from .calls import Calls
 from .links import Links
 from .server import ADDRESS, ConsoleServer
+from .tickets import Ticket
 
 
 def listen(port: int) -> socket.socket:
@@ -23,13 +24,22 @@ def listen(port: int) -> socket.socket:
     return socket.create_server((ADDRESS, port))
 
 
-def run(session: ClientSession, listening: socket.socket, context: str, fragment: str, opens_browser: bool) -> None:
+def run(
+    session: ClientSession,
+    listening: socket.socket,
+    context: str,
+    fragment: str,
+    opens_browser: bool,
+    has_token: bool = False,
+) -> None:
     """Print the console's URL, and serve it until SIGINT or SIGTERM."""
     if missing := peers.missing():
         die(f"the console needs {missing} to tell your connections from other users'", FAILED)
-    server = ConsoleServer(Calls(Links(session.endpoints, session.connector()), context), admitted_users())
-    url = f"http://{ADDRESS}:{listening.getsockname()[1]}/{fragment}"
-    asyncio.run(_serve(server, listening, url, opens_browser))
+    ticket = Ticket() if has_token else None
+    server = ConsoleServer(Calls(Links(session.endpoints, session.connector()), context), admitted_users(), ticket)
+    url = f"http://{ADDRESS}:{listening.getsockname()[1]}/{f'?token={ticket.token}' if ticket else ''}{fragment}"
+    # other users can read the arguments with which a browser is started
+    asyncio.run(_serve(server, listening, url, opens_browser and ticket is None))
 
 
 def admitted_users() -> frozenset[int]:

@@ -1,11 +1,13 @@
 """The console's HTTP server.  Whoever it answers acts with the caller's role, so it refuses other users and sites.
 
-The kernel names the user of each connection, and the browser the site of each request.  There is no token or cookie.
+The kernel names the user of each connection, and the browser the site of each request.  There is no cookie.
+On request, one browser on other connections is admitted by a token.
 """
 
 from __future__ import annotations
 
 import asyncio
+import json
 import socket
 from typing import cast
 
@@ -17,6 +19,7 @@ from gateway.page_calls import Reply
 
 from . import libraries, peers
 from .calls import Calls
+from .tickets import Ticket
 
 ADDRESS = "127.0.0.1"
 #: Connections of the console's own user.
@@ -26,20 +29,25 @@ STRANGERS_MAX, STRANGER_S = 16, 1.0
 _HEADERS = {**page_files.HEADERS, "Cross-Origin-Opener-Policy": "same-origin"}
 _ANSWER_HEADERS = {**_HEADERS, "Cache-Control": "no-store"}  # logs and keys stay out of the browser's cache
 _PROXY_HEADERS = ("forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-real-ip")
+_REDEEM = "/ui/v1/redeem"
 _STRANGER = (
     b"HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Type: text/plain; charset=utf-8\r\n\r\n"
     b"this console belongs to another user of this machine; start your own with 'argosy console'\n"
+    b"under WSL, where the user of a Windows browser is unknown, add --token\n"
 )
 
 
 class ConsoleServer:
     """Serves the page, and its calls, to ``users``."""
 
-    def __init__(self, calls: Calls, users: frozenset[int]) -> None:
+    def __init__(self, calls: Calls, users: frozenset[int], ticket: Ticket | None = None) -> None:
         self._calls = calls
         self._users = users
         self._http = HttpServer(self._dispatch)
         self._http.connections_max = min(self._http.connections_max, CONNECTIONS_MAX)
+        self._ticket = ticket
+        self._unidentified = HttpServer(self._dispatch_unidentified)
+        self._unidentified.connections_max = STRANGERS_MAX
         self._strangers: set[asyncio.Transport] = set()
 
     async def serve(self, listening: socket.socket) -> None:
@@ -49,14 +57,16 @@ class ConsoleServer:
     def close(self) -> None:
         """Close the socket and all connections."""
         self._http.close()
+        self._unidentified.close()
         for transport in list(self._strangers):
             self._dismiss(transport)
 
     def admit(self, transport: asyncio.Transport) -> None:
-        """Speak HTTP on a new connection if it is one of our users'; nothing that others send is parsed."""
+        """Speak HTTP on a new connection if it is one of our users', or if a token may admit it."""
         client, server = transport.get_extra_info("peername"), transport.get_extra_info("sockname")
-        if client is not None and peers.owner_of(client, server) in self._users:
-            connection = Connection(self._http)
+        is_own = client is not None and peers.owner_of(client, server) in self._users
+        if is_own or self._ticket is not None:
+            connection = Connection(self._http if is_own else self._unidentified)
             transport.set_protocol(connection)
             connection.connection_made(transport)
         elif len(self._strangers) >= STRANGERS_MAX:
@@ -70,16 +80,33 @@ class ConsoleServer:
         self._strangers.discard(transport)
         transport.abort()
 
+    def _dispatch_unidentified(self, request: Request) -> None:
+        """The page's files are no secret; its calls need the one that the token was exchanged for."""
+        assert self._ticket is not None
+        is_call = request.path.startswith("/ui/v1/") and request.path != _REDEEM
+        if is_call and not self._ticket.admits(request.header("argosy-secret")):
+            _text(request, 403, "open the link that 'argosy console --token' has printed; it works once")
+        else:
+            self._dispatch(request)
+
+    def _redeem(self, request: Request) -> None:
+        if secret := self._ticket.redeem(request.header("argosy-token")) if self._ticket is not None else "":
+            request.answer(200, json.dumps({"secret": secret}).encode(), headers=_ANSWER_HEADERS)
+        else:
+            _text(request, 403, "this link has been used, or is of another console; run 'argosy console --token' again")
+
     def _dispatch(self, request: Request) -> None:
         def reply(answer: Reply) -> None:
             request.answer(answer.status, answer.body, headers=_ANSWER_HEADERS)
 
         path = request.path
-        method = "POST" if path == "/ui/v1/call" else "GET"
+        method = "POST" if path in ("/ui/v1/call", _REDEEM) else "GET"
         if reason := refusal(request):
             _text(request, 403, reason)
         elif request.method != method and (request.method, method) != ("HEAD", "GET"):
             _text(request, 405, f"only {method} is accepted here", {"Allow": method})
+        elif path == _REDEEM:
+            self._redeem(request)
         elif path == "/ui/v1/session":
             self._calls.session(reply)
         elif method == "POST" and request.header("content-type").partition(";")[0].strip() != "application/json":

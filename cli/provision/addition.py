@@ -14,6 +14,7 @@ from pathlib import Path
 import click
 
 from actors.operator.verbs import machine as machine_verbs
+from fleet import programs
 from fleet.cluster.user_data import Invitation, transport_address
 from fleet.version import VERSION
 from host.config import name_problems
@@ -38,6 +39,12 @@ _PARALLEL = 16
 #: MiB that Argosy needs in /opt, with room for the previous version during an upgrade.
 _DISK_MIB = 500
 _HOST_PORTS, _INGRESS_PORTS = {4001, 7001}, {80, 443}
+#: By field of the facts, what is not checked if its probe fails.
+_UNCHECKED = {
+    "glibc_minor": "'getconf' fails, so the distribution's age",
+    "free_mib": "'df' fails, so the free space in /opt",
+    "ports": "'ss' fails, so the use of ports by other programs",
+}
 _RUNNING = ("ready", "draining", "drained")
 
 
@@ -128,6 +135,8 @@ def _probe(remotes: list[Remote], wanted: Wanted) -> list[Target]:
 
 def _target(remote: Remote, wanted: Wanted, is_alone: bool) -> Target:
     target = Target(remote, remote.facts())
+    for field in () if target.has_argosy else target.facts.unknown:
+        target.report(f"warning: {_UNCHECKED[field]} is not checked")
     if "ufw" in target.facts.found and not target.is_member:
         between_hosts = () if is_alone else ("7001/tcp", "7002/udp")
         # a joining machine runs the ingress if the cluster has one
@@ -156,9 +165,9 @@ def machine_problems(target: Target, wanted: Wanted, architecture: str) -> Itera
         return
     if not architecture and facts.architecture not in ARCHITECTURES:
         yield f"its architecture is {facts.architecture}, not {' or '.join(ARCHITECTURES)}"
-    if not architecture and facts.glibc_minor < GLIBC_MINOR:
+    if not architecture and facts.glibc_minor < GLIBC_MINOR and "glibc_minor" not in facts.unknown:
         yield "its distribution is older than Debian 12 and Ubuntu 22.04"
-    if facts.free_mib < _DISK_MIB:
+    if facts.free_mib < _DISK_MIB and "free_mib" not in facts.unknown:
         yield f"/opt has {facts.free_mib} MiB free, and needs {_DISK_MIB}"
     if not target.is_member:
         for port in sorted(facts.ports & (_HOST_PORTS | _INGRESS_PORTS if wanted.ingress else _HOST_PORTS)):
@@ -208,6 +217,8 @@ def _install(target: Target, wanted: Wanted, package: Path | None) -> None:
         ssh_install.install_storage(target.remote, target.report)
     if package is not None:
         ssh_install.install(target.remote, package, target.report)
+    for program, problem in programs.unsupported(target.remote.versions()):
+        target.report(f"warning, for {program.needed_for}: {problem}")
 
 
 def _start(session: ClientSession, targets: list[Target], wanted: Wanted, context: Path) -> None:

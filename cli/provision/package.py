@@ -112,6 +112,7 @@ def assemble(program: Tree, architecture: str, report: Callable[[str], None], ex
 def _system_files(program: Tree) -> Tree:
     files = {
         "etc/argosy/host.toml": File(program[f"{_DEPLOY}/debian/host.toml"].content, 0o600),
+        "etc/needrestart/conf.d/argosy.conf": program[f"{_DEPLOY}/debian/needrestart.conf"],
         "lib/systemd/system/argosy.service": program[f"{_DEPLOY}/argosy.service"],
         "lib/systemd/system/system.slice.d/10-argosy.conf": program[f"{_DEPLOY}/debian/system-slice.conf"],
         "usr/bin/argosy": File(link=f"{runtime.HOME}/bin/argosy"),

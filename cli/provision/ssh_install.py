@@ -16,8 +16,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
+from fleet import programs
 from fleet.cluster.user_data import RECOMMENDED_PACKAGES, Command, Invitation, install_command, network_installation
 from fleet.storage.packages import PACKAGES
+from fleet.unitfile.execution import SEARCH_PATH
 from transport import tls
 from transport.local import MACHINE_SOCKET
 
@@ -61,11 +63,13 @@ esac
 case $(dpkg-query -Wf '${db:Status-Status}' docker.io 2>/dev/null) in half-*|unpacked) say half-docker ;; esac
 say "architecture=$(dpkg --print-architecture 2>/dev/null)"
 say "glibc=$(getconf GNU_LIBC_VERSION 2>/dev/null | cut -d. -f2)"
-say "free=$(df -m --output=avail /opt / 2>/dev/null | sed -n 2p)"
-say "ports=$(ss -Hltn 2>/dev/null | awk '{ sub(/.*:/, "", $4); printf "%s ", $4 }')"
+say "free=$(df -Pk /opt / 2>/dev/null | awk 'NR == 2 { print $4 }')"
+sockets=$(ss -Hltn 2>/dev/null) && say "ports=$(echo "$sockets" | awk '{ sub(/.*:/, "", $4); printf "%s ", $4 }')"
 { test -e "$data/host.json" || sudo -n test -e "$data/host.json"; } 2>/dev/null && say joined
 exit 0
 """
+#: The fields of :class:`RemoteFacts` that are numbers, and their keys in the output of that script.
+_NUMBERS = {"glibc_minor": "glibc", "free_mib": "free"}
 
 
 class AddError(Exception):
@@ -83,6 +87,7 @@ class RemoteFacts:
     glibc_minor: int = 0
     free_mib: int = 0  # in /opt
     ports: frozenset[int] = frozenset()  # of TCP, on which something listens
+    unknown: tuple[str, ...] = ()  # those of the last three fields whose probe has failed
 
     def missing(self, package: Path | None) -> list[str]:
         """What the machine lacks, a phrase for each; a package can always be assembled."""
@@ -122,15 +127,27 @@ class Remote:
             raise AddError(f"{self.destination}: ssh ended with status {done.returncode}")
         self._sudo = () if "root" in found[2:] else ("sudo", "-n")
         values = dict(line.split("=", 1) for line in found[2:] if "=" in line)
+        unknown = [field for field, key in _NUMBERS.items() if not values[key].isdecimal()]
+        glibc, free_kib = (0 if field in unknown else int(values[key]) for field, key in _NUMBERS.items())
         return RemoteFacts(
             found[0].partition(".")[0],
             frozenset(line for line in found[2:] if "=" not in line),
             found[1],
             values["architecture"],
-            int(values["glibc"] or 0),
-            int(values["free"] or 0),
-            frozenset(int(port) for port in values["ports"].split() if port.isdigit()),
+            glibc,
+            free_kib // 1024,
+            frozenset(int(port) for port in values.get("ports", "").split() if port.isdigit()),
+            (*unknown, *(() if "ports" in values else ("ports",))),
         )
+
+    def versions(self) -> dict[str, str]:
+        """By name, the versions of the outside programs; empty for those that are missing."""
+        lines = (
+            f'said=$({shlex.join(one.command)} 2>&1) && echo "argosy: {one.name}=$said"' for one in programs.PROGRAMS
+        )
+        output = self.call(("sh", "-c", "\n".join((f"PATH={SEARCH_PATH}", *lines, "exit 0"))))
+        found = (line.partition("=") for line in _marked(output))
+        return {name: programs.version_in(text) for name, _, text in found}
 
     def host_name(self) -> str:
         """The name or address to which ssh connects, after its configuration is applied."""

@@ -36,7 +36,7 @@ echo "argosy: data $data"
 echo "argosy: machine $(sed -n 's/.*"machine": *"\([^"]*\)".*/\1/p' "$data/host.json")"
 dpkg-query --show --showformat='argosy: version ${Version}\nargosy: build ${Argosy-Build}\n' argosy
 echo "argosy: architecture $(dpkg --print-architecture)"
-echo "argosy: free $(df --block-size=1 --output=avail /opt | tail -n 1)"
+echo "argosy: free $(df -Pk /opt | awk 'NR == 2 { print $4 }')"
 ls /opt/argosy/lib/*/site-packages/argosy__mypyc.*.so && echo "argosy: compiled"
 # With the host's priority: under cgroup v2, a nice value counts only within the group of this ssh session.
 scope="systemd-run --quiet --no-ask-password --scope --property=CPUWeight=1000"
@@ -109,13 +109,15 @@ class Trial:
                 f"{self.destination}: {found['data']} belongs to no cluster; use 'argosy machine add', "
                 "or set data-dir in /etc/argosy/host.toml if its host uses another directory"
             )
+        if not found.get("free", "").isdecimal():
+            raise AddError(f"{self.destination}: 'df -Pk /opt' fails there, so the room for a rollback is unknown")
         version, build = release_of(found.get("version", "")), found.get("build", "")
         return Installation(
             found["machine"],
             version,
             build,
             found["architecture"],
-            int(found["free"]),
+            int(found["free"]) * 1024,
             "lease" in found,
             "compiled" in found,
             int(found["load"]),

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
+from ..programs import Program, unsupported
 from ..records import MachineRecord
 from ..updates.rounds import CANCEL, RebootRound
 from .report import Check, Problem, some
@@ -46,6 +47,26 @@ def of_distributions(machines: Sequence[MachineRecord]) -> Iterator[Problem]:
     if differences := list(_differences(machines)):
         summary, remedy = "machines with the same distribution differ", "Update them by hand, or regularly"
         yield _problem("distributions", summary, some(differences), remedy, _ENABLE)
+
+
+def of_programs(machines: Sequence[MachineRecord], unused: Collection[Program]) -> Iterator[Problem]:
+    """Machines with an unsupported version of an outside program that the cluster uses."""
+    found = defaultdict[Program, dict[str, str]](dict)
+    for machine in machines:
+        versions = machine.distribution.programs if machine.distribution is not None else {}
+        for program, _ in unsupported(versions):
+            if program not in unused:
+                found[program][machine.name] = versions[program.name]
+    for program, versions in found.items():
+        yield Problem(
+            check=Check.VERSIONS,
+            id=f"program/{program.name}",
+            summary=f"{program.name} is not a version that is supported for {program.needed_for}",
+            reason=f"{some(f'{name} has {version}' for name, version in versions.items())}, so {program.otherwise}",
+            remedy=f"Install {program.name} {program.supported}; this shows the installed version",
+            fix=" ".join(program.command),
+            fix_on=some(versions),
+        )
 
 
 def _differences(machines: Sequence[MachineRecord]) -> Iterator[str]:

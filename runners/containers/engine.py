@@ -365,8 +365,9 @@ class Engine:
                     raise Refused(str(response.json().get("message", response.reason)), response.status_code)
                 for line in response.iter_lines():
                     progress = json.loads(line) if line else {}
-                    if "error" in progress:
-                        raise Refused(str(progress["error"]), 0)
+                    # version 1.48 of the API deprecates the second key
+                    if error := (progress.get("errorDetail") or {}).get("message") or progress.get("error"):
+                        raise Refused(str(error), 0)
             finally:
                 response.close()
 

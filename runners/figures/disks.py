@@ -14,6 +14,8 @@ from pathlib import Path
 from fleet.figures.values import DISKS_MAX, PATH_CHARS_MAX, Disk
 from kernel.unix_http import UnixConnection
 
+from ..images.engine_disk import image_directory
+
 #: Seconds that a sample waits for the disks, and for which an earlier result then stands in.
 WAIT_S, VALID_S = 1.0, 30.0
 #: Seconds after which an engine that has not named its root directory is asked again.
@@ -27,7 +29,7 @@ class DiskReader:
         """``base``: the data directory.  ``engine``: the URL of the container engine."""
         self._base = base
         self._socket = engine.removeprefix("unix://") if engine.startswith("unix://") else ""
-        self._engine_root = ""
+        self._engine_root = self._image_root = ""
         self._engine_due = 0.0
         self._thread: threading.Thread | None = None
         self._result: tuple[float, tuple[Disk, ...]] = 0.0, ()
@@ -44,7 +46,7 @@ class DiskReader:
     def _measure(self, volumes: Collection[str]) -> None:
         places = [("data", str(self._base)), ("log", str(self._base / "raft")), ("root", "/")]
         if root := self._find_engine_root():
-            places.append(("engine", root))
+            places += [("engine", root), ("engine", self._image_root)]
         for volume in sorted(volumes):
             if volume.startswith("/") or root:
                 places.append(("volumes", volume if volume.startswith("/") else f"{root}/volumes/{volume}/_data"))
@@ -59,7 +61,8 @@ class DiskReader:
                 connection.connect()
                 self._engine_due = time.monotonic() + ENGINE_AGAIN_S
                 connection.request("GET", "/info")
-                self._engine_root = str(json.loads(connection.getresponse().read())["DockerRootDir"])
+                info = json.loads(connection.getresponse().read())
+                self._engine_root, self._image_root = str(info["DockerRootDir"]), image_directory(info)
         return self._engine_root
 
 

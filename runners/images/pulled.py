@@ -21,6 +21,7 @@ from kernel.errors import Failed
 
 from ..containers.engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, EngineUnavailable, Missing, Refused
 from .endpoint import REPOSITORY
+from .engine_disk import image_directory
 from .space import Space, space_of
 
 logger = logging.getLogger("argosy.images")
@@ -42,7 +43,7 @@ class PulledImages(EngineImages):
         self._engine = engine
         self._path = path
         self._lock = threading.Lock()
-        self._root = ""  # the engine's directory
+        self._root = ""  # the directory of the engine's images
 
     # -- for pulls; these raise the errors of the engine -------------------------------------------
 
@@ -110,7 +111,7 @@ class PulledImages(EngineImages):
             return None
         if not self._root:
             self._root = _reported(
-                lambda: self._engine.call(QUERY_S_MAX, lambda client: client.info()["DockerRootDir"])
+                lambda: self._engine.call(QUERY_S_MAX, lambda client: image_directory(client.info()))
             )
         try:
             return space_of(Path(self._root))

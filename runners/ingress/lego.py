@@ -19,8 +19,10 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from fleet.ingress.issuer import Account, AcmeError
 from fleet.ingress.orders import DNS_ORDER_S_MAX
+from fleet.programs import LEGO
 from fleet.unitfile.execution import SEARCH_PATH
 
+from ..machine.programs import version_of
 from . import x509
 
 PROGRAM = "lego"
@@ -39,6 +41,8 @@ def obtain(account: Account, account_url: str, host: str, key: bytes, settings: 
     variables = _variables(config.acme_dns_secret, settings)
     if shutil.which(PROGRAM, path=SEARCH_PATH) is None:
         raise AcmeError("lego is not installed; run 'apt-get install lego' on every machine that may vote", False)
+    if problem := LEGO.problem(version_of(LEGO, SEARCH_PATH)):
+        raise AcmeError(problem, False)
     parent = _IN_MEMORY if os.access(_IN_MEMORY, os.W_OK) else None
     with tempfile.TemporaryDirectory(prefix="argosy-lego-", dir=parent) as name:
         folder = Path(name)
@@ -57,6 +61,9 @@ def obtain(account: Account, account_url: str, host: str, key: bytes, settings: 
             command += [f"--dns.resolvers={config.acme_dns_resolver}", "--dns.disable-cp"]
         log = _run([*command, "run"], environment)
         chain = folder / "certificates" / f"{host.replace('*', '_')}.crt"
+        if "unrecognized DNS provider" in log:
+            remedy = "Debian's package lacks some, such as Cloudflare; install lego 4 from its makers in /usr/local/bin"
+            raise AcmeError(f"this machine's lego has no DNS provider {config.acme_dns}: {remedy}", False)
         if not chain.exists():
             raise AcmeError(f"lego failed: {_last_message(log, variables)}", is_refusal=True)
         return chain.read_bytes()

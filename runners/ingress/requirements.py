@@ -14,8 +14,10 @@ from fleet.ingress.address import Address
 from fleet.ingress.haproxy import Machine
 from fleet.ingress.proxy import ProxyError
 from fleet.ingress.unit import PROGRAM
+from fleet.programs import HAPROXY
 from fleet.unitfile.execution import SEARCH_PATH
 
+from ..machine.programs import version_of
 from ..units import listeners
 
 #: The user that Debian's package creates.
@@ -31,9 +33,11 @@ def this_machine(http: Address, https: Address) -> Machine:
 
 
 def check(machine: Machine, search_path: str = SEARCH_PATH) -> None:
-    """Raise :class:`ProxyError` unless HAProxy is installed and can open its ports."""
+    """Raise :class:`ProxyError` unless a supported HAProxy is installed and can open its ports."""
     if shutil.which(PROGRAM, path=search_path) is None:
         raise ProxyError("HAProxy is not installed; run 'apt-get install haproxy' on this machine")
+    if problem := HAPROXY.problem(version_of(HAPROXY, search_path)):
+        raise ProxyError(problem)
     if machine.user:
         try:
             pwd.getpwnam(machine.user)

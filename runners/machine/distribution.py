@@ -16,10 +16,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
+from fleet.programs import PROGRAMS
 from fleet.records import DistributionState
 from fleet.updates.distribution import Distribution, is_disruptive
 
 from .facts import os_release
+from .programs import version_of
 
 T = TypeVar("T")
 #: Seconds to wait for other users of apt, and between two attempts.
@@ -81,6 +83,7 @@ class HostDistribution(Distribution):
             has_timer=self._has_apt and _has_timer(),
             updates=len(self._pending) if self._pending is not None else None,
             is_disruptive=is_disruptive(self._pending or ()),
+            programs={one.name: version for one in PROGRAMS if (version := version_of(one))},
         )
 
     def manage(self, is_managed: bool) -> None:

@@ -10,10 +10,12 @@ import math
 from msgspec.structs import replace
 
 from fleet.figures.values import SAMPLE_S
+from fleet.ingress.records import CONFIG
+from fleet.programs import HAPROXY, LEGO, Program
 from fleet.records import MachineRecord
 from fleet.storage.cluster import CLUSTER
 from fleet.troubles import advice
-from fleet.troubles.distributions import of_distributions
+from fleet.troubles.distributions import of_distributions, of_programs
 from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, Report, as_problem, some
 from fleet.troubles.trouble import Kind, Troubles
 from kernel.errors import ArgosyError
@@ -26,6 +28,7 @@ from ..troubles.probes import probe_all
 from ..troubles.stopped import stopped_services
 from ..verbs.trouble import ProbeArguments, TroublesArguments
 from .cluster import ClusterStatus, show_status
+from .ingress import config_of
 from .troubles import list_troubles, low_disks
 
 #: Seconds to wait for the first figures of hosts that have just started, and between two looks.
@@ -93,6 +96,7 @@ async def _check_machines(
     findings.made(Check.MACHINES)
     findings.made(Check.VERSIONS, advice.of_versions(list(machines.values())))
     findings.add(list(of_distributions(list(machines.values()))))
+    findings.add(list(of_programs(list(machines.values()), await _unused_programs(call))))
     findings.made(Check.CERTIFICATES, advice.of_host_certificates(machines, call.wall()))
     if older := [record.name for record in machines.values() if record.argosy in _RETICENT]:
         findings.skip(Check.MACHINES, f"{some(older)}: their version reports few of their problems")
@@ -106,6 +110,14 @@ async def _check_machines(
     findings.made(Check.DISKS, [as_problem(trouble) for trouble in low])
     if unseen:
         findings.skip(Check.DISKS, f"{some(map(fleet.machine_name, unseen))}: no current usage data")
+
+
+async def _unused_programs(call: Call) -> list[Program]:
+    config = config_of(await call.read(lambda store: store.live.get(CONFIG), linearizable=False))
+    if config is None:
+        return [HAPROXY, LEGO]
+    # an ingress that is limited to some machines refuses to start there, which is reported as the unit's problem
+    return [HAPROXY] * bool(config.machine_metadata) + [LEGO] * (not config.acme_dns)
 
 
 async def _check_units(call: Call, findings: Findings) -> None:

@@ -18,6 +18,12 @@ from .mount_table import Mount, mount_at
 from .programs import FORCED_S, LONG_S, PROGRAM_S
 
 RBD_BUS = Path("/sys/bus/rbd")
+#: The features of a new file system.  Any machine may have to repair it, and e2fsprogs before 1.47, as in Ubuntu 22.04,
+#: refuses the newer defaults.
+FEATURES = (
+    "none,has_journal,ext_attr,resize_inode,dir_index,filetype,extent,64bit,flex_bg,sparse_super,large_file,huge_file,"
+    "dir_nlink,extra_isize,metadata_csum"
+)
 _BLOCK = 4096
 #: From the first block of ext4: the low half of its number of blocks, its state, its features, and the high half.
 _SUPERBLOCK = struct.Struct("<1028xI50xH36xI236xI")
@@ -91,7 +97,7 @@ class BlockClient(Client):
         (content / "data").mkdir(parents=True, exist_ok=True)
         (content / "data").chmod(0o755)
         layout = ("-b", str(_BLOCK), "-m", "0", "-E", "nodiscard,lazy_itable_init=1,lazy_journal_init=1")
-        self.programs.run("mkfs.ext4", "-q", *layout, "-d", content, device, timeout_s=10 * PROGRAM_S)
+        self.programs.run("mkfs.ext4", "-q", *layout, "-O", FEATURES, "-d", content, device, timeout_s=10 * PROGRAM_S)
 
     def _size(self) -> int:
         return self.helper.ask(int, "block", "size", self.record.image)

@@ -23,6 +23,7 @@ from cli.console import allowed, calls, launch, peers
 from cli.console.calls import Calls
 from cli.console.links import Links
 from cli.console.server import ConsoleServer
+from cli.console.tickets import Ticket
 from gateway import public_views
 from transport.errors import RemoteError
 
@@ -53,8 +54,8 @@ class OldHost:
 
 
 @contextmanager
-def serving(host: OldHost, user: int) -> Iterator[str]:
-    server = ConsoleServer(Calls(Links(["m1"], lambda _: host), "test.toml"), frozenset({user}))
+def serving(host: OldHost, user: int, ticket: Ticket | None = None) -> Iterator[str]:
+    server = ConsoleServer(Calls(Links(["m1"], lambda _: host), "test.toml"), frozenset({user}), ticket)
     listening, stop = launch.listen(0), threading.Event()
 
     async def serve() -> None:
@@ -218,3 +219,30 @@ def test_on_macos_lsof_names_the_owner_of_the_clients_end(monkeypatch: pytest.Mo
                 assert peers.owner_of(peer, accepted.getsockname()) is None
     monkeypatch.setattr(peers, "LSOF", "/absent/lsof")
     assert (peers.missing(), peers.owner_of(peer, peer)) == ("/absent/lsof", None)
+
+
+def test_a_token_admits_one_browser_of_another_user(host: OldHost) -> None:
+    ticket = Ticket()
+    with serving(host, os.geteuid() + 1, ticket) as url:
+        own = {"Origin": url, "Content_Type": "application/json"}
+        assert send(url, "GET", "/").status == 200
+        for secret in ("", ticket.token):
+            assert send(url, "POST", "/ui/v1/call", RESTART, Argosy_Secret=secret, **own).status == 403
+        assert send(url, "POST", "/ui/v1/redeem", Argosy_Token="wrong", **own).status == 403
+        secret = send(url, "POST", "/ui/v1/redeem", Argosy_Token=ticket.token, **own).json()["secret"]
+        assert send(url, "POST", "/ui/v1/redeem", Argosy_Token=ticket.token, **own).status == 403
+        assert send(url, "GET", "/ui/v1/session").status == 403 and host.executed == []
+        assert send(url, "POST", "/ui/v1/call", RESTART, Argosy_Secret=secret, **own).status == 200
+        assert host.executed == ["unit.restart"]
+
+
+@pytest.mark.thorough
+def test_the_page_exchanges_the_token_and_survives_a_reload(host: OldHost) -> None:
+    from ...browser import chromium
+
+    with serving(host, os.geteuid() + 1, ticket := Ticket()) as url, chromium() as browser:
+        page = browser.new_page()
+        for address in (f"{url}/?token={ticket.token}", url):
+            with page.expect_response("**/ui/v1/session", timeout=PATIENCE_S * 1000) as answer:
+                page.goto(address)
+            assert answer.value.status == 200 and "token" not in page.url

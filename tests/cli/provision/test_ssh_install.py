@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import subprocess
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -174,3 +175,44 @@ def test_ufw_rules_for_a_single_server_and_for_one_that_joins(
     remote = Mock(destination="m", facts=lambda: replace(FIT, found=ALL | {"ufw"}))
     addition._probe([remote], replace(WANTED, bootstrap=bootstrap, ingress=ingress))
     assert re.findall(r"ufw allow (\d+)", capsys.readouterr().err) == ports.split()
+
+
+class Here(Remote):
+    """Runs the probes on this machine, with some programs replaced by scripts."""
+
+    def __init__(self, folder: Path, **scripts: str) -> None:
+        self.destination, self.is_closed, self._sudo, self._path = "here", False, (), f"{folder}:/usr/bin:/bin"
+        for name, text in (scripts | {"sudo": "exit 1"}).items():
+            (folder / name).write_text(f"#!/bin/sh\n{text}\n")
+            (folder / name).chmod(0o755)
+
+    def _run(self, text: str, data: bytes = b"") -> subprocess.CompletedProcess[str]:
+        return subprocess.run(
+            ["/bin/sh", "-c", text], env={"PATH": self._path}, capture_output=True, text=True, check=False
+        )
+
+
+def test_the_free_space_is_measured_with_the_options_of_posix(tmp_path: Path) -> None:
+    """Rust's coreutils have no ``df -m``."""
+    table = "Filesystem 1024-blocks Used Available Capacity Mounted on\n/dev/vda1 9000000 1 2097152 1% /"
+    facts = Here(tmp_path, df=f'test "$1" = -Pk && echo "{table}"', ss="true").facts()
+    assert (facts.free_mib, facts.unknown) == (2048, ())
+
+
+def test_a_probe_that_fails_is_no_measurement(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    probed = addition._target(Here(tmp_path, df="exit 1", ss="exit 1", getconf="exit 1"), WANTED, is_alone=True)
+    assert not list(
+        addition.machine_problems(target(glibc_minor=0, free_mib=0, unknown=probed.facts.unknown), WANTED, "")
+    )
+    assert probed.facts.unknown == ("glibc_minor", "free_mib", "ports")
+    assert probed.has_argosy or capsys.readouterr().err.count("is not checked") == 3
+
+
+def test_an_unsupported_program_is_named_and_the_machine_is_added(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(ssh_install, "SEARCH_PATH", str(tmp_path))
+    remote = Here(tmp_path, haproxy="echo HAProxy version 2.4.22; echo Status: 1.0", restic="echo restic 0.14.0")
+    addition._install(addition.Target(remote, FIT), WANTED, None)
+    (warning,) = capsys.readouterr().err.splitlines()
+    assert "for the ingress: HAProxy 2.4.22 is not supported" in warning
