@@ -284,6 +284,7 @@ class Machine(StoreClient):
             wanted.writes,
             item.mod if wanted.writes else 0,
             wanted.mounts,
+            wanted.follows_storage,
         )
         placement = keep_mounts(self._placements.get(unit), placement)
         if self._placements.get(unit) == placement and unit in self._units:

@@ -434,6 +434,7 @@ class UnitManager(Actor):
             runs=self.workload.notes.runs,
             content=content if needs_stop and len(content) <= CONTENT_CHARS_MAX else "",
             mounts=self.placement.mounts,
+            follows_storage=self.placement.follows_storage,
         )
         self.workload.note(self._executor.hooks.allocate(service.spec, notes))
 

@@ -150,6 +150,7 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     writes: tuple[str, ...] = ()  # the storage that it may be started with; see ``fleet/volumes/writes.py``
     is_done: bool = False  # this run of a job has completed, perhaps on another machine or before a reboot
     mounts: tuple[tuple[str, str], ...] = ()  # its replicated volumes, each with its name in the storage
+    follows_storage: bool = False  # it outlasts the lease for as long as those accept its writes
 
     def __post_init__(self) -> None:
         """Placements of units with the same file share its text in memory."""

@@ -61,6 +61,7 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
     #: the file of a unit with traffic or storage: the run can be stopped properly even if its placement is gone
     content: str = ""
     mounts: tuple[tuple[str, str], ...] = ()  # the replicated volumes of its placement
+    follows_storage: bool = False  # as in its placement
 
     @property
     def start(self) -> tuple[str, int, int]:

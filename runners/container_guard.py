@@ -3,9 +3,10 @@
 It is a program of its own (standard library only), one for each machine, so that a frozen or dead host process cannot
 cause a second copy of a unit.  It asks the engine to stop the fenced containers that have the machine's label.  It also
 signals their processes itself, because the engine may hang as well.  It records the containers that it signals in a
-file beside the lease file, but other threads do all that may wait for the disk.  It never starts anything.
+file beside the lease file, but other threads do all that may wait for the disk.  It never starts a container.
+Containers that follow their storage are left to :mod:`runners.storage_watch`.
 
-usage: python -I -S container_guard.py ENGINE_SOCKET LEASE_FILE MACHINE
+usage: python -I -S container_guard.py ENGINE_SOCKET LEASE_FILE MACHINE [CUT_OFF_FILE]
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ import threading
 import time
 import urllib.parse
 from contextlib import suppress
+from functools import partial
 from typing import Any, NamedTuple
 
 if not __package__:  # started by its path; the directory with ``runners`` comes last, after the standard library
@@ -33,6 +35,7 @@ from runners.fence import FENCE_S_MAX, KILL_POLL_S, LeaseFile, Stage, boottime
 from runners.machine.daemon import daemonize
 from runners.machine.errand import Errand
 from runners.machine.processes import is_same_process, visible_start
+from runners.storage_watch import STORAGE_LABEL, Firewall, StorageWatch, followed
 
 #: Seconds between two polls of the engine while the lease is valid, and after it has expired.
 POLL_S = 2.0
@@ -45,6 +48,8 @@ ENGINE_S_MAX = 2.0
 IDLE_S = 120.0
 #: Signalled containers that are remembered.
 ENDED_MAX = 1000
+#: The storage is probed once the lease leaves less than so many seconds until the kill.
+_DOUBT_S = 2.6
 #: Seconds for which a signal waits for the disk.
 _DISK_S_MAX = 0.05
 LOCK_FILE, ENDED_FILE = "guard.lock", "guard.ended"
@@ -67,6 +72,7 @@ class FirstProcess(NamedTuple):
     pid: int
     start: str  # the kernel's start time; empty if the process is not visible here
     stop_signal: int
+    follows: tuple[str, ...] = ()  # the mount points of the volumes that it runs with, instead of the lease
 
     @property
     def is_alive(self) -> bool:
@@ -94,7 +100,10 @@ def stop_signal_number(name: str) -> int:
 class Guard:
     """Watches the lease and stops fenced containers when it expires.  ``path`` is the engine's socket."""
 
-    def __init__(self, path: str, lease_path: str, machine: str) -> None:
+    def __init__(self, path: str, lease_path: str, machine: str, cut_off_path: str = "") -> None:
+        """``cut_off_path``: a file in memory that gets the uptime while a container's traffic is refused."""
+        self._cut_off_path = cut_off_path
+        self._watches: dict[str, StorageWatch] = {}  # by container
         self._engine_path = path
         self._lease = LeaseFile(lease_path)
         self._machine = machine
@@ -108,7 +117,7 @@ class Guard:
         self._recorded: dict[str, FirstProcess] = {}  # the running containers in the host's records
         self._is_wanted = True
         self._reading, self._saving = Errand(self._load_records), Errand(self._save)
-        self._looking = Errand(self._look_at_lock)
+        self._looking, self._announcing = Errand(self._look_at_lock), Errand(self._announce_cut_off)
         self._recording = _open_lock(self._folder, RECORDING_LOCK_FILE)
 
     def pin(self) -> None:
@@ -129,18 +138,48 @@ class Guard:
         stage = self._stage = self._lease.stage()
         if not self._saving.is_pending:
             fcntl.flock(self._recording, fcntl.LOCK_UN)
+        if stage is not Stage.RUN:
+            self._read_records()
+        self._follow_storage()
         if stage is Stage.RUN:
             if boottime() - self._polled_at >= POLL_S:
                 self._poll_engine()
             self.rearm()
             return
-        self._read_records()
         if stage is Stage.KILL:  # without waiting for the engine
-            self.write_ended(list(self.running))
-            for process in self.running.values():
-                process.kill(signal.SIGKILL)
+            self._kill(self._exclusive())
         self._poll_engine()
+        self._follow_storage()
         self._signal_containers()
+
+    def _exclusive(self) -> list[str]:
+        """The containers that stop with the lease; not one that has just ended by itself while it was watched."""
+        ended = {name for name, one in self.running.items() if one.follows and one.start and not one.is_alive}
+        return [container for container in self.running if container not in self._watches and container not in ended]
+
+    def _kill(self, containers: list[str]) -> None:
+        self.write_ended(containers)
+        for container in containers:
+            self.running[container].kill(signal.SIGKILL)
+
+    def _follow_storage(self) -> None:
+        """A container that cannot be watched stops with the lease."""
+        for container in [one for one in self._watches if one not in self.running or not self.running[one].is_alive]:
+            self._watches.pop(container).close()
+        for container, process in self.running.items():
+            if container not in self._watches and process.follows and process.is_alive:
+                with suppress(RuntimeError):
+                    firewall = Firewall(process.pid, partial(is_same_process, process.pid, process.start))
+                    self._watches[container] = StorageWatch(process.follows, firewall)
+        has_lease, is_in_doubt = not self._lease.is_over(), self._lease.seconds_to_kill() < _DOUBT_S
+        self._kill([one for one, watch in self._watches.items() if watch.must_end(has_lease, is_in_doubt)])
+        if self._cut_off_path and not has_lease and any(watch.verdict.refuses for watch in self._watches.values()):
+            self._announcing.run()
+
+    def _announce_cut_off(self) -> None:
+        folder = os.path.dirname(self._cut_off_path)
+        if os.path.realpath(folder) == folder and os.stat(folder).st_uid == os.geteuid():  # it may be in /dev/shm
+            write_atomically(self._cut_off_path, f"{int(boottime())}\n".encode())
 
     def _timeout(self) -> float:
         if self._stage is Stage.KILL:
@@ -166,6 +205,8 @@ class Guard:
     def _request(self, method: str, path: str) -> Any:
         """The engine's answer, or None if it refuses; raises ``OSError`` if it does not answer."""
         seconds = ENGINE_S_MAX
+        if self._watches:  # nor a probe of the storage, or a refusal
+            seconds = min(seconds, max(self._lease.seconds_to_kill() - _DOUBT_S, EXPIRED_POLL_S))
         if self._stage is not Stage.KILL:  # an engine that hangs must not delay SIGKILL
             seconds = min(seconds, self._lease.seconds_to_kill())
             if seconds <= 0:
@@ -203,7 +244,8 @@ class Guard:
         found = self._request("GET", f"/containers/{container}/json")
         pid = int(found["State"]["Pid"]) if found else 0
         name = (found["Config"].get("StopSignal") or "") if found else ""  # the image's, unless the unit has one
-        return FirstProcess(pid, visible_start(pid, container), stop_signal_number(name))
+        label = (found["Config"].get("Labels") or {}).get(STORAGE_LABEL, "") if found else ""
+        return FirstProcess(pid, visible_start(pid, container), stop_signal_number(name), followed(label))
 
     def _read_records(self) -> None:
         """Add the containers that the host process has recorded; the engine may not have listed them yet."""
@@ -220,7 +262,7 @@ class Guard:
                     record = json.load(file)["running"]
                 process = FirstProcess(record["pid"], record["start"], stop_signal_number(record["stop_signal"]))
                 if record["fenced"]:
-                    found[record["id"]] = process
+                    found[record["id"]] = process._replace(follows=followed(record.get("follows", "")))
             except (OSError, ValueError, KeyError, TypeError):
                 continue
         self._recorded = found
@@ -230,7 +272,7 @@ class Guard:
     def _signal_containers(self) -> None:
         """Send each container its stop signal once, or SIGKILL each time; directly if the engine does not answer."""
         is_final = self._stage is Stage.KILL
-        due = [container for container in self.running if is_final or container not in self._stopped]
+        due = [container for container in self._exclusive() if is_final or container not in self._stopped]
         self.write_ended(due)
         for container in due:
             self._stopped.add(container)
@@ -320,7 +362,7 @@ def main() -> None:
     os.chdir("/")
     folder = os.path.dirname(lease_path)
     lock, current = _open_lock(folder, LOCK_FILE), _open_lock(folder, CURRENT_LOCK_FILE)
-    guard = Guard(path, lease_path, machine)
+    guard = Guard(path, lease_path, machine, *sys.argv[4:5])
     try:
         fcntl.flock(current, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:

@@ -10,6 +10,7 @@ from fleet.records import Desired, PlaceRecord
 from fleet.scheduling import dependencies, start_order
 from fleet.scheduling.dependencies import START_ORDER, Hold, Phase
 from fleet.scheduling.start_order import Instance
+from fleet.volumes import partitions
 from fleet.volumes.writes import beyond, written, written_by
 
 from ..stored_units import dumped
@@ -57,7 +58,12 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
         hold, writes = handover, ()
     known = view.placements.volumes
     mounts = tuple([(one, known.replicated[one].name) for one in known.mounts(spec)]) if spec is not None else ()
-    keeps_running = spec is not None and spec.keeps_running(wanted.on_partition, view.timers_of[unit] > 0)
+    has_timer = view.timers_of[unit] > 0
+    keeps_running = spec is not None and spec.keeps_running(wanted.on_partition, has_timer)
+    follows_storage = False
+    if spec is not None and spec.volumes and not has_timer:
+        keeps_running = keeps_running or partitions.keeps_local(spec, wanted.content)
+        follows_storage = partitions.follows_storage(spec, wanted.content, [known.kind(one) for one, _ in mounts])
     record = PlaceRecord(
         wanted.content,
         wanted.hash,
@@ -69,6 +75,7 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
         writes=writes,
         is_done=end is not None and view.runs_once(unit),
         mounts=mounts,
+        follows_storage=follows_storage,
     )
     return dumped(record)
 

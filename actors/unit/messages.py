@@ -25,6 +25,7 @@ class Placement:
     writes: tuple[str, ...] = ()  # the storage that the scheduler has given it
     revision: int = 0  # of the record, if it has storage: a later one may have taken that away
     mounts: tuple[tuple[str, str], ...] = ()  # its replicated volumes, each with its name in the storage
+    follows_storage: bool = False  # it outlasts the lease for as long as those accept its writes
 
     @property
     def start(self) -> tuple[str, int, int]:

@@ -33,7 +33,8 @@ def template_text(spec: UnitSpec, content: str) -> str:
     if not is_placed and set(writes.written(spec)).difference(spec.movable_volumes):
         text += f"\n\n[X-Fleet]\nMachineOf={spec.name.full}"
     return dialect.marked(
-        f"{text}\n\n[X-Argosy]\nReachable=healthy\nSpread=machine\n" + "[Install]\nAlias=\n" * bool(spec.aliases)
+        f"{text}\n\n[X-Argosy]\nReachable=healthy\nSpread=machine\n" + "[Install]\nAlias=\n" * bool(spec.aliases),
+        like=content,
     )
 
 

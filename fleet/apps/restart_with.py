@@ -24,7 +24,7 @@ def stamped(texts: Mapping[str, str], services: Mapping[str, UnitSpec]) -> dict[
     found = {}
     for unit in named:
         if lines := [f"# restarts with {other} {hashes[other][:12]}\n" for other in sorted(_followed(unit, named))]:
-            found[unit] = dialect.marked(f"{dialect.unmarked(texts[unit])}\n\n{''.join(lines)}")
+            found[unit] = dialect.marked(f"{dialect.unmarked(texts[unit])}\n\n{''.join(lines)}", like=texts[unit])
     return found
 
 

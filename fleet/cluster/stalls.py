@@ -40,7 +40,8 @@ def awaits_replacement(places: Mapping[str, PlaceRecord]) -> bool:
     A job can wait: nobody sends it requests.
     """
     return any(
-        place.launched and place.on_partition != "keep" and not _is_job(unit, place) for unit, place in places.items()
+        place.launched and place.on_partition != "keep" and not place.follows_storage and not _is_job(unit, place)
+        for unit, place in places.items()
     )
 
 

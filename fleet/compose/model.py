@@ -17,6 +17,8 @@ class Extension(Struct):
     dump: str | list[str] = []
     dump_of: str = ""
     schedule: str = ""
+    on_partition: str = ""
+    lost_after: str | int = ""
 
 
 class Grant(Struct):

@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping
 
 from ..container.mounts import PATH_VOLUME
 from .context import Context, Unit, slug
+from .model import EXTENSION
 from .storage import Needs
 
 _CONSTRAINT = re.compile(r"\s*([\w./-]+)\s*(==|!=)\s*(\S+)\s*")
@@ -24,6 +25,8 @@ def translate(context: Context, needs: Mapping[str, Needs]) -> None:
     """Add the keys about placement to all units."""
     for unit in context.units.values():
         _spread(unit)
+        _add_to_all(unit, f"{EXTENSION}.lost_after", "LostAfter", unit.service.extension.lost_after)
+        unit.text.add(f"{EXTENSION}.on_partition", "X-Argosy.OnPartition", unit.service.extension.on_partition)
         if unit.is_global:
             unit.text.add_switch("deploy.mode", "X-Fleet.Global", True)
             _add_rules(unit, list(_rules(unit)))
@@ -60,10 +63,14 @@ def _outermost(path: str, mounted: set[str]) -> str:
 
 
 def _on_partition(unit: Unit, own: Needs) -> None:
-    if (own.volumes or own.paths) and not unit.is_job:  # no other machine could take over
-        unit.text.add("volumes", "X-Argosy.OnPartition", "keep")
-        unit.network_text.add("volumes", "X-Argosy.OnPartition", "keep")
-    elif own.writes_remotely and (unit.replicas or 1) == 1:  # its replacement would be a second writer
+    """The default; the cluster adds what depends on the kinds of the volumes."""
+    is_chosen = bool(unit.service.extension.on_partition)
+    if (own.volumes or own.paths) and not unit.is_job:  # no second writer can reach them
+        if not is_chosen:
+            unit.text.add("volumes", "X-Argosy.OnPartition", "keep")
+        if not is_chosen or unit.network_text is not unit.text:
+            unit.network_text.add("volumes", "X-Argosy.OnPartition", "keep")
+    elif own.writes_remotely and (unit.replicas or 1) == 1 and not is_chosen:  # its replacement would be one
         unit.text.add("volumes", "X-Argosy.OnPartition", "stop")
 
 
@@ -93,6 +100,12 @@ def _place(context: Context, group: list[Unit], needs: Mapping[str, Needs]) -> N
                 unit.text.note("volumes", f"{path} is a path of {machines[0]}; nothing is copied there")
             else:
                 unit.text.note("volumes", f"{path} is a path of one machine, and the service stays on that machine")
+
+
+def _add_to_all(unit: Unit, origin: str, key: str, value: str | int) -> None:
+    """A pod moves with its containers."""
+    for text in (unit.text, unit.network_text):
+        text.add(origin, f"X-Argosy.{key}", value)
 
 
 def _add_rules(unit: Unit, rules: list[tuple[str, str]]) -> None:

@@ -269,6 +269,8 @@ class ContainerRun:
     networking: Networking = Networking()
     movable_volumes: tuple[str, ...] = ()
     one_off: str = ""  # the value of OneOff=
+    #: the mount points of replicated volumes, if it outlasts the lease for as long as they accept writes
+    follows: tuple[str, ...] = ()
 
 
 def run_arguments(

@@ -23,6 +23,8 @@ COMMAND, OUTPUT = "command.sh", "command.log"
 COMMAND_S_MAX, RETRY_S = 30, 5
 #: Files with the machine's uptime when the host process last ran, in seconds, and with the priority that follows.
 HEARTBEAT, PRIORITY = "heartbeat", "priority"
+#: The file with the uptime when the container guard last refused traffic for lack of both the lease and the storage.
+CUT_OFF = "cut-off"
 #: Seconds after which a silent host process counts as dead.  Not less than the lease of a planned restart.
 SILENT_S_MAX = 60
 _HEAD = "# Written by Argosy; changes are overwritten."
@@ -123,7 +125,8 @@ vrrp_instance ingress {{
 def _set_priority(share: Share) -> str:
     """A machine with a live host process outranks all others, whose routes become outdated.
 
-    Within each group the holder comes first, because every move breaks connections.
+    Within each group the holder comes first, because every move breaks connections.  A machine that is cut
+    off from its storage does not stand at all: keepalived takes -254 for a fault.
     """
     # A standby waits 3 s, and 4 ms for each point below 256: the first one takes over before the next does.
     ranks = sorted(share.floating.peers)
@@ -133,6 +136,7 @@ cd "${{0%/*}}" || exit 1
 read -r now _ </proc/uptime; read -r seen <{HEARTBEAT}; read -r state <{STATE}; read -r before <{PRIORITY}
 [ "$state" = MASTER ] && priority=125 || priority={standby}
 [ -n "$seen" ] && ((${{now%.*}} - seen <= {SILENT_S_MAX})) && ((priority += 125))
+[ -e {CUT_OFF} ] && read -r cut <{CUT_OFF} && ((${{now%.*}} - cut <= 1)) && priority=-254
 [ "$priority" = "$before" ] || echo "$priority" >{PRIORITY}"""
 
 

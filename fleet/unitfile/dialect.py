@@ -28,6 +28,8 @@ class Dialect(Enum):
 _START = f"\n\n[X-Argosy-Dialect]\nVersion={Dialect.CURRENT.value}\nDigest="
 _MARKER = re.compile(re.escape(_START) + r"[0-9a-f]{64}\n")
 _MARKER_CHARS = len(_START) + 65
+#: Precedes the marker of a unit that may outlast the lease (``fleet/volumes/partitions.py``); 0.4.0 ignores it.
+_STAMP = "\n\n# Argosy: it keeps running without the lease where its storage allows that.\n"
 
 
 def dialect_of(stored: str) -> Dialect:
@@ -36,10 +38,21 @@ def dialect_of(stored: str) -> Dialect:
     return Dialect.CURRENT if is_marked else Dialect.LEGACY
 
 
-def marked(text: str) -> str:
-    """The stored text of a file that is to be read in the current dialect."""
-    text = unmarked(text)
+def marked(text: str, like: str = "") -> str:
+    """The stored text of a file that is to be read in the current dialect; with the stamp if ``like`` has it."""
+    text = unmarked(text) + _STAMP * is_stamped(like)
     return text + _marker(text)
+
+
+def stamped(text: str) -> str:
+    """As :func:`marked`, with the stamp."""
+    text = unmarked(text) + _STAMP
+    return text + _marker(text)
+
+
+def is_stamped(stored: str) -> bool:
+    """Whether a stored text has the stamp."""
+    return _ends_in_marker(stored, len(stored)) and stored.endswith(_STAMP, 0, len(stored) - _MARKER_CHARS)
 
 
 def unmarked(stored: str) -> str:
@@ -47,6 +60,7 @@ def unmarked(stored: str) -> str:
     end = len(stored)
     while _ends_in_marker(stored, end):
         end -= _MARKER_CHARS
+        end -= len(_STAMP) * stored.endswith(_STAMP, 0, end)
     return stored[:end]
 
 

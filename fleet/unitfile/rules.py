@@ -187,7 +187,7 @@ def _finish_volumes(spec: UnitSpec, given: Collection[str]) -> Problems:
     shared = set(spec.shared_volumes)
     known = f"one of {', '.join(own)}" if own else "a unit with Volume=NAME:PATH or StateDirectory= has some"
     if set(own).difference(spec.movable_volumes) and not spec.is_global and "OnPartition" not in given:
-        spec.on_partition = "stop"
+        spec.on_partition, spec.is_stop_implied = "stop", True
     if not spec.is_global:  # a global unit has separate data on each machine
         movable = set(spec.movable_volumes)  # they come last: messages name the first volume that holds a unit back
         spec.volumes = tuple(sorted((name for name in own if name not in shared), key=movable.__contains__))

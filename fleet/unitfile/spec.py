@@ -269,6 +269,8 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     volume_storage: list[VolumeStorage] = msgspec.field(default_factory=list)
     #: of a container of ``app run``: ``attached`` or ``detached``
     one_off: str = ""
+    #: whether ``on_partition`` is ``stop`` only because the unit has a volume
+    is_stop_implied: bool = False
 
     def renamed(self, name: names.UnitName) -> UnitSpec:
         """The spec of another unit with the same file.  Both share their lists: neither may be changed."""

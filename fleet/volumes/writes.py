@@ -136,10 +136,17 @@ def second_writers(spec: UnitSpec, content: str, count: int, order: str) -> Iter
         yield f"{name}: with order start-first, each update runs a second instance that {risk}; use stop-first"
     if spec.container is None or spec.on_partition or spec.machine_id or spec.type == "oneshot":
         return
-    for mount in spec.container.mounts:
+    for volume in remote_volumes(spec):
+        yield (
+            f"{name}: if its machine is cut off, a second instance starts elsewhere and also writes to "
+            f"{volume}; OnPartition=stop prevents that"
+        )
+
+
+def remote_volumes(spec: UnitSpec) -> Iterator[str]:
+    """The volumes of file servers and plugins that a unit may write to."""
+    for mount in spec.container.volumes + spec.container.mounts if spec.container is not None else ():
         driver = mount.get("VolumeOptions", {}).get("DriverConfig")
-        if driver and not mount["ReadOnly"] and (driver["Name"] != "local" or driver["Options"].get("type") in _SHARES):
-            yield (
-                f"{name}: if its machine is cut off, a second instance starts elsewhere and also writes to "
-                f"{mount['Source']}; OnPartition=stop prevents that"
-            )
+        is_remote = driver and (driver["Name"] != "local" or driver["Options"].get("type") in _SHARES)
+        if is_remote and not mount.get("ReadOnly"):
+            yield mount["Source"]

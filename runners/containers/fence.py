@@ -9,8 +9,12 @@ import sys
 import threading
 from pathlib import Path
 
+from fleet.ingress import keepalived
+
 from ..container_guard import CURRENT_LOCK_FILE, ENDED_FILE, LOCK_FILE, RECORDING_LOCK_FILE
 from ..fence import LeaseFile
+from ..ingress.announcer import NAME as FLOATING_FOLDER
+from ..units.credentials import Credentials
 from ..units.labels import DIRECTORY_VARIABLE
 
 #: Seconds the guard has to start.
@@ -70,9 +74,10 @@ class ContainerFence:
 
     def _start_guard(self) -> None:
         path = self._engine_url.removeprefix("unix://")
+        cut_off = Credentials(self._base).folder(FLOATING_FOLDER) / keepalived.CUT_OFF
         try:
             done = subprocess.run(
-                [sys.executable, "-I", "-S", str(_GUARD), path, str(self._base / "lease"), self._machine],
+                [sys.executable, "-I", "-S", str(_GUARD), path, str(self._base / "lease"), self._machine, str(cut_off)],
                 env={"PATH": "/usr/bin:/bin", DIRECTORY_VARIABLE: str(self._base)},
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,

@@ -17,6 +17,7 @@ from ..container_guard import RECORD_FILE, FirstProcess, stop_signal_number
 from ..images.port import HostImages
 from ..machine.memory_kills import KERNEL_LOG
 from ..machine.processes import is_same_process
+from ..storage_watch import STORAGE_LABEL
 from ..units.labels import DIRECTORY_VARIABLE, folder_name
 from .bridge import MachineBridge
 from .engine import ADDRESS, INVOCATION, STEP, ContainerState
@@ -75,10 +76,12 @@ class RunningContainer(msgspec.Struct, frozen=True):
     fenced: bool = True
     address: str = ""
     exposed: tuple[int, ...] = ()
+    follows: str = ""  # its ``STORAGE_LABEL``
 
     def state(self, labels: dict[str, str]) -> ContainerState:
         """What the engine would say of it while it runs.  ``labels``: those of its unit."""
         labels = {**labels, INVOCATION: self.invocation, STEP: self.step, ADDRESS: self.address}
+        labels |= {STORAGE_LABEL: self.follows} if self.follows else {}
         return ContainerState(
             self.id, "", labels, True, True, self.pid, 0, False, "", "", self.stop_signal, self.exposed
         )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -13,6 +14,7 @@ from fleet.container.arguments import ContainerRun
 from fleet.workloads import EngineSilent, Event, Pulled, Pulling
 
 from ..images.pull import Cancelled, ImagePull, shown
+from ..storage_watch import STORAGE_LABEL
 from .engine import INVOCATION, STEP, ContainerState, EngineUnavailable, Missing, Refused
 from .engine_calls import BackOff
 from .engine_log import write_note
@@ -183,6 +185,8 @@ class ContainerStart:
             GENERATION: self._generation,
             FENCED: "true" if self._fenced else "false",
         }
+        if self._fenced:  # also without volumes: neither the unit file nor the image may set it
+            labels[STORAGE_LABEL] = json.dumps(self._wanted.follows)
         env = [*create.get("Env", []), *(f"{name}={value}" for name, value in self._context.variables.items())]
         options = dict(create.get("HostConfig", {}))
         options["SecurityOpt"] = [_with_profile(option) for option in options.get("SecurityOpt", [])]

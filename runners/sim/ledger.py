@@ -18,6 +18,8 @@ class ProcessLedger:
         self.highest_fence: dict[str, int] = {}
         self.everywhere: set[str] = set()  # units that run on every machine
         self.kept: set[str] = set()  # units that may have a second copy now (OnPartition=keep)
+        #: copies, by unit and machine, that a replacement may overlap: the storage keeps out a second writer
+        self.following: set[tuple[str, str]] = set()
         #: whether the store lists a main process, by unit, machine and process id, as ready for traffic
         self.has_traffic: Callable[[str, str, int], bool] = lambda unit, machine, pid: False
         #: is told the unit and the machine of each main process that ends
@@ -28,7 +30,7 @@ class ProcessLedger:
         self.starts += 1
         where = self.running.setdefault(unit, {})
         is_exclusive = unit not in self.everywhere | self.kept
-        others = sorted(m for m in where if m != machine) if is_exclusive else []
+        others = sorted(m for m in where if m != machine and (unit, m) not in self.following) if is_exclusive else []
         self.world.note(f"{unit} starts on {machine} (fence {fence})")
         if others:
             self.violations.append(
@@ -48,5 +50,6 @@ class ProcessLedger:
         """A main process is gone."""
         self.world.note(f"{unit} ends on {machine}")
         self.running.get(unit, {}).pop(machine, None)
+        self.following.discard((unit, machine))
         if self.on_end is not None:
             self.on_end(unit, machine)

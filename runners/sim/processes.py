@@ -39,10 +39,13 @@ from fleet.workloads import (
 )
 from kernel.sim import SimMachine, SimTimer
 
+from ..storage_watch import Verdict
 from .ledger import ProcessLedger
 
 #: Virtual seconds until an image was fetched.
 IMAGE_S = 3.0
+#: Virtual seconds between two checks of a container that follows its storage.
+_FOLLOW_S = 0.25
 
 
 class _Shim:
@@ -61,6 +64,9 @@ class _Shim:
         self.ends: dict[str, Ended] = {}
         self.alive = True
         self.was_fenced = False
+        #: the mount points of the volumes that it follows, and the guard's verdict
+        self.follows: tuple[str, ...] = ()
+        self.verdict = Verdict(0.0)
         self._fence_timer: SimTimer | None = None
 
     def emit(self, event: ShimEvent) -> None:
@@ -85,6 +91,23 @@ class _Shim:
         self.workloads.ledger.started(self.unit, self.workloads.machine.name, fence)
         self.emit(Started(step, True, self.pid))
         self.watch_lease()
+        if self.fenced and self.follows:
+            self.workloads.ledger.following.add((self.unit, self.workloads.machine.name))
+            self.verdict = Verdict(world.now)
+            self._follow_storage(self.main)
+
+    def _follow_storage(self, main: KnownProcess) -> None:
+        """The container guard's rule; the simulated firewall never fails."""
+        workloads, now = self.workloads, self.workloads.world.now
+        if self.main is not main or not self.alive:
+            return
+        if all(map(workloads.accepts_writes, self.follows)):
+            self.verdict.answered_at = now
+        if self.verdict.must_end(now, now < workloads.stop_at, is_refused=True):
+            self.was_fenced = True
+            self.end(9)
+        else:
+            workloads.world.call_later(_FOLLOW_S, lambda: self._follow_storage(main))
 
     def note_signal(self) -> None:
         """The host, not the fence, signals the workload."""
@@ -105,7 +128,7 @@ class _Shim:
     def watch_lease(self) -> None:
         """Stop the workload when the lease ends: SIGTERM first, then SIGKILL."""
         world, main = self.workloads.world, self.main
-        if not self.fenced or main is None or not self.alive:
+        if not self.fenced or self.follows or main is None or not self.alive:
             return
         if world.now >= self.workloads.kill_at:
             self.was_fenced = True
@@ -148,6 +171,8 @@ class Workloads:
         self.kill_at = 0.0
         self.next_pid = 100
         self.boots = 0
+        #: whether the replicated volume at a mount point does
+        self.accepts_writes: Callable[[str], bool] = lambda mount: False
         #: who is logged in
         self.users: list[str] = []
 
@@ -266,6 +291,7 @@ class SimHandle(Handle):
         if self._shim is None or not self._shim.alive or self._closed:
             return
         if isinstance(command, ContainerRun):
+            self._shim.follows = command.follows
             self._shim.start(step, True, int(command.create["Labels"]["argosy.generation"]))
         elif isinstance(command, Process) and command.main:
             self._shim.start(step, True, int(command.environment["ARGOSY_FENCE"]))

@@ -102,11 +102,20 @@ class FleetMachine(SimMachine):
         super().__init__(world, name, boot)
         self.sender = agent_sender(name) if is_agent else name
         self.place = Workloads(self, books)
+        self.place.accepts_writes = self._accepts_writes
         self.on_power_off = self._power_off
         self.storage: SimStorage | None = None
         self._stand_in: tuple[int, Any] = (0, None)  # and its life
         self._watched_life, self._watched_until = 0, 0.0
         self.keyring = None if is_agent else MemoryFile()
+
+    def _accepts_writes(self, mount: str) -> bool:
+        storage = self.storage
+        clients = storage.clients.get(self.name, {}) if storage is not None and storage.answers(self.name) else {}
+        working = (
+            one for one, client in clients.items() if not client.problem and client.address not in storage.fenced
+        )
+        return any(mount.endswith(f"/{volume.label}") for volume in working)
 
     def _power_off(self) -> None:
         self.place.power_off()

@@ -39,6 +39,7 @@ from fleet.storage import conversions
 from fleet.unitfile import diff, first_versions, names, parser
 from fleet.unitfile.dialect import unmarked
 from fleet.version import HAS_APPLICATIONS, REPAIRS_RELEASES, UNDOES_RESTORES
+from fleet.volumes import partitions
 from fleet.volumes.usage import Volumes
 from fleet.volumes.writes import second_writers
 from kernel.errors import BadRequest, Failed, Missing
@@ -554,7 +555,8 @@ async def _plan(
             elif part.is_job:
                 row.reason = "a job" if part.units and not is_rollback else "a job that is not run now"
             if change is Change.UPDATE and stored is not None:
-                row.diff = diff.lines(unmarked(stored.content), unmarked(part.content))[:DIFF_LINES_MAX]
+                reread = [f"! {one}" for one in partitions.changes(name, stored.content, part.content)]
+                row.diff = [*reread, *diff.lines(unmarked(stored.content), unmarked(part.content))][:DIFF_LINES_MAX]
                 await pace.spend(len(part.content))
     if draft.is_new:
         owner = {unit: name for name, part in draft.new.parts.items() if name in draft.changes for unit in part.units}

@@ -8,15 +8,16 @@ from typing import NamedTuple
 
 from brain import commands
 from brain.commands import Compare, Operation
-from fleet.records import DONE, UNITS, Desired, JobEnd, UnitRecord
+from fleet.records import DONE, UNITS, Desired, JobEnd, UnitRecord, name_in
 from fleet.scheduling import dependencies
 from fleet.scheduling.dependencies import Graph
+from fleet.storage.volumes import REPLICATED
 from fleet.unitfile import first_versions, limits, names, parser, readings, syntax
 from fleet.unitfile.dialect import Dialect, dialect_of
 from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.timer import TimerSpec
-from fleet.version import KNOWS_DIALECTS
-from fleet.volumes import usage
+from fleet.version import KNOWS_DIALECTS, OUTLASTS_STALLS
+from fleet.volumes import partitions, usage
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...pace import Pace, batches
@@ -154,7 +155,8 @@ async def check_files(call: Call, args: FilesArguments, is_plan: bool = False, i
     await refuse_storage_units(call, [file.name for file in args.files])
     fleet, pace = call.fleet, Pace(call.actor)
     has_systemd, older = fleet.has_systemd(), fleet.lacking(KNOWS_DIALECTS)
-    outdated = fleet.outdated_machines()
+    outdated, may_outlast = fleet.outdated_machines(), not fleet.lacking(OUTLASTS_STALLS)
+    replicated = {name_in(REPLICATED, key) for key in fleet.items(REPLICATED)}
     problems: list[syntax.Problem] = []
     checked = CheckedFiles({}, {}, {}, [])
     for file in await pin_pushed(call, args.files, checked.warnings):
@@ -167,6 +169,7 @@ async def check_files(call: Call, args: FilesArguments, is_plan: bool = False, i
             stored = fleet.unit(unit)
             content, about_dialect = readings.to_store(unit, content, older, stored.content if stored else "")
             checked.warnings.extend(about_dialect)
+            content = partitions.to_store(unit, content, stored.content if stored else "", replicated, may_outlast)
             await pace.spend(2 * len(content))
             if is_timer(unit):
                 checked.timers[unit] = parser.load_timer(unit, content)
@@ -195,6 +198,8 @@ async def new_meanings(call: Call, files: CheckedFiles) -> list[str]:
     pace, warnings = Pace(call.actor), []
     for unit, text in files.texts.items():
         stored = call.fleet.unit(unit)
+        if stored is not None:
+            warnings += [f"{unit} changes {change}" for change in partitions.changes(unit, stored.content, text)]
         if stored is None or dialect_of(stored.content) is not Dialect.LEGACY or stored.content == text:
             continue
         if changes := readings.changes(unit, stored.content, text):

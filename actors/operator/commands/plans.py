@@ -24,6 +24,7 @@ from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements
 from fleet.unitfile import diff, names, parser, readings
 from fleet.unitfile.dialect import unmarked
+from fleet.volumes import partitions
 from fleet.volumes.writes import second_writers
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
@@ -261,6 +262,7 @@ def _file_row(stored: StoredVersions, unit: str, content: str) -> PlanRow:
     changed = diff.lines(unmarked(old.content), unmarked(content))
     reread = [f"! {change}" for change in readings.changes(unit, old.content, content)]
     reason = "versions 0.2.0 and 0.3.0 read this file differently" if reread else ""
+    reread += [f"! {change}" for change in partitions.changes(unit, old.content, content)]
     return PlanRow(unit, "update", reason=reason, diff=[*reread, *changed][:DIFF_LINES_MAX])
 
 

@@ -12,6 +12,7 @@ from fleet.records import ROLLOUTS, TIMERS, UNITS, Desired, RolloutRecord, State
 from fleet.scheduling import dependencies
 from fleet.unitfile import parser, readings
 from fleet.unitfile.dialect import unmarked
+from fleet.volumes import partitions
 from kernel._aliases import keep_old_names
 from kernel.errors import Failed, Missing
 
@@ -106,7 +107,7 @@ async def submit(call: Call, args: SubmitArguments) -> Submitted:
 def _about_kept(unit: str, stored: str, given: str) -> str:
     if unmarked(stored) != unmarked(given):
         return f"{unit} differs from what is stored; --replace takes the new one"
-    changes = "; ".join(readings.changes(unit, stored, given))
+    changes = "; ".join([*readings.changes(unit, stored, given), *partitions.changes(unit, stored, given)])
     return f"{unit} keeps the meaning that an earlier version gave it; --replace changes {changes}"
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from dataclasses import replace
 from functools import partial
 
@@ -45,6 +46,8 @@ class VolumesHook(Hook):
 
     def complete(self, spec: UnitSpec, run: ContainerRun) -> ContainerRun:
         folders = self._folders()
+        if self.context.workload.notes.follows_storage:
+            run = replace(run, follows=tuple(sorted(map(posixpath.dirname, folders.values()))))
         return with_folders(run, folders) if folders else run
 
     def complete_process(self, process: Process) -> Process:

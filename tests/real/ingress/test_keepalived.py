@@ -24,6 +24,8 @@ from fleet.ingress.proxy import ProxyError
 from fleet.ingress.unit import DIRECTORY_VARIABLE
 from fleet.unitfile import parser
 from fleet.unitfile.execution import SEARCH_PATH
+from kernel.atomic_file import write_atomically
+from runners.fence import boottime
 from runners.ingress.announcer import KeepalivedPort
 from runners.ingress.control import Control
 
@@ -117,6 +119,20 @@ def test_the_addresses_leave_a_haproxy_that_hangs(tmp_path: Path, subnet: str) -
             os.kill(worker, signal.SIGCONT)
         holder.becomes("standby")
         assert all(address in standby.ip("address") and address not in holder.ip("address") for address in addresses)
+
+
+def test_a_machine_that_is_cut_off_from_its_storage_gives_up_the_address(tmp_path: Path) -> None:
+    """Even if it hears no other machine; and it stands again when the guard falls silent."""
+    with pair(tmp_path, "10.77.0", addresses=("10.77.0.100",)) as (holder, _):
+        holder.network.unplug("a")
+        cut_off = Path(holder.port.directory, keepalived.CUT_OFF)
+
+        def has_given_up() -> bool:
+            write_atomically(cut_off, f"{int(boottime())}\n".encode())
+            return "10.77.0.100" not in holder.ip("address")
+
+        wait_until("the address to go", has_given_up, 30)
+        holder.becomes("holding")
 
 
 @pytest.mark.parametrize("subnet", ["10.77.0", "fd77::"])

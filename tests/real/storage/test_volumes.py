@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 import json
+import os
+import signal
 from collections.abc import Iterator
+from contextlib import ExitStack
+from functools import partial
 
 import pytest
 
+from bench.storage.machines import dropping
+from runners.fence import LeaseFile
+
 from ...waiting import wait_until
 from ..apps import stock_images
+from ..network.machine import Machine
 from ..network.site import Site
 from .site import await_storage, ceph_config, missing, storage_site
 
@@ -84,6 +92,53 @@ def _sql(site: Site, query: str, avoided: int = 0) -> tuple[int, str]:
         return None
 
     return wait_until(f"an answer to {query}", answer)
+
+
+def _inserts(machine: Machine, container: str, address: str, value: int) -> bool:
+    """Whether the server acknowledges a row to a client on its own machine."""
+    image = machine.ok("docker", "inspect", "--format={{.Image}}", container).strip()
+    client = ("docker", "run", "--rm", "--network=host", "--env=PGPASSWORD=secret", "--env=PGCONNECT_TIMEOUT=5", image)
+    return not machine.run(
+        *client, "psql", "-h", address, "-U", "postgres", "-c", f"insert into t values ({value})"
+    ).returncode
+
+
+def test_a_database_outlasts_the_quorum_but_acknowledges_nothing_without_its_storage(site: Site) -> None:
+    """It syncs nothing, so only the guard keeps it from answering out of the page cache."""
+    project = site.folder / "shop-unsynced"
+    project.mkdir()
+    text = COMPOSE.replace("size: 512M", "size: 512M, sync: false")
+    (project / "compose.yaml").write_text(text.replace("    volumes:", "    command: -c fsync=off\n    volumes:", 1))
+    site.ok("unit", "destroy", "files@*")  # an exclusive service would cost its machine the lease
+    site.ok("app", "deploy", str(project))
+    unit = "shop-unsynced-db"
+    home, _ = _sql(site, "create table t (n int)")
+    (machine, container), address = site.container(unit), site.address_of(unit)
+    inserts, others = partial(_inserts, machine, container, address), sorted(site.machines.keys() - {home})
+    lease = LeaseFile(site.folder / f"h{home}" / "lease")
+    wait_until("the server listens", lambda: inserts(1))
+
+    with ExitStack() as paused:
+        for number in others:
+            os.kill(site.pid(number), signal.SIGSTOP)
+            paused.callback(os.kill, site.pid(number), signal.SIGCONT)
+        wait_until("the lease is long over", lambda: lease.seconds_to_kill() < -2)
+        wait_until("a write without a quorum", lambda: inserts(2))
+    wait_until("the lease", lambda: not lease.is_over())
+    assert site.container(unit)[1] == container
+    assert site.inside(unit, "sh", "-c", "psql -U postgres -c checkpoint && sync -f $PGDATA").returncode == 0
+
+    site.kill(home)
+    with dropping(site, [way for other in others for way in ((home, other), (other, home))]):
+        refused = ("sh", "-c", f"bash -c '</dev/tcp/{address}/5432' 2>&1 | grep refused")
+        wait_until("its traffic to be refused", lambda: machine.run(*refused).returncode == 0)
+        assert container in machine.ok("docker", "ps", "-q", "--no-trunc") and not inserts(4)
+        assert _sql(site, "insert into t values (8); select sum(n) from t", home)[1] == "11"
+    assert not inserts(16), "Ceph has fenced it"
+    site.start(home)
+    wait_until("the old container to end", lambda: container not in machine.ok("docker", "ps", "-q", "--no-trunc"))
+    site.ok("app", "remove", "shop-unsynced")
+    await_storage(site)
 
 
 def test_postgresql_keeps_its_commits_through_a_drain_a_broken_mount_and_a_power_cut(site: Site) -> None:

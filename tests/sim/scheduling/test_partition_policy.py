@@ -46,9 +46,9 @@ def test_services_keep_running_and_restart_without_a_quorum(stage: Stage) -> Non
     stage.put(web=f"Restart=always\n{HERE}", db=f"StateDirectory=db\n{HERE}", own=f"{HERE}[X-Argosy]\nOnPartition=stop")
     stage.do("unit.start", "web", "db", "own")
     _lose_quorum(stage)
-    stage.wait(lambda: stage.running() == {"web"})
+    stage.wait(lambda: stage.running() == {"web", "db"})
     stage.world.run(2 * LEASE_S)
-    assert stage.log().count("+web") == 1
+    assert stage.log().count("+web") == 1 and stage.running() == {"web", "db"}
     stage.end("web")
     stage.wait(lambda: stage.log()[-1] == "+web")
     _regain_quorum(stage)

@@ -1,0 +1,66 @@
+"""Which units with storage keep running without their machine's lease; see docs/decisions/85-without-a-quorum.md.
+
+Only a stored file with the stamp of ``dialect.py`` does: a unit that an earlier version has deployed stays as it is.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from ..unitfile import dialect, names, parser
+from ..unitfile.spec import UnitSpec
+from .writes import remote_volumes
+
+_LOCAL = "OnPartition: while all its volumes are local, it keeps running when its machine loses the lease"
+_REPLICATED = "OnPartition=keep: it also applies to replicated block volumes, for as long as the storage answers"
+
+
+def _has_one_writer(spec: UnitSpec) -> bool:
+    """Whether a service has volumes, and writes to no storage that lets a second machine in."""
+    is_service = not spec.is_global and spec.type != "oneshot"
+    return is_service and bool(spec.volumes) and not spec.shared_volumes and not any(remote_volumes(spec))
+
+
+def _may_follow(spec: UnitSpec) -> bool:
+    return spec.on_partition == "keep" and spec.container is not None and _has_one_writer(spec)
+
+
+def keeps_local(spec: UnitSpec, content: str) -> bool:
+    """Whether the default of a unit without replicated volumes is that of a unit without any."""
+    return spec.is_stop_implied and _has_one_writer(spec) and dialect.is_stamped(content)
+
+
+def follows_storage(spec: UnitSpec, content: str, kinds: Collection[str]) -> bool:
+    """Whether a unit whose replicated volumes have these kinds runs for as long as they accept its writes."""
+    return set(kinds) == {"block"} and _may_follow(spec) and dialect.is_stamped(content)
+
+
+def to_store(unit: str, text: str, stored: str, replicated: Collection[str], is_enabled: bool) -> str:
+    """A checked file with the stamp, if that can matter.  A file that has not changed gets it only if it does.
+
+    ``stored``: the unit's text so far; ``replicated``: the names of all replicated volumes.
+    """
+    spec, own = _spec(unit, text), dialect.unmarked(text)
+    if spec is None or not (_may_follow(spec) or (spec.is_stop_implied and _has_one_writer(spec))):
+        return text
+    is_same = stored.startswith(own)  # a release adds comments
+    is_replicated = any(volume in replicated for volume in spec.volumes)
+    matters = is_replicated != spec.is_stop_implied
+    is_due = is_enabled and (matters or not is_same)
+    is_kept = is_same and dialect.is_stamped(stored)
+    return dialect.stamped(own) if (is_due or is_kept) and not parser.needs_legacy(unit, own) else text
+
+
+def changes(unit: str, stored: str, new: str) -> list[str]:
+    """The line of a plan for a file that gets the stamp."""
+    if dialect.is_stamped(stored) or not dialect.is_stamped(new) or (spec := _spec(unit, new)) is None:
+        return []
+    return [_LOCAL if spec.is_stop_implied else _REPLICATED]
+
+
+def _spec(unit: str, text: str) -> UnitSpec | None:
+    """A template stands for its first instance."""
+    try:
+        return parser.load_shared(unit.replace("@.", "@1.") if names.parse(unit).is_template else unit, text)
+    except ValueError:  # a timer
+        return None
