@@ -29,7 +29,8 @@ def judge(unit: str, content: str, states: Iterable[StateRecord]) -> Problem | N
             check=Check.BACKUPS,
             id=f"unsafe-backup/{unit}",
             summary=f"the backups of volume {volumes[0]} are unsafe",
-            reason="they were set up for an earlier version, which reads files while they change",
+            reason="they were set up for an earlier version, which reads files while they change, checks nothing, "
+            "and also deletes the backups that other clusters have made of this volume",
             remedy="Set them up again once all machines have version 0.4.0; their timer stays",
             fix=argosy("volume", "backup", volumes[0], shown, *(["--keep", *keep] if keep else [])),
         )

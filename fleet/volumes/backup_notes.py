@@ -23,7 +23,7 @@ PARTS = 256
 #: Seconds between two checks of a large repository; less than a day, so that each daily backup makes one.
 CHECK_INTERVAL_S = 20 * 3600.0
 _FACT = re.compile(r"argosy-fact=(\w+):(\w+)")
-_CHECKED = re.compile(r"argosy-checked=(\d{1,3})\+(\d{1,3})(:again|:begun)?")
+_CHECKED = re.compile(r"argosy-checked=(\d{1,3})\+(\d{1,3}):(begun|done|failed|damaged|small)")
 
 
 class Fact(StrEnum):
@@ -70,13 +70,22 @@ def obsolete(remaining: Sequence[Snapshot]) -> list[Snapshot]:
     return [one for one in notes if one.is_own and one not in latest and keys.isdisjoint(dict(_facts(one)))]
 
 
+class Outcome(StrEnum):
+    """How far the check of a part has come."""
+
+    BEGUN = "begun"
+    DONE = "done"
+    FAILED = "failed"  # it could not be read, but no damage was found
+    DAMAGED = "damaged"  # the next backup checks it again
+    SMALL = "small"  # done, and the repository is small enough for a check after each backup
+
+
 class Part(NamedTuple):
     """Consecutive 256ths of a repository; ``parts`` is a power of two, and divides ``first``."""
 
     first: int
     parts: int
-    is_unfinished: bool = False  # its check has found damage, and the next backup repeats it
-    is_begun: bool = False  # its check has no result yet
+    outcome: Outcome | None = None  # of its last check
 
     @property
     def subset(self) -> str:
@@ -91,7 +100,7 @@ class Part(NamedTuple):
     @property
     def tag(self) -> str:
         """The tag of the note of its check."""
-        return f"argosy-checked={self.first}+{self.parts}" + ":again" * self.is_unfinished + ":begun" * self.is_begun
+        return f"argosy-checked={self.first}+{self.parts}:{self.outcome or Outcome.DONE}"
 
 
 WHOLE = Part(0, PARTS)
@@ -100,21 +109,25 @@ WHOLE = Part(0, PARTS)
 def _part_of(note: Snapshot) -> Part | None:
     for found in filter(None, map(_CHECKED.fullmatch, note.tags)):
         if int(found[1]) < PARTS and int(found[2]).bit_count() == 1 and int(found[2]) <= PARTS:
-            return Part(int(found[1]), int(found[2]), found[3] == ":again", found[3] == ":begun")
+            return Part(int(found[1]), int(found[2]), Outcome(found[3]))
     return None
+
+
+def last_check(snapshots: Sequence[Snapshot], now: float) -> tuple[float, Part]:
+    """When which part was checked last; without a check, as if all had been read a day ago."""
+    checks = [(one.time, part) for one in snapshots if one.volume == NOTE and (part := _part_of(one))]
+    checks = [check for check in checks if check[0] < now + CHECK_INTERVAL_S]  # a wrong clock must not end them
+    return checks[-1] if checks else (now - 86400.0, WHOLE)
 
 
 def due_part(snapshots: Sequence[Snapshot], days: int, now: float, is_urgent: bool = False) -> Part | None:
     """The part to check now, so that all is read within so many days; None if the last check is recent."""
-    checks = [(one.time, part) for one in snapshots if one.volume == NOTE and (part := _part_of(one))]
-    checks = [check for check in checks if check[0] < now + CHECK_INTERVAL_S]  # a wrong clock must not end them
-    checked_at, last = checks[-1] if checks else (now - 86400.0, WHOLE)
-    if last.is_unfinished:
+    checked_at, last = last_check(snapshots, now)
+    if last.outcome is Outcome.DAMAGED:
         return last
-    if now - checked_at < CHECK_INTERVAL_S and not is_urgent:
+    if now - checked_at < CHECK_INTERVAL_S and not is_urgent and last.outcome is not Outcome.SMALL:
         return None
-    parts = 1
-    first = last.first if last.is_begun else (last.first + last.parts) % PARTS
+    parts, first = 1, last.first if last.outcome is Outcome.BEGUN else (last.first + last.parts) % PARTS
     while parts < PARTS and parts / PARTS < (now - checked_at) / (days * 86400.0):
         parts *= 2
     return Part(first // parts * parts, parts)

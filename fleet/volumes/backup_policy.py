@@ -87,6 +87,18 @@ class Policy(Struct, frozen=True):
             raise ValueError("all backups are kept, so a rule by age has no effect; add --keep with a number")
         return Policy(*structs.astuple(new))
 
+    def continuing(self, earlier: Sequence[Snapshot], is_new: bool, takes_over: bool) -> Policy:
+        """A policy that keeps at least as much as those of the existing backups that it would apply to.
+
+        ``earlier``: the application's or volume's, the newest last; ``is_new``: they have no service now.
+        """
+        known = [one for one in earlier if any(tag.startswith(POLICY_TAG) for tag in one.tags)]
+        latest = {one.cluster: one for one in known if (is_new if one.is_own else takes_over)}
+        policies = [self, *map(Policy.of_snapshot, latest.values())]
+        rules = {name: max(getattr(one, name) for one in policies) for name in ("keep", *_PERIODS)}
+        keeps_all = any(one.keep == KEEP_ALL for one in policies)
+        return structs.replace(self, **rules | ({"keep": KEEP_ALL} if keeps_all else {}))
+
     def in_words(self) -> str:
         """Which backups it keeps."""
         ages = [f"{count} {name}" for name in _PERIODS if (count := getattr(self, name))]

@@ -77,7 +77,8 @@ run forget --host "{volume}" --group-by host --keep-last {keep} --prune"""
 def check_repository(address: str) -> None:
     """Raise ``ValueError`` unless this is a directory or a restic repository address."""
     password, shown = repository_addresses.password_in(address), repository_addresses.scrubbed(address, address)
-    if re.search(r"[\s\"'`%\\$/?#]", password) and not re.match(r"\d+/", password):  # that may be a port and a path
+    ends_in_path = re.match(r"\d+/|[^/?#]*@[^/?#]*/", password)  # the last @ may be in the path
+    if re.search(r"[\s\"'`%\\$]" if ends_in_path else r"[\s\"'`%\\$/?#]", password):
         raise ValueError(f"the password in {shown!r} cannot contain white space, quotes or one of / ? # % \\ $")
     if not re.fullmatch(rf"(/|[a-z0-9]+:){_LITERAL}", address):
         raise ValueError(f"{shown!r} is neither an absolute path nor an address like s3:https://HOST/BUCKET")

@@ -27,7 +27,8 @@ def scrubbed(text: str, address: str) -> str:
     """As :func:`without_credentials`, for a text about this address, which may quote pieces of the password."""
     if password := password_in(address):
         text = text.replace(f":{password}@", ":***@")
-        for piece in filter(None, (password, *re.split(r"[/?#@:]", password))):
+        is_split = re.search(r"[/?#%\s]", password)  # otherwise it is quoted only as a part of the address
+        for piece in filter(None, (password, *re.split(r"[/?#@:]", password)) if is_split else ()):
             text = text.replace(piece, "***") if len(piece) >= _PIECE_CHARS_MIN else text
             text = re.sub(rf"(?<=:){re.escape(piece)}(?=[\"/:])", "***", text)
     return without_credentials(text)

@@ -20,7 +20,7 @@ from fleet.apps.backups.catalog import IMAGE
 from fleet.sizes import format_size
 from fleet.volumes import backup_notes
 from fleet.volumes.backup_jobs import Flaw
-from fleet.volumes.backup_notes import NOTE, WHOLE, Fact, Part, fact_tags
+from fleet.volumes.backup_notes import NOTE, WHOLE, Fact, Outcome, Part, fact_tags
 from kernel.backups import Snapshot
 from kernel.ports import VolumeError
 
@@ -36,11 +36,14 @@ REPAIRED_PACKS_MAX = 20
 #: Seconds for which a repair waits until it has the repository to itself.
 REPAIR_WAIT_S = 300.0
 _SALVAGES_SINCE = (0, 17)
+_ARGUMENTS_MAX = 10_000
+_SNAPSHOT = re.compile(r'(?:"snapshot": ?"|belongs to snapshot )([0-9a-f]{64})')
 _BAD_PACK = re.compile(
     r"(?:Pack ID does not match, want |pack (?=\w+(?: contains \d+ errors|: unexpected file size)))([0-9a-f]{64})"
 )
 _BAD_INDEX = re.compile(r"pack \w+: does not exist|error loading index.*(invalid data|ciphertext|does not match)")
 _UNREADABLE = re.compile(r"ciphertext verification failed|invalid data returned")
+_NOT_LOADED = re.compile(r"Load\(<data/([0-9a-f]+)>")
 _LOST = re.compile(rf"not found in (index|repository)|blob \S+ not found|{_UNREADABLE.pattern}")
 #: restic would try for minutes to read a file that it has just reported.
 _HOPELESS = re.compile(r"(?s)(: does not exist|: unexpected file size).*returned error, retrying")
@@ -60,27 +63,65 @@ class _Stats(msgspec.Struct):
 
 def check(snapshots: Sequence[Snapshot], days: int, is_urgent: bool = False) -> Flaw | None:
     """Check the part of the repository that is due; raises :class:`VolumeError` if that cannot be done."""
+    before = backup_notes.last_check(snapshots, time.time())[1].outcome
     if (part := backup_notes.due_part(snapshots, days, time.time(), is_urgent)) is None:
+        if before is Outcome.FAILED:
+            raise VolumeError("its last check has failed; the next one is due a day later")
         return None
     size = _size(_intact(snapshots))
     is_small = size is not None and size <= SMALL_BYTES
-    was_unfinished, part = part.is_unfinished, WHOLE if is_small else Part(part.first, part.parts)
-    if not is_small and not was_unfinished:  # or all backups that end meanwhile would check the same part
-        with suppress(VolumeError):  # the index may be damaged
-            repository.save_note([part._replace(is_begun=True).tag])
-    found = _read(part, is_small)
-    if found.packs or found.has_bad_index or (found.errors and not _LOST.search(found.errors)):
-        found = _read(part, is_small)  # a deletion that ran meanwhile looks like damage
-    if not found.packs and part != WHOLE and _UNREADABLE.search(found.errors):  # a directory, in some other part
-        found = _read(part := WHOLE, is_small)
-    flaw = _mend(found) if found.errors else None
+    part = WHOLE if is_small else Part(part.first, part.parts)
+    if not is_small and before is not Outcome.DAMAGED:  # or all backups that end meanwhile would check the same part
+        _note(part, Outcome.BEGUN)
+    try:
+        flaw = _examine(part, is_small)
+    except VolumeError:
+        if before is not Outcome.DAMAGED and not is_small:
+            _note(part, Outcome.FAILED)
+        raise
+    if not is_small or flaw is not None:
+        _note(part, Outcome.DONE if flaw is None else Outcome.DAMAGED)
+    elif before not in (None, Outcome.SMALL):
+        _note(part, Outcome.SMALL)
     if flaw is None:
         what = "all" if part == WHOLE else f"part {part.subset}"
         logger.info("checked %s of the repository%s", what, f" ({format_size(size)})" if size else "")
-    if flaw is not None or was_unfinished or not is_small:
-        with suppress(VolumeError):  # the finding matters more than its record
-            repository.save_note([part._replace(is_unfinished=flaw is not None).tag])
     return flaw
+
+
+def _note(part: Part, outcome: Outcome) -> None:
+    with suppress(VolumeError):  # the index may be damaged, and the finding matters more than its record
+        repository.save_note([part._replace(outcome=outcome).tag])
+
+
+def _examine(part: Part, is_small: bool) -> Flaw | None:
+    first = found = _read(part, is_small)
+    if found.packs or found.has_bad_index or (found.errors and not _LOST.search(found.errors)):
+        found = _read(part, is_small)  # a deletion that ran meanwhile looks like damage
+    if not found.packs and part != WHOLE and _UNREADABLE.search(found.errors):  # a directory, in some other part
+        found = _read(WHOLE, is_small)
+    if found is not first and not (found.packs or found.has_bad_index):
+        refused = set(_NOT_LOADED.findall(first.errors)) & set(_NOT_LOADED.findall(found.errors))
+        if 0 < len(refused) <= REPAIRED_PACKS_MAX:
+            return _mark_unreadable(refused)
+    return _mend(found) if found.errors else None
+
+
+def _mark_unreadable(beginnings: set[str]) -> Flaw:
+    """A disk with a bad sector reports an error.  So do wrong permissions, so the files are left as they are."""
+    listed = repository.restic().run(["list", "packs", "--no-lock"]).output.decode().split()
+    files = [pack for pack in listed if pack.startswith(tuple(beginnings))]
+    remedy = "make them readable, or move them out of the repository's folder data, and repeat the backup"
+    logger.warning("error: these files of the repository cannot be read: %s; %s", " ".join(files), remedy)
+    users = _users_of(files)
+    _mark([one for one in _intact(repository.snapshots()) if one.id in users])
+    return Flaw.DAMAGED
+
+
+def _mark(lost: Sequence[Snapshot]) -> None:
+    if lost:
+        repository.save_note(fact_tags(lost, Fact.DAMAGED))
+        logger.warning("warning: these backups have lost data: %s", _listed(lost))
 
 
 def suggests_damage(error: str) -> bool:
@@ -135,10 +176,8 @@ def _mend(found: _Findings) -> Flaw | None:
     except VolumeError:
         if flaw is not Flaw.DAMAGED:
             raise
-    if lost:
-        repository.save_note(fact_tags(lost, Fact.DAMAGED))
-        logger.warning("warning: these backups have lost data: %s", _listed(lost))
-    elif not needs_repair and "error for tree" not in found.errors:  # such as the file of a snapshot
+    _mark(lost)
+    if not lost and not needs_repair and "error for tree" not in found.errors:  # such as the file of a snapshot
         logger.warning("error: the repository is damaged: %s", found.errors[:600])
         return Flaw.DAMAGED
     return flaw if needs_repair or lost else None
@@ -157,22 +196,29 @@ def _repair(damaged: list[str]) -> None:
         if repository.NOT_REMOVED.search(result.errors):
             raise VolumeError(result.message)
 
+    blobs = packs.contents(restic, damaged) if damaged and not can_salvage else {}
     run(rebuild)  # also proves that a repair is possible now, before a file is moved
     if damaged and can_salvage:
         run(["repair", "packs", *damaged])
     elif damaged:
         for pack in damaged:
-            packs.set_aside(restic.environment, pack)
-        logger.info("the damaged files are now in the repository's folder %s", packs.FOLDER)
+            packs.replace(restic, pack, blobs.get(pack, []))
+        logger.info(
+            "their intact data was salvaged; the damaged files are now in the repository's folder %s", packs.FOLDER
+        )
         run(rebuild)
 
 
 def _users_of(damaged: list[str]) -> set[str]:
-    """The ids of the snapshots with data in these packs, as far as restic can tell."""
-    if not damaged:
-        return set()
-    result = repository.restic().attempt(["find", "--no-lock", "--json", "--pack", *damaged], gives_up=_HOPELESS)
-    return {found.decode() for found in re.findall(rb'"snapshot": ?"([0-9a-f]{64})"', result.output)}
+    """The ids of the snapshots with data in these packs.  ``restic find --pack`` would have to read them."""
+    restic, found = repository.restic(), set[str]()
+    blobs = [blob for listed in packs.contents(restic, damaged).values() for blob in listed] if damaged else []
+    for kind, option in (("data", "--blob"), ("tree", "--tree")):
+        ids = [blob.id for blob in blobs if blob.type == kind]
+        for first in range(0, len(ids), _ARGUMENTS_MAX):
+            arguments = ["find", "--no-lock", "--json", option, *ids[first : first + _ARGUMENTS_MAX]]
+            found.update(_SNAPSHOT.findall(restic.attempt(arguments).output.decode(errors="replace")))
+    return found
 
 
 def _lacking_data(snapshots: list[Snapshot]) -> list[Snapshot]:

@@ -58,9 +58,10 @@ def _has_marks(snapshots: list[Snapshot], is_own: Callable[[Snapshot], bool]) ->
 def _delete_expired(snapshots: list[Snapshot], policy: Policy, is_own: Callable[[Snapshot], bool]) -> Flaw | None:
     if any(is_own(one) and not policy.owns(one) for one in snapshots):
         logger.info("note: backups by other clusters or earlier versions are kept; --take-over lets them expire")
-    expired = expiry.expired(snapshots, time.time())
+    expired = expiry.expired(snapshots, time.time(), lambda one: policy if is_own(one) else Policy.of_snapshot(one))
     try:
         repository.forget(expired)
+        logger.info("%s are kept", policy.in_words())
     except Locked:
         volumes = [(one.volume, one.dump) for one in expired if is_own(one)]
         if all(volumes.count(volume) < OVERDUE_MAX for volume in set(volumes)):

@@ -1,6 +1,6 @@
-"""Moves a damaged pack file out of a repository's data, for versions of restic that cannot repair one.
+"""Replaces a damaged pack file with its intact part, for versions of restic that cannot do that.
 
-The file is kept in the repository's folder ``damaged``, because most of it is usually intact.
+The damaged file is kept in the repository's folder ``damaged``.
 """
 
 from __future__ import annotations
@@ -8,38 +8,87 @@ from __future__ import annotations
 import hashlib
 import hmac
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from datetime import UTC, datetime
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
 from urllib.parse import quote, urlsplit
 
+import msgspec
+
+from kernel.atomic_file import write_atomically
 from kernel.ports import VolumeError
+
+from .process import Restic
+from .salvage import Blob, MasterKey, salvaged
 
 FOLDER = "damaged"
 _REQUEST_S = 120.0
+#: restic's packs have up to 128 MiB, and one blob more.
+_PACK_BYTES_MAX = 256 * 2**20
 
 
-def set_aside(environment: Mapping[str, str], pack: str) -> None:
-    """Move a pack of the repository that restic's variables name; raises :class:`VolumeError`."""
-    address, old, new = environment["RESTIC_REPOSITORY"], f"data/{pack[:2]}/{pack}", f"{FOLDER}/{pack}"
+class _Pack(msgspec.Struct):
+    id: str
+    blobs: list[Blob]
+
+
+class _Index(msgspec.Struct):
+    packs: list[_Pack] = []
+
+
+def contents(restic: Restic, packs: Collection[str]) -> dict[str, list[Blob]]:
+    """The blobs of packs, from the index: their own headers may be what is damaged.  Raises :class:`VolumeError`."""
+    found: dict[str, list[Blob]] = {}
+    for index in restic.run(["list", "index", "--no-lock"]).output.decode().split():
+        if len(found) < len(packs) and not (read := restic.attempt(["cat", "index", "--no-lock", index])).status:
+            found |= {
+                one.id: one.blobs for one in msgspec.json.decode(read.output, type=_Index).packs if one.id in packs
+            }
+    return found
+
+
+def replace(restic: Restic, pack: str, blobs: list[Blob]) -> None:
+    """Save the intact blobs in a new pack, then move the old one away; the index must be rebuilt afterwards."""
+    address, old = restic.address, _path_of(pack)
+    if not address.startswith(("/", "local:", "s3:")):
+        raise VolumeError(f"install restic 0.17 or later, or move the file {old} out of the repository")
+    key = msgspec.json.decode(restic.run(["cat", "masterkey", "--no-lock"]).output, type=MasterKey)
     try:
-        if address.startswith(("/", "local:")):
-            root = Path(address.removeprefix("local:"))
-            (root / FOLDER).mkdir(0o700, exist_ok=True)
-            (root / old).rename(root / new)
-        elif address.startswith("s3:"):
-            bucket = _Bucket(environment)
-            bucket.request("PUT", new, {"x-amz-copy-source": bucket.path(old)})
-            bucket.request("DELETE", old, {})
-        else:
-            raise VolumeError(f"install restic 0.17 or later, or move the file {old} out of the repository")
+        files = _Bucket(restic.environment) if address.startswith("s3:") else _Directory(address.removeprefix("local:"))
+        damaged = files.read(old)
+        if new := salvaged(damaged, blobs, key):
+            files.write(_path_of(hashlib.sha256(new).hexdigest()), new)
+        files.write(f"{FOLDER}/{pack}", damaged)
+        files.delete(old)
     except (OSError, HTTPException, ValueError) as error:
-        raise VolumeError(f"the file {old} could not be moved out of the repository: {error}") from None
+        raise VolumeError(f"the file {old} could not be replaced: {error}") from None
+
+
+def _path_of(pack: str) -> str:
+    return f"data/{pack[:2]}/{pack}"
+
+
+class _Directory:
+    def __init__(self, root: str) -> None:
+        self._root = Path(root)
+
+    def read(self, name: str) -> bytes:
+        with (self._root / name).open("rb") as file:
+            return file.read(_PACK_BYTES_MAX)
+
+    def write(self, name: str, data: bytes) -> None:
+        (self._root / name).parent.mkdir(0o700, exist_ok=True)
+        write_atomically(
+            self._root / name, data, mode=(self._root / "config").stat().st_mode & 0o666 | 0o200, sync=True
+        )
+
+    def delete(self, name: str) -> None:
+        (self._root / name).unlink()
 
 
 class _Bucket:
-    """Sends requests without a body, with AWS Signature Version 4."""
+    """Signs its requests with AWS Signature Version 4."""
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         address = environment["RESTIC_REPOSITORY"].removeprefix("s3:")
@@ -49,19 +98,28 @@ class _Bucket:
         self._key, self._secret = environment["AWS_ACCESS_KEY_ID"], environment["AWS_SECRET_ACCESS_KEY"]
         self._region = environment.get("AWS_DEFAULT_REGION", "us-east-1")
 
-    def path(self, name: str) -> str:
-        return quote(f"{self._root}/{name}")
+    def read(self, name: str) -> bytes:
+        return self._request("GET", name)
 
-    def request(self, method: str, name: str, headers: dict[str, str], may_redirect: bool = True) -> None:
-        connection = self._connect(self._host, timeout=_REQUEST_S)
+    def write(self, name: str, data: bytes) -> None:
+        self._request("PUT", name, data)
+
+    def delete(self, name: str) -> None:
+        self._request("DELETE", name)
+
+    def _request(self, method: str, name: str, data: bytes = b"", may_redirect: bool = True) -> bytes:
+        connection, path = self._connect(self._host, timeout=_REQUEST_S), quote(f"{self._root}/{name}")
         try:
-            connection.request(method, self.path(name), headers=self._signed(method, self.path(name), headers))
+            connection.request(method, path, data or None, self._signed(method, path, data))
             response = connection.getresponse()
-            body = response.read(64 * 1024).decode(errors="replace")
+            answer = response.read(_PACK_BYTES_MAX)
+            if response.length:
+                raise OSError("the server's answer is incomplete")
         finally:
             connection.close()
-        if response.status < 300 and "<Error>" not in body:  # a copy may fail after its status was sent
-            return
+        if response.status < 300:
+            return answer
+        body = answer.decode(errors="replace")
         named = re.search(r"<Region>([\w-]+)<", body)
         region = response.getheader("x-amz-bucket-region") or (named[1] if named else "")
         if not may_redirect or not re.fullmatch(r"[\w-]+", region) or region == self._region:
@@ -69,11 +127,11 @@ class _Bucket:
             raise OSError(f"the server answered {response.status} {code[1] if code else response.reason}")
         self._region = region
         self._host = f"s3.{region}.amazonaws.com" if self._host == "s3.amazonaws.com" else self._host
-        self.request(method, name, headers, may_redirect=False)
+        return self._request(method, name, data, may_redirect=False)
 
-    def _signed(self, method: str, path: str, given: dict[str, str]) -> dict[str, str]:
-        now, body = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ"), hashlib.sha256().hexdigest()
-        headers = dict(sorted({**given, "host": self._host, "x-amz-content-sha256": body, "x-amz-date": now}.items()))
+    def _signed(self, method: str, path: str, data: bytes) -> dict[str, str]:
+        now, body = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ"), hashlib.sha256(data).hexdigest()
+        headers = {"host": self._host, "x-amz-content-sha256": body, "x-amz-date": now}  # sorted
         names, scope = ";".join(headers), f"{now[:8]}/{self._region}/s3/aws4_request"
         request = "\n".join(
             [method, path, "", *(f"{name}:{value}" for name, value in headers.items()), "", names, body]

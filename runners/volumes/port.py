@@ -23,7 +23,7 @@ from typing import IO, TypeVar
 from uuid import uuid4
 
 from fleet.sizes import format_size
-from fleet.volumes import backups
+from fleet.volumes import backups, presence
 from fleet.volumes.backups import STAGING_PREFIX
 from fleet.volumes.usage import STATE_ROOT
 from kernel.backups import Repository, Snapshot
@@ -38,7 +38,7 @@ from .attributes import set_attributes
 from .duplicates import copy_folder
 from .mounted import mirror
 from .paths import NoVolume, VolumeDirectory, VolumeLocator, path_of, remove_entry, size_of
-from .presence import SeenVolumes
+from .presence import SeenVolumes, has_disappeared
 from .search import search
 from .staging import NotStaged, Staging, check_empty, copy_attributes, entries, remove_all
 from .stamps import stamp_of
@@ -178,6 +178,7 @@ class MachineVolumes:
 
     def send(self, volume: str, session: str) -> tuple[int, str]:
         self._reserve_stream()
+        self._refuse_missing(volume)
         with self._open(volume) as directory:
             self._locator.check_unused(volume)
             size = size_of(directory.folder)
@@ -348,6 +349,7 @@ class MachineVolumes:
                 with Staging.open(directory, operation) as staging, staging.ready() as folder:
                     mirror(path_of(folder), mount, fetch.reached)
                 return
+            self._refuse_missing(volume)
             if not is_live:
                 self._locator.check_unused(volume)
             mirror(path_of(directory.folder), mount, fetch.reached, is_live)
@@ -445,6 +447,11 @@ class MachineVolumes:
         with self._locked(volume), _reported(volume):
             self._locator.check_unused(volume)
             return engine_volumes.rename(self._engine, volume, name)
+
+    def _refuse_missing(self, volume: str) -> None:
+        """The copy of an empty volume that has taken a lost one's place would count as the data."""
+        if self._base is not None and has_disappeared(self._base, volume):
+            raise VolumeError(f"volume {volume} has disappeared; {presence.remedy(volume)}")
 
     def _locked(self, volume: str) -> threading.RLock:
         """One thread at a time works on a volume."""

@@ -27,6 +27,7 @@ class _Seen(msgspec.Struct, frozen=True):
     revision: int  # that created its record
     path: str  # empty if its driver keeps the data elsewhere: creating it anew then loses nothing
     is_gone: bool = False  # until it has data again, since anything may have put an empty one in its place
+    is_mount: bool = False  # without its disk, an empty directory is left
 
 
 class SeenVolumes:
@@ -95,17 +96,14 @@ class SeenVolumes:
         self._threads.shutdown(wait=False, cancel_futures=True)
 
     def _examine(self, volume: str, revision: int, known: _Seen | None, is_thorough: bool) -> _Seen | None:
-        if (
-            known is not None
-            and not known.is_gone
-            and not is_thorough
-            and (not known.path or os.path.isdir(known.path))
-        ):
-            return known
+        if known is not None and not known.is_gone and not is_thorough:
+            if not known.path or (os.path.isdir(known.path) and _is_mount(known.path) == known.is_mount):
+                return known
         path = self._path(volume)
-        if path is None or (known is not None and known.is_gone and _is_empty(path)):
+        is_suspect = known is not None and (known.is_gone or (known.is_mount and not _is_mount(path or "")))
+        if path is None or (is_suspect and _is_empty(path)):
             return replace(known, is_gone=True) if known is not None and known.path else None
-        return _Seen(revision, path)
+        return _Seen(revision, path, is_mount=_is_mount(path))
 
     def _path(self, volume: str) -> str | None:
         """None if the volume does not exist."""
@@ -156,6 +154,10 @@ def _is_absent(path: str) -> bool:
     except OSError as error:
         return isinstance(error, FileNotFoundError)
     return False
+
+
+def _is_mount(path: str) -> bool:
+    return bool(path) and os.path.ismount(os.path.realpath(path))
 
 
 def _is_empty(path: str) -> bool:

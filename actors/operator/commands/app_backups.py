@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from fleet.apps.backups import catalog, tasks
-from fleet.apps.backups.catalog import AppBackup
+from fleet.apps.backups.catalog import MANIFEST, AppBackup
 from fleet.apps.backups.tasks import RESTORES, BackupTask, RestoreRecord
 from fleet.apps.records import APPS, AppRecord
 from fleet.records import key_of
@@ -16,6 +16,7 @@ from fleet.troubles.trouble import argosy
 from fleet.version import BACKS_UP_APPLICATIONS, HAS_BACKUP_POLICIES, UNDOES_RESTORES
 from fleet.volumes import backups
 from fleet.volumes.backup_policy import PolicyChange
+from kernel.backups import Snapshot
 from kernel.errors import BadRequest, Failed, Missing
 
 from ..call import Call
@@ -41,24 +42,39 @@ async def back_up(call: Call, args: BackupArguments) -> Task:
     stored = _stored_task(fleet, name)
     is_scheduled = fleet.unit(tasks.backup_timer(name)) is not None
     is_extra = stored is not None and is_scheduled and stored.repository != address and not args.every
-    try:
-        extra = _stored_task(fleet, name, is_extra=True) if is_extra else None
-        before = extra if extra is not None and extra.repository == address else stored or BackupTask(name, address)
-        rules = before.rules if before.repository == address else replace(before.rules, taken_over=0)
-        if args.keep is not None and args.keep < 1:
-            raise ValueError(f"at least 1 backup is kept, not {args.keep}")
-        rules = rules.changed(args.policy if args.keep is None else replace(args.policy, keep=args.keep), call.wall())
-        max_pause = before.max_pause if args.max_pause is None else args.max_pause
-        task = BackupTask(name, address, rules.keep, max_pause, rules)
-        timer = {tasks.backup_timer(name): task.timer(args.every)} if args.every else {}
-    except ValueError as error:
-        raise BadRequest(str(error)) from None
-    texts = await app_tasks.checked(call, {tasks.backup_unit(name, is_extra): task.unit(), **timer})
+    extra = _stored_task(fleet, name, is_extra=True) if is_extra else None
+    before = extra if extra is not None and extra.repository == address else stored
+
+    async def files(earlier: list[Snapshot]) -> dict[str, str]:
+        try:
+            task = _changed_task(args, address, before, earlier, call.wall())
+            timer = {tasks.backup_timer(name): task.timer(args.every)} if args.every else {}
+        except ValueError as error:
+            raise BadRequest(str(error)) from None
+        return await app_tasks.checked(call, {tasks.backup_unit(name, is_extra): task.unit(), **timer})
+
+    await files([])  # before a repository is created
     inventory = await live_inventory(call, name)
     leader = (await call.status()).leader
-    await read_snapshots(call, call.host.machine, address, True, leader if fleet.is_alive(leader) else "")
+    listed = await read_snapshots(call, call.host.machine, address, True, leader if fleet.is_alive(leader) else "")
+    texts = await files([one for one in listed if (one.series, one.volume) == (catalog.series_of(name), MANIFEST)])
     await _check_others(call, address, map(fleet.find_machine, inventory.volumes))
     return await app_tasks.launch(call, texts)
+
+
+def _changed_task(
+    args: BackupArguments, address: str, before: BackupTask | None, earlier: list[Snapshot], now: float
+) -> BackupTask:
+    """The settings after a command.  The rules of ``earlier`` backups outlast their service; raises ``ValueError``."""
+    is_new, before = before is None or before.repository != address, before or BackupTask(args.name, address)
+    if args.keep is not None and args.keep < 1:
+        raise ValueError(f"at least 1 backup is kept, not {args.keep}")
+    rules = replace(before.rules, taken_over=0) if is_new else before.rules
+    rules = rules.continuing(earlier, is_new, args.policy.take_over)
+    rules = rules.changed(args.policy if args.keep is None else replace(args.policy, keep=args.keep), now)
+    return BackupTask(
+        args.name, address, rules.keep, before.max_pause if args.max_pause is None else args.max_pause, rules
+    )
 
 
 async def list_backups(call: Call, args: RepositoryArguments) -> list[AppBackup]:

@@ -6,7 +6,7 @@ records its policy, and the last one to end applies the policies of all volumes 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from kernel.backups import Snapshot
 
@@ -14,20 +14,27 @@ from ...volumes import backup_notes, backups
 from ...volumes.backup_policy import Policy
 from . import catalog
 
+#: A snapshot whose time is further ahead, in seconds, was made with a wrong clock.  It stays, and decides nothing.
+AHEAD_S_MAX = 600.0
 
-def expired(snapshots: Sequence[Snapshot], now: float) -> list[Snapshot]:
-    """The snapshots to delete, of a listing with the newest last."""
+
+def expired(
+    snapshots: Sequence[Snapshot], now: float, policy_of: Callable[[Snapshot], Policy] = Policy.of_snapshot
+) -> list[Snapshot]:
+    """The snapshots to delete, of a listing with the newest last; ``policy_of`` gets each schedule's latest."""
     groups: dict[tuple[str, str], list[Snapshot]] = {}
     for one in snapshots:
         if one.volume != backup_notes.NOTE:
             groups.setdefault((one.series, "" if catalog.application_of(one.series) else one.volume), []).append(one)
     found: list[Snapshot] = []
     for (series, volume), group in groups.items():
-        if own := [one for one in group if one.is_own and one.volume == (volume or catalog.MANIFEST)]:
-            policy = Policy.of_snapshot(own[-1])
+        dated = [one for one in group if one.time < now + AHEAD_S_MAX]
+        if own := [one for one in dated if one.is_own and one.volume == (volume or catalog.MANIFEST)]:
+            policy = policy_of(own[-1])
+            owned = [one for one in dated if policy.owns(one)]
             if volume:
-                found += backups.expired(list(filter(policy.owns, group)), policy)
+                found += backups.expired(owned, policy)
             else:
-                found += catalog.expired(group, catalog.application_of(series), policy, now, policy.owns)
+                found += catalog.expired(group, catalog.application_of(series), policy, now, set(owned).__contains__)
     ids = {one.id for one in found}
     return found + backup_notes.obsolete([one for one in snapshots if one.id not in ids]) if found else []

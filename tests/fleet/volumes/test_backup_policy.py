@@ -15,6 +15,7 @@ from fleet.volumes import backup_notes, backups
 from fleet.volumes.backup_jobs import BackupJob
 from fleet.volumes.backup_notes import NOTE, PARTS, Fact, Part
 from fleet.volumes.backup_policy import KEEP_ALL, POLICY_TAG, Candidate, Policy, PolicyChange, kept
+from fleet.volumes.repository_addresses import scrubbed
 from kernel.backups import Snapshot
 
 DAY = 86400.0
@@ -63,6 +64,25 @@ def test_each_volume_follows_the_policy_of_its_latest_backup() -> None:
     assert expired(*logs, snapshot("s1", policy=Policy(30)), snapshot("s2")) == {"s1"}
     later_rule = replace(snapshot("s3"), tags=(f"{POLICY_TAG}keep:1+yearly:5",))
     assert expired(snapshot("s1"), snapshot("s2"), later_rule) == set()
+
+
+def test_a_backup_from_the_future_stays_and_decides_nothing() -> None:
+    newer = [snapshot(name, policy=Policy(2)) for name in ("s1", "s2", "s3")]
+    assert expired(*newer, snapshot("s99999", policy=Policy(1))) == {"s1"}
+
+
+def test_a_new_schedule_and_a_takeover_continue_the_rules_of_existing_backups() -> None:
+    earlier = [snapshot("s1", "old", Policy(5, monthly=12)), snapshot("s2", policy=Policy(50, daily=7))]
+    assert Policy().continuing(earlier, is_new=False, takes_over=False) == Policy()
+    assert Policy().continuing(earlier, is_new=True, takes_over=False) == Policy(50, daily=7)
+    assert Policy().continuing(earlier, is_new=False, takes_over=True) == Policy(monthly=12)
+    assert Policy().continuing([snapshot("s1", policy=Policy(KEEP_ALL))], True, False).keep == KEEP_ALL
+    assert Policy().continuing([Snapshot("s1", "db", 1.0)], True, True) == Policy()
+
+
+def test_an_ordinary_password_does_not_garble_a_message() -> None:
+    address = "rest:https://me:lock@host/"
+    assert scrubbed(f"{address} is already locked", address) == "rest:https://***@host/ is already locked"
 
 
 def test_an_image_stays_while_another_cluster_or_a_running_backup_may_need_it() -> None:
@@ -134,7 +154,14 @@ def test_a_refused_address_does_not_show_its_password(scheme: str, password: str
 
 
 @pytest.mark.parametrize(
-    "address", ["sftp:host:/srv/a@b", "rest:https://me:p@ss@host/", "rest:http://host:80/a@b", "/srv/a:b@c"]
+    "address",
+    [
+        "sftp:host:/srv/a@b",
+        "rest:https://me:p@ss@host/",
+        "rest:http://host:80/a@b",
+        "/srv/a:b@c",
+        "rest:http://me:p@h/a@b",
+    ],
 )
 def test_other_addresses_with_an_at_sign_are_accepted(address: str) -> None:
     backups.check_repository(address)

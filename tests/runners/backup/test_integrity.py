@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from fleet.volumes import backup_notes
 from fleet.volumes.backup_jobs import Flaw
 from fleet.volumes.backup_policy import Policy
 from runners.backup import integrity, repository
@@ -30,9 +31,9 @@ pytestmark = [
 CHECKED = Policy()
 
 
-def flip(file: Path) -> None:
+def flip(file: Path, offset: int = 50) -> None:
     data = bytearray(file.read_bytes())
-    data[50] ^= 1
+    data[offset] ^= 1
     file.chmod(0o600)
     file.write_bytes(data)
 
@@ -67,6 +68,41 @@ def test_the_next_backup_finds_damage_and_is_whole(machine, each_restic, rows, d
     assert machine.back_up(policy=CHECKED) == 0
 
 
+@pytest.mark.parametrize("kind", ["header", "blob"])
+def test_a_repair_loses_only_what_is_damaged(machine, each_restic, rows, kind):
+    """The second backup has only the small file, which is in the pack of the large one."""
+    (machine.lib / "a/small").write_text("small")
+    assert machine.back_up() == 0
+    (machine.lib / "a/rows").unlink()
+    assert machine.back_up() == 0
+    flip(largest(machine.folder / "repository"), -30 if kind == "header" else MIB)
+    (machine.lib / "a/small").write_text("other")
+    assert machine.back_up(policy=CHECKED) == Flaw.REPAIRED.status
+    assert [one.is_damaged for one in saved()[:2]] == [kind == "blob", False]
+    assert (machine.restored(saved()[1]) / "small").read_text() == "small"
+
+
+@pytest.mark.parametrize("each_restic", ["current"], indirect=True)  # 0.14 repeats each read for a minute
+def test_a_file_that_cannot_be_read_is_damage_until_it_can(machine, each_restic, rows, monkeypatch):
+    assert machine.back_up() == 0
+    (pack := largest(machine.folder / "repository")).chmod(0)
+    wrapper, drop = machine.folder / "restic", "--bounding-set=-dac_override,-dac_read_search"
+    wrapper.write_text(f'#!/bin/sh\nexec setpriv {drop} {shutil.which("restic")} "$@"\n')
+    wrapper.chmod(0o755)
+    monkeypatch.setenv("PATH", str(machine.folder), prepend=":")
+    assert machine.back_up(policy=CHECKED) == machine.back_up(policy=CHECKED) == Flaw.DAMAGED.status
+    assert [one.is_damaged for one in saved()] == [True] * 3
+    pack.chmod(0o600)
+    assert machine.back_up(policy=CHECKED) == 0 and all(one.is_safe for one in saved())
+
+
+def test_a_failed_check_stays_reported_and_the_rotation_goes_on(machine, rows, monkeypatch):
+    monkeypatch.setattr(integrity, "SMALL_BYTES", 0)
+    monkeypatch.setattr(integrity, "_read", lambda *_: integrity._Findings([], False, "no space left on device"))
+    assert machine.back_up(policy=CHECKED) == machine.back_up(policy=CHECKED) == Flaw.NOT_CHECKED.status
+    assert backup_notes.due_part(repository.snapshots(), 30, time.time() + 86400).subset == "9/16"
+
+
 def test_damage_that_fails_the_backup_itself_is_repaired_too(machine, each_restic, rows):
     assert machine.back_up() == 0
     DAMAGES["a bit of the index"](machine.folder / "repository")
@@ -89,8 +125,8 @@ def test_a_backup_whose_data_is_gone_stays_marked_and_displaces_no_other(machine
     flip(largest(machine.folder / "repository"))
     (machine.lib / "a/rows").write_text("other rows")
     assert machine.back_up(policy=CHECKED) == Flaw.REPAIRED.status
-    first, _ = listed = restic.snapshots(machine.repository, False)
-    assert [one.is_damaged for one in listed] == [True, False] and first.id[:8] in caplog.text
+    first, *_ = listed = restic.snapshots(machine.repository, False)
+    assert [one.is_damaged for one in listed] == [True, False, False] and first.id[:8] in caplog.text
     assert len(list(machine.folder.glob("repository/damaged/*"))) == 1
     assert machine.back_up(policy=Policy(2)) == 0
     assert [one.is_safe for one in saved()] == [True, True]

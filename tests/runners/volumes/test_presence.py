@@ -9,6 +9,7 @@ import pytest
 from fleet.volumes import presence
 from kernel.ports import VolumeError
 from runners.containers.engine import Engine
+from runners.volumes.port import MachineVolumes
 from runners.volumes.presence import FILE, SeenVolumes
 
 VOLUME = "/var/lib/shop"
@@ -50,6 +51,22 @@ def test_the_empty_volume_of_a_restore_counts_only_after_the_switch(tmp_path: Pa
     assert gone(tmp_path)
     restarted(tmp_path).accept(VOLUME)
     assert not gone(tmp_path)
+
+
+def test_a_mount_point_without_its_disk_is_missing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "shop").mkdir()
+    for is_mounted in (True, False, False):
+        monkeypatch.setattr("os.path.ismount", lambda _, answer=is_mounted: answer)
+        assert gone(tmp_path) != is_mounted
+
+
+def test_an_empty_replacement_is_not_copied_to_another_machine(tmp_path: Path, data: Path) -> None:
+    assert gone(tmp_path)
+    data.mkdir()
+    volumes = MachineVolumes(Engine("unix:///nowhere"), None, str(tmp_path), base=tmp_path)
+    for copy in (lambda: volumes.send(VOLUME, "session"), lambda: volumes.copy_to(VOLUME, "", str(tmp_path / "to"))):
+        with pytest.raises(VolumeError, match="has disappeared"):
+            copy()
 
 
 def test_a_silent_engine_holds_a_start_back_but_reports_no_loss(tmp_path: Path) -> None:

@@ -6,14 +6,14 @@ from collections.abc import Iterator
 
 import pytest
 
+from fleet.apps.backups.catalog import MANIFEST
 from fleet.apps.backups.tasks import BackupTask
-from fleet.volumes.backup_policy import KEEP_ALL, Policy
+from fleet.volumes.backup_policy import KEEP_ALL, POLICY_TAG, Policy
+from kernel.backups import Snapshot
 
 from ..files.site import act_as, open_site, until
 from ..shell import Shell
 from .shop import arguments, service
-
-VOLUME = "/var/lib/rows"
 
 
 @pytest.fixture
@@ -37,6 +37,14 @@ def test_settings_stay_but_a_takeover_holds_for_one_repository(shell: Shell) -> 
     assert policy_after(shell, "--keep=all").keep == policy_after(shell).keep == KEEP_ALL
     for option in ("--keep=0", "--keep=some", "--keep-daily=1", "--dump-timeout=0", "--dump-timeout=infinity"):
         assert shell.run("app", "backup", "shop", option).exit_code == 2
+
+
+def test_a_new_schedule_keeps_what_the_removed_one_kept(shell: Shell) -> None:
+    tags = (f"{POLICY_TAG}{Policy(monthly=12)}",)
+    manifest = Snapshot("aaaa", MANIFEST, 1.0, series="app-shop", tags=tags, cluster="this", is_own=True)
+    shell.fleet.repositories["/backups"] = [(manifest, b"")]
+    assert policy_after(shell, "/backups", "--every=daily") == Policy(monthly=12)
+    assert policy_after(shell, "--keep-monthly=0") == policy_after(shell) == Policy()
 
 
 @pytest.mark.parametrize("is_operator", [False, True])
