@@ -443,7 +443,9 @@ class Service:
             return []  # a process of a previous run
         commands = self.spec.exec_start
         clean = how.is_clean(self.spec, True) or bool(commands and commands[-1].ignore_failure)
-        if how.oom or not clean:
+        if not clean or (
+            how.oom and self.spec.container is None
+        ):  # systemd fails a service for any process, Docker not
             self._fail(how.result)
         if self.sub in SIGNALLED:
             return self._after_signal()

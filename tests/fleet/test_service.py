@@ -438,6 +438,16 @@ def test_a_process_killed_by_the_oom_killer() -> None:
     assert (service.sub, service.result) == (Sub.AUTO_RESTART, "oom-kill")
 
 
+@pytest.mark.parametrize(("code", "result"), [(0, "success"), (1, "oom-kill")])
+def test_a_container_may_outlive_a_child_that_ran_out_of_memory(code: int, result: str) -> None:
+    service = Service(parser.load("x.service", "[Service]\nRestart=on-failure\n[Container]\nImage=x:1\n")[0])
+    service.start(0.0)
+    service.main_started()
+    service.ended("start.0", True, Exit(code, oom=True))
+    service.group_empty()
+    assert (service.result, service.sub is Sub.AUTO_RESTART) == (result, bool(code))
+
+
 def test_the_variables_of_exec_stop_post() -> None:
     """EXIT_CODE and EXIT_STATUS of systemd.exec(5)."""
     assert Exit(code=3).variables == {"EXIT_CODE": "exited", "EXIT_STATUS": "3"}
