@@ -36,6 +36,7 @@ from kernel.weak import weakly
 from ..container_guard import RECORD_FILE
 from ..images.pull import Cancelled
 from ..machine.processes import descendants, send_signal, visible_start
+from ..storage_watch import STORAGE_LABEL
 from ..units.sessions import UnitSession
 from . import anchors, channels
 from .engine import ContainerState, EngineUnavailable, Refused
@@ -367,6 +368,7 @@ class ContainerHandle(Handle):
             self.is_fenced,
             seen.address,
             seen.exposed,
+            seen.labels.get(STORAGE_LABEL, ""),
         )
         self._record.save(self._folder)
         self._watch = ContainerWatch(self._calls, self.unit, recorded, self._tail, weakly(self._report_health))
