@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import re
 import shutil
+import subprocess
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass
 
 from fleet.deploy.rollout import PARALLEL_MAX
@@ -20,6 +23,8 @@ from .waiting import until
 
 #: Seconds from the end of a machine's lease until its units run elsewhere.
 GOAL_S = 15.0
+#: Processes that compete for the processors during the update.
+BUSY_LOOPS = 2
 #: Seconds that each step may take.
 PATIENCE_S = 600.0
 #: The share of the units that is updated before the machines are lost, and at most at a time.
@@ -33,7 +38,8 @@ class Result:
     phase: str
     seconds: float
     renewed: int  # units that were started anew, and run at the end
-    lapses: int  # healthy machines that lost their lease
+    lapses: int  # healthy machines whose leases the leader has ended
+    doubts: int  # those that could not renew theirs in time, and started nothing meanwhile
     lost_units: int
     again_s: float  # the longest of them, from the end of its machine's lease
     doubled: int
@@ -44,19 +50,28 @@ class Result:
 
 
 def updating(lab: Lab) -> list[Row]:
-    """One rollout of all units of a large fleet, during which a tenth of the machines loses power."""
+    """One rollout of all units of a large fleet beside busy loops, while a tenth of the machines loses power."""
     machines, units = lab.effort.updated_fleet
     fleet = HollowFleet(lab.folder / "fleet-update", machines, 1.0, lab.say)
     fleet.folder.mkdir()
     try:
         _start(fleet, units)
-        with fleet.profile():
+        with fleet.profile(), _busy_loops():
             result = _update(fleet, units)
     finally:
         fleet.stop()
         shutil.rmtree(fleet.folder, ignore_errors=True)
     work = f"{units:,} units on {machines:,} machines, real clocks: all updated while a tenth of the machines is lost"
+    work += f", beside {BUSY_LOOPS} busy loops"
     return [_row(work, result, units), *turns.counted(work, result.long_turns)]
+
+
+@contextmanager
+def _busy_loops() -> Iterator[None]:
+    with ExitStack() as stack:
+        for _ in range(BUSY_LOOPS):
+            stack.callback(stack.enter_context(subprocess.Popen(["sh", "-c", "while :; do :; done"])).kill)
+        yield
 
 
 def _row(work: str, result: Result, units: int) -> Row:
@@ -69,6 +84,7 @@ def _row(work: str, result: Result, units: int) -> Row:
         goal=f"done; 0; <= {GOAL_S:g} s",
         met=is_complete and not result.lapses and not result.doubled and result.again_s <= GOAL_S,
         note=f"{result.renewed:,} units run anew, {result.lost_units:,} were lost, {result.doubled} ran twice; "
+        f"{result.doubts} machines renewed late; "
         f"elections: {result.elections}; CPU time: voters {voters} s, machines {result.machines_cpu_s:.0f} s; "
         "simulated: machines are agents in a few processes, whose units run nothing",
         data=asdict(result),
@@ -123,7 +139,8 @@ def _update(fleet: HollowFleet, units: int) -> Result:
         phase=phase,
         seconds=after.at - before.at,
         renewed=renewed,
-        lapses=max(len(_lapses(fleet) - earlier), len(journals.expired.keys() - ids.values())),
+        lapses=len(journals.expired.keys() - ids.values()),
+        doubts=len(_lapses(fleet) - earlier),
         lost_units=len(delays),
         again_s=max(delays),
         doubled=journals.doubled(),

@@ -41,6 +41,10 @@ COMPACTED_FROM = 35_000
 LOST_SHARE = 10
 
 
+#: The machine that is lost alone.
+_FIRST_LOST = 1
+
+
 @dataclass(slots=True)
 class Result:
     """What one size gave.  ``leader`` and ``follower``: processor time in microseconds and memory in bytes for each
@@ -82,6 +86,8 @@ class Result:
     election_s: float = 0.0
     elections: int = 0
     new_unit_s: float | None = None  # from the first election on
+    failover_s: float | None = None  # from the loss of one machine until its units run
+    lapses: int = 0  # healthy machines whose leases the leader has ended
     doubled: int = 0
     long_turns: int = 0  # of the voters' event loops, from the start of the units until the leader is paused
     peak_bytes: int = 0  # the highest resident sizes of all processes, added up
@@ -150,6 +156,9 @@ def _run(fleet: HollowFleet, result: Result, patience_s: float) -> None:
     with _step("the rest", fleet, result):
         _rest(fleet, result, leader, empty, patience_s)
         say(f"the store has {result.store_bytes:,.0f} bytes, the leader {result.leader_bytes:,.0f} for each unit")
+    with _step("the loss of one machine", fleet, result):
+        _lose_one(fleet, result, patience_s)
+        say(f"the units of one lost machine run after {result.failover_s:.1f} s")
     with _step("the loss of machines", fleet, result):
         _lose(fleet, result, patience_s)
         say(f"{result.lost_units:,} units of {result.lost_machines:,} lost machines run after {result.again_s:.1f} s")
@@ -278,6 +287,19 @@ def _rest(fleet: HollowFleet, result: Result, leader: int, empty: Use, patience_
     result.follower_bytes = max(grown)
 
 
+def _lose_one(fleet: HollowFleet, result: Result, patience_s: float) -> None:
+    """A machine that is not of the tenth loses power."""
+    journals, begun = fleet.journals, time.monotonic()
+    fleet.lose(range(_FIRST_LOST, _FIRST_LOST + 1))
+
+    def have_left() -> bool:
+        journals.read()
+        return journals.last_run > begun and f"hollow{_FIRST_LOST}" not in journals.home.values()
+
+    until("the units of one machine", have_left, patience_s, 1.0)
+    result.failover_s = journals.last_run - begun
+
+
 def _lose(fleet: HollowFleet, result: Result, patience_s: float) -> None:
     """A tenth of the machines lose power at once; the time from the end of the first lease until all units run."""
     victims = range(0, result.machines, LOST_SHARE)
@@ -286,7 +308,7 @@ def _lose(fleet: HollowFleet, result: Result, patience_s: float) -> None:
     lost = [unit for unit, machine in journals.home.items() if machine in names]
     result.lost_machines, result.lost_units = len(victims), len(lost)
     begun, starts = time.monotonic(), journals.starts
-    if starts > result.units:
+    if starts > result.units + 2 * result.units // result.machines:  # beyond those of the first lost machine
         result.notes.append(f"{starts - result.units:,} units had been started again before machines were lost")
     fleet.lose(victims)
 
@@ -300,6 +322,7 @@ def _lose(fleet: HollowFleet, result: Result, patience_s: float) -> None:
     until("all units again", again, patience_s, LOOK_S)
     ended = min(at for number in victims if (at := journals.expired.get(machine_id(number), 0.0)) > begun)
     result.lease_s, result.again_s = ended - begun, journals.last_run - ended
+    result.lapses = len(journals.expired.keys() - set(map(machine_id, [_FIRST_LOST, *victims])))
 
 
 def _pause_leader(fleet: HollowFleet, result: Result, leader: int) -> None:
@@ -354,6 +377,8 @@ COLUMNS = (
     ("idle_leader_percent", "idle leader %", "{:.1f}"),
     ("idle_follower_percent", "idle follower %", "{:.1f}"),
     ("idle_machines_percent", "idle machines %", "{:.1f}"),
+    ("failover_s", "one lost machine s", "{:.1f}"),
+    ("lapses", "healthy machines lost", "{}"),
     ("lost_units", "lost units", "{:,}"),
     ("lease_s", "first lease ended s", "{:.1f}"),
     ("again_s", "again s", "{:.1f}"),

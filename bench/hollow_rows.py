@@ -7,12 +7,14 @@ from dataclasses import asdict
 
 from . import hollow, turns
 from .hollow import Result
-from .hollow_fleet import PATIENCE_S, slower_for
+from .hollow_fleet import PATIENCE_S
 from .lab import Lab
 from .table import Row
 
 #: The goals, which are meant for 1,000,000 units on 5,000 machines.
 NEW_UNIT_S, AGAIN_S, UNITS_PER_S, STORE_BYTES, UNIT_BYTES, IDLE_PERCENT = 1.0, 30.0, 5_000, 100e6, 1_024, 10.0
+#: Seconds from the loss of one machine until its units run again.
+FAILOVER_S = 6.0
 NOT_REACHED = "not reached"
 
 
@@ -23,7 +25,7 @@ def fleets(lab: Lab) -> list[Row]:
         folder = lab.folder / f"hollow-{machines}x{units}"
         folder.mkdir()
         try:
-            found += rows(hollow.measure(machines, units, folder, lab.say, PATIENCE_S, slower_for(machines)))
+            found += rows(hollow.measure(machines, units, folder, lab.say, PATIENCE_S))
         finally:
             shutil.rmtree(folder, ignore_errors=True)
     return found
@@ -31,7 +33,7 @@ def fleets(lab: Lab) -> list[Row]:
 
 def rows(result: Result) -> list[Row]:
     """One row for each goal; each note says what was simulated or slowed down."""
-    found = [row(result) for row in (_new_leader, _loss, _rate, _size, _idle)]
+    found = [row(result) for row in (_new_leader, _loss, _failover, _rate, _size, _idle)]
     found += turns.counted("the voters", result.long_turns)
     simulated = "simulated: machines are agents in a few processes, with invented figures, whose units run nothing"
     simulated += " and have no supervisors" if result.is_bare else ""
@@ -69,6 +71,14 @@ def _loss(result: Result) -> Row:
         met=result.again_s <= AGAIN_S and not result.doubled,
         note=f"{result.lost_units:,} units; from the end of the first lease, {result.lease_s:.1f} s after the loss",
     )
+
+
+def _failover(result: Result) -> Row:
+    work, goal = "one machine is lost, until its units run; healthy machines lost", f"<= {FAILOVER_S:g} s; 0"
+    if result.failover_s is None:
+        return Row(work, NOT_REACHED, goal=goal, met=False)
+    is_met = result.failover_s <= FAILOVER_S and not result.lapses
+    return Row(work, f"{result.failover_s:.1f} s; {result.lapses}", goal=goal, met=is_met)
 
 
 def _rate(result: Result) -> Row:
