@@ -150,10 +150,31 @@ class ImageCleaner(StoreClient):
             if may_go and await self._work(partial(engine.remove, name, kept)):
                 logger.info("removed the unused image %s from the engine", names.shortened(name))
                 removed.append(name)
+        return removed + await self._remove_superseded([name for name in brought if name in kept], message.needed)
+
+    async def _remove_superseded(self, used: list[str], needed: int) -> list[str]:
+        """While space is short, remove the images of earlier releases; a rollback fetches them again.
+
+        The cluster has another copy of a pushed image.  A registry may have deleted its own, so the last one stays.
+        """
+        engine, removed = self._images.engine, list[str]()
+
+        async def is_short() -> bool:
+            return await self._work(partial(engine.is_short_of_space, needed))
+
+        pushed = [name for name in used if names.local_digest(name)]
+        for recent, images in ((1, pushed), (2, [name for name in used if not names.local_digest(name)])):
+            if images and await is_short():
+                old: list[str] = await self._unused(images[: image_verbs.NAMES_MAX], recent)
+                kept = set(used).difference(old)
+                for name in old:
+                    if await is_short() and await self._work(partial(engine.remove, name, kept)):
+                        logger.info("removed %s of an earlier release from the engine", names.shortened(name))
+                        removed.append(name)
         return removed
 
-    async def _unused(self, images: list[str]) -> list[str]:
+    async def _unused(self, images: list[str], recent: int = 0) -> list[str]:
         view = self.raft_ref.view
         control = self._router.ref(view.asked, "control") if isinstance(view, Voters) else self.system.find("control")
-        unused = set(msgspec.convert(await self.ask(control, image_verbs.UNUSED(images), 60.0), list[str]))
+        unused = set(msgspec.convert(await self.ask(control, image_verbs.UNUSED(images, recent), 60.0), list[str]))
         return [name for name in images if name in unused]

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from functools import partial
 
 from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item, Store, prefix_end
-from fleet.apps.records import RELEASES, Contents
+from fleet.apps.records import APPS, RELEASES, RELEASES_KEPT, AppRecord, Contents, owner_of
 from fleet.images import copies
 from fleet.images.records import IMAGES, TAGS, ImageRecord, TagRecord
 from fleet.images.usage import Usage
@@ -21,9 +22,11 @@ from fleet.records import (
     Orders,
     PlaceRecord,
     UnitRecord,
+    dump_list,
     key_of,
     load_versions,
     name_in,
+    names_in,
 )
 from kernel.turns import Turns
 
@@ -110,11 +113,48 @@ def _with_images(store: Store, low: bytes, high: bytes) -> list[bytes]:
     return [value for value in store.live.distinct_values(low, high) if b"Image" in value]
 
 
-async def usage_of(turns: Turns, read: Read) -> Usage:
-    """The images that the stored records name; they are read in short turns."""
+def _limits(store: Store, low: bytes, high: bytes) -> list[tuple[str, int]]:
+    """The applications that keep fewer releases than units keep versions, each with its number."""
+    found = ((key, AppRecord.load(item.value).keep) for key, item in store.range(low, high) if b'"keep"' in item.value)
+    return [(name_in(APPS, key), keep) for key, keep in found if keep < RELEASES_KEPT]
+
+
+def _newest_versions(limits: dict[str, int], recent: int, store: Store, low: bytes, high: bytes) -> list[bytes]:
+    found = []
+    for key, item in store.range(low, high):
+        if b"Image" in item.value:
+            unit = store.live.get(key_of(UNITS, name_in(VERSIONS, key)))
+            count = recent or (limits.get(owner_of(UnitRecord.load(unit.value)), 0) if unit is not None else 0)
+            found.append(dump_list(load_versions(item.value)[-count:]) if count else item.value)
+    return found
+
+
+def _newest_releases(recent: int, store: Store, low: bytes, high: bytes) -> list[bytes]:
+    """Always with the live release, to which a deployment may return."""
+    found, numbers = [], dict[str, set[int]]()
+    for key, item in store.range(low, high):
+        name, number = names_in(RELEASES, key)
+        if name not in numbers and (app := store.live.get(key_of(APPS, name))) is not None:
+            record = AppRecord.load(app.value)
+            numbers[name] = {record.current, *sorted(record.kept)[-recent:]}
+        if name not in numbers or int(number) in numbers[name]:
+            found.append(item.value)
+    return found
+
+
+async def usage_of(turns: Turns, read: Read, recent: int = 0) -> Usage:
+    """The images that the stored records name; they are read in short turns.
+
+    With ``recent``, only so many of each application's newest releases count, and of each unit's newest versions.
+    """
     usage, pace, seen = Usage(), Pace(turns), set[str]()
+    finders: dict[bytes, Callable[[Store, bytes, bytes], list[bytes]]] = {}
+    if (limits := dict(await in_parts(turns, read, APPS, _limits))) or recent:
+        finders[VERSIONS] = partial(_newest_versions, limits, recent)
+    if recent:
+        finders[RELEASES] = partial(_newest_releases, recent)
     for prefix, texts_of in _USERS.items():
-        for value in await in_parts(turns, read, prefix, _with_images):
+        for value in await in_parts(turns, read, prefix, finders.get(prefix, _with_images)):
             await pace.count()
             for text in texts_of(value):
                 if text not in seen:

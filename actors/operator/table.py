@@ -187,6 +187,7 @@ _ROWS = (
     _define(app_verbs.LIST, LOOK, apps.list_apps),
     _define(app_verbs.STATUS, READ, apps.show_status),
     _define(app_verbs.RELEASES, READ, apps.list_releases),
+    _define(app_verbs.KEEP, ADMINISTER, apps.keep_releases),
     _define(app_verbs.DEPLOYED, READ, app_readings.show_deployed),
     _define(app_verbs.FAILURE_LOG, READ, apps.show_failure_log),
     _define(app_service.REPLICAS, READ, app_services.list_replicas),

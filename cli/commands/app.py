@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import DataRollbackArguments
-from fleet.apps.records import ROLLBACK_STOPPED
+from fleet.apps.records import KEEP_MAX, KEEP_MIN, RELEASES_KEPT, ROLLBACK_STOPPED
 
 from ..apps.progress import SERVICE_COLUMNS, follow
 from ..output import show
@@ -340,10 +340,18 @@ def app_status(session: ClientSession, name: str) -> Answer:
 
 @app.command("releases")
 @click.argument("name", metavar="APP", shell_complete=complete.applications)
+@click.option(
+    "--keep",
+    type=click.IntRange(KEEP_MIN, KEEP_MAX),
+    metavar="N",
+    help=f"From now on, keep only the last N releases and their images; at first {RELEASES_KEPT}.",
+)
 @lists
 @pass_session
-def app_releases(session: ClientSession, name: str) -> Answer:
+def app_releases(session: ClientSession, name: str, keep: int | None = None) -> Answer:
     """List the releases of an application: who changed what, and when."""
+    if keep is not None:
+        session.call(app_verbs.KEEP(name, keep))
     rows = session.call(app_verbs.RELEASES(name))
     return Answer(rows, Table(rows, _RELEASE_COLUMNS))
 

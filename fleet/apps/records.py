@@ -16,6 +16,8 @@ RELEASES = b"/_argosy/app-releases/"
 
 #: The number of releases that an application can return to, with the current one; as many failed ones are listed.
 RELEASES_KEPT = 10
+#: The range in which ``app releases --keep`` can set that number.
+KEEP_MIN, KEEP_MAX = 2, 30
 #: The most applications of a cluster; the most unit files of one, their bytes, and the units that they make.
 APPS_MAX, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX = 1_000, 500, 2 * 1024 * 1024, 2_000
 #: How ``Release.failure`` ends if the rollback is incomplete.
@@ -196,6 +198,7 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
     current: int = 0  # the number of the live release; 0 if none has succeeded
     deployment: Deployment | None = None
     checkout: Checkout | None = None  # of the last deployment; hosts before 0.4.0 drop it
+    keep: int = RELEASES_KEPT  # hosts before 0.5.0 drop it
 
     @property
     def kept(self) -> set[int]:

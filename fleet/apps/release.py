@@ -21,7 +21,6 @@ from ..volumes.operations import STOP_WAIT_S, is_waiting
 from . import handover, relapses, synced
 from .parts import Seen
 from .records import (
-    RELEASES_KEPT,
     ROLLBACK_STOPPED,
     AppRecord,
     Change,
@@ -164,9 +163,14 @@ def _unreturned(progress: Mapping[str, Progress]) -> list[str]:
 
 def _ended(record: AppRecord, now: float) -> AppRecord:
     releases = (*record.releases[:-1], replace(record.releases[-1], ended=now))
-    good = [release.number for release in releases if not release.failure][-RELEASES_KEPT:]
-    kept = tuple(one for one in releases if one.number in good or one in releases[-RELEASES_KEPT:])
-    return replace(record, releases=kept, deployment=None)
+    return trimmed(replace(record, releases=releases, deployment=None))
+
+
+def trimmed(record: AppRecord) -> AppRecord:
+    """The record without the releases that it need not keep."""
+    good = [release.number for release in record.releases if not release.failure][-record.keep :]
+    kept = tuple(one for one in record.releases if one.number in good or one in record.releases[-record.keep :])
+    return replace(record, releases=kept)
 
 
 def fail(record: AppRecord, why: str, culprit: str = "") -> AppRecord:

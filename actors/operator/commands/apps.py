@@ -14,13 +14,27 @@ from fleet.apps import way_back
 from fleet.apps.backups import tasks
 from fleet.apps.parts import Seen
 from fleet.apps.project import scoped
-from fleet.apps.records import APPS, AppRecord, Change, Contents, Deployment, Part, Phase, Release, Stage
-from fleet.apps.release import is_at_work
+from fleet.apps.records import (
+    APPS,
+    KEEP_MAX,
+    KEEP_MIN,
+    AppRecord,
+    Change,
+    Contents,
+    Deployment,
+    Part,
+    Phase,
+    Release,
+    Stage,
+    release_key,
+)
+from fleet.apps.release import is_at_work, trimmed
 from fleet.records import UNITS, VOLUMES, Desired, RolloutPhase, key_of, name_in
 from fleet.storage.volumes import REPLICATED
 from fleet.unitfile import names
+from fleet.version import LIMITS_RELEASES
 from fleet.volumes import backups
-from kernel.errors import Failed, Missing
+from kernel.errors import BadRequest, Failed, Missing
 
 from ...replica.messages import ReplicaError
 from ..access import Forbidden
@@ -29,7 +43,7 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..troubles.survival import Survival, of_units
 from ..verbs import volume as volume_verbs
-from ..verbs.app import AppArguments, RemoveArguments, StatusArguments, WaitArguments
+from ..verbs.app import AppArguments, KeepArguments, RemoveArguments, StatusArguments, WaitArguments
 from ..verbs.secret import SecretArguments
 from ..verbs.unit import ChangeArguments, LogsArguments
 from . import secrets, volume_storage, volumes
@@ -156,6 +170,27 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
 def list_releases(call: Call, args: AppArguments) -> list[ReleaseRow]:
     """The releases of an application, the newest last."""
     return _releases(find_app(call.fleet, args.name))
+
+
+async def keep_releases(call: Call, args: KeepArguments) -> None:
+    """Set how many releases an application keeps, and forget the others."""
+    fleet, name, key = call.fleet, args.name, key_of(APPS, args.name)
+    if not KEEP_MIN <= args.releases <= KEEP_MAX:
+        raise BadRequest(f"--keep: an application keeps from {KEEP_MIN} to {KEEP_MAX} releases")
+    fleet.require(LIMITS_RELEASES)
+    for _ in range(EDIT_TRIES):
+        await catch_up(call, name)
+        record = find_app(fleet, name)
+        if record.deployment is not None:
+            raise Failed(f"{name} is being changed; 'argosy app status {name}' shows how far it is")
+        if (after := trimmed(replace(record, keep=args.releases))) == record:
+            return
+        steps = [commands.put(key, after.dump())]
+        steps += [commands.delete(release_key(name, number)) for number in sorted(record.kept - after.kept)]
+        if revision := await call.transaction([commands.modified_at(key, fleet.items(APPS)[key].mod)], steps):
+            await fleet.catch_up(APPS, revision)
+            return
+    raise Failed(f"{name} is changing too fast; nothing was changed, try again")
 
 
 async def show_failure_log(call: Call, args: AppArguments) -> list[LogStream]:

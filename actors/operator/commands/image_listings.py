@@ -74,7 +74,7 @@ async def list_images(call: Call, args: ApplicationArguments) -> list[ImageRow]:
 
 async def list_unused(call: Call, args: NamesArguments) -> list[str]:
     """Those of an engine's images that no stored text names."""
-    usage = await _usage(call)
+    usage = await stored.usage_of(call.actor, call.read, args.recent)
     return [name for name in args.images if not usage.has_name(name)]
 
 

@@ -134,7 +134,8 @@ def _no_space(call: Call, name: str, blobs: dict[str, int], surveys: dict[str, S
         for machine, survey in surveys.items()
         if (needed := copies.missing_bytes(blobs, survey)) > max(survey.room, 0)
     ]
-    return CodedError("no_space", f"{name} would fill a disk: {', '.join(full)}; try 'argosy image prune'")
+    remedy = "try 'argosy image prune', after keeping fewer releases with 'argosy app releases APP --keep N'"
+    return CodedError("no_space", f"{name} would fill a disk: {', '.join(full)}; {remedy}")
 
 
 async def begin(call: Call, args: BeginArguments) -> Begun:

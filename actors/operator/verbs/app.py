@@ -61,6 +61,12 @@ class DataRollbackArguments(RollbackArguments, frozen=True):
     no_keep: bool = False
 
 
+class KeepArguments(AppArguments, frozen=True):
+    """``releases``: how many the application keeps, with their images."""
+
+    releases: int
+
+
 class WaitArguments(AppArguments, frozen=True):
     """``within``: seconds to wait until it is done."""
 
@@ -85,5 +91,6 @@ REMOVE = Verb("app.remove", RemoveArguments)
 LIST = Verb("app.list", Arguments)
 STATUS = Verb("app.status", StatusArguments)
 RELEASES = Verb("app.releases", AppArguments)
+KEEP = Verb("app.keep", KeepArguments)
 DEPLOYED, DEPLOYED_SINCE = Verb("app.deployed", AppArguments), "0.5.0"
 FAILURE_LOG = Verb("app.failure-log", AppArguments)

@@ -143,9 +143,10 @@ class Declared(Struct, frozen=True):
 
 
 class NamesArguments(Arguments, frozen=True):
-    """Images by their names in an engine."""
+    """Images by their names in an engine.  ``recent``: only so many of the newest releases and versions use theirs."""
 
     images: Annotated[list[Text], Meta(max_length=NAMES_MAX)]
+    recent: Annotated[int, Meta(ge=0)] = 0
 
 
 class ClaimArguments(Arguments, frozen=True):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -335,3 +336,38 @@ def test_an_operator_cannot_pass_an_image_off_as_an_administrators(open_yard: Op
         push(ClientSession(), archive, names.borrowed("shop", "web:1"), "id", shows_progress=False)
     yard.relay = yard.ask
     assert deployed(yard, "web:1") == genuine
+
+
+def _deploy_versions(yard: Yard, count: int) -> list[str]:
+    """Releases with a pushed image and one of a registry; the engine's names of the pushed ones."""
+    (folder := yard.folder / "shop").mkdir()
+    pushed = []
+    for number in range(count):
+        digest = yard.push("localhost/shop/web", bytes([number]))["digest"]
+        pushed.append(names.local_name(names.pinned("localhost/shop/web", digest)))
+        (folder / "web.container").write_text("[Container]\nImage=localhost/shop/web\nNetwork=none\n")
+        (folder / "db.container").write_text(f"[Container]\nImage=db:{number}\nPull=never\nNetwork=none\n")
+        yard.ok("app", "deploy", folder)
+    return pushed
+
+
+def test_an_application_keeps_the_images_of_as_many_releases_as_it_is_told(open_yard: Open) -> None:
+    yard = open_yard(1)
+    _deploy_versions(yard, 4)
+    assert [row["used"] for row in yard.images()] == [True] * 4
+    assert [row["release"] for row in json.loads(yard.ok("app", "releases", "shop", "--keep=2", "--json"))] == [3, 4]
+    assert [row["used"] for row in yard.images()] == [True, True, False, False]
+    yard.ok("image", "prune")
+    yard.ok("app", "rollback", "shop")
+    assert [row["release"] for row in yard.ask("app.releases", {"name": "shop"})] == [4, 5]
+
+
+def test_an_engine_that_is_short_of_space_loses_the_images_of_earlier_releases(open_yard: Open) -> None:
+    yard = open_yard(1)
+    pushed, engine = _deploy_versions(yard, 3), yard.engines["m1"]
+    engine.pulled = [*pushed, "db:0", "db:1", "db:2"]
+    yard.ok("image", "prune")
+    assert len(engine.pulled) == 6
+    engine.is_short = True
+    yard.wait(lambda: engine.pulled == [pushed[2], "db:1", "db:2"])
+    assert len(yard.images()) == 3
