@@ -194,6 +194,7 @@ _ROWS = (
     _define(app_service.STOP, OPERATE, app_services.stop),
     _define(app_service.GRACE_HERE, ADMINISTER, app_services.set_grace_here),
     _define(app_service.START, OPERATE, app_services.start),
+    _define(app_service.RESTART, OPERATE, apps.restart_services),
     _define(app_service.SCALE, OPERATE, app_scaling.scale),
     _define(app_service.RUN, OPERATE, app_runs.run),
     _define(app_service.AWAIT_RUN, OPERATE, app_runs.await_run, is_logged=False),

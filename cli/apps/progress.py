@@ -23,6 +23,13 @@ from ..session import FAILED, TIMED_OUT, UNREACHABLE, ClientSession, die, warn
 POLL_S, RETRY_S = 2.0, 0.5
 #: Seconds to wait for the log of a unit that has failed a release.
 LOG_S = 10.0
+#: Seconds after its stop signal from which a unit is named; Docker's default timeout is ten.
+STOP_S = 6.0
+_IGNORES_SIGNAL = (
+    f"still runs {STOP_S:g} s after its stop signal, and will be killed. If it ignores SIGTERM, as a container's first "
+    "process does by default, add 'init: true' (RunInit=true) or handle the signal; if it needs the time, raise "
+    "stop_grace_period"
+)
 SERVICE_COLUMNS: show.Columns = [
     ("SERVICE", "unit"),
     ("STATE", "state"),
@@ -47,7 +54,7 @@ def follow(session: ClientSession, name: str, number: int, is_quiet: bool) -> di
 def _follow(session: ClientSession, name: str, number: int, is_quiet: bool, goes_on: str) -> dict[str, Any]:
     source = click.get_current_context().find_root().get_parameter_source("timeout")
     deadline = time.monotonic() + session.timeout if source is click.core.ParameterSource.COMMANDLINE else float("inf")
-    token, has_failed, warning = "", False, ""
+    token, has_failed, warning, slow = "", False, "", set[str]()
     with _display(is_quiet) as display:
         while True:
             status = _status(session, name, token, min(POLL_S, max(0.0, deadline - time.monotonic())), goes_on)
@@ -61,6 +68,8 @@ def _follow(session: ClientSession, name: str, number: int, is_quiet: bool, goes
                 has_failed = True
                 warn(show.cell(f"release {number} of {name} has failed: {release['reason']}"))
                 _show_log(session, name)
+            for unit in _slow_to_stop(status, slow):
+                warn(show.cell(f"warning: {unit} {_IGNORES_SIGNAL}"))
             display([row for row in status["services"] if row["unit"] in release["changes"]])
             canaries = [row["unit"] for row in status["services"] if row["state"] == "canary"]
             is_moving = any(row["state"] in ("starting", "updating") for row in status["services"])
@@ -72,6 +81,15 @@ def _follow(session: ClientSession, name: str, number: int, is_quiet: bool, goes
                 }
             if time.monotonic() > deadline:
                 die(f"not done in time; {goes_on}", TIMED_OUT)
+
+
+def _slow_to_stop(status: Status, named: set[str]) -> Iterator[str]:
+    """The units that do not end on their stop signal; of each service the first, which is then added to ``named``."""
+    for row in status["instances"]:
+        service = row["unit"].partition("@")[0]
+        if row["sub"] == "stop-sigterm" and (row["since_s"] or 0.0) >= STOP_S and service not in named:
+            named.add(service)
+            yield row["unit"]
 
 
 def _status(session: ClientSession, name: str, token: str, within: float, goes_on: str) -> Status:

@@ -8,12 +8,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
+from msgspec import to_builtins
 from msgspec.structs import replace
 
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import DataRollbackArguments
 from fleet.apps.records import KEEP_MAX, KEEP_MIN, RELEASES_KEPT, ROLLBACK_STOPPED
 
+from ..apps import sites
 from ..apps.progress import SERVICE_COLUMNS, follow
 from ..output import show
 from ..output.show import Answer, Table
@@ -90,7 +92,27 @@ def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
     ):
         file = click.Path(exists=True, dir_okay=False, path_type=Path)
         command = click.option(*names, multiple=True, type=file, help=text)(command)
-    return click.argument("path", type=click.Path(exists=True, path_type=Path))(command)
+    path = click.Path(exists=True, path_type=Path)
+    return click.argument("path", type=path, required=False, callback=_path_or_here)(command)
+
+
+def _path_or_here(context: click.Context, parameter: click.Parameter, path: Path | None) -> Path | None:
+    """Only a person gets a default: a script with an empty variable must not deploy whatever is in its directory."""
+    if path is not None or context.resilient_parsing:
+        return path
+    from ..apps.compose import FILE_NAMES
+
+    if not _is_for_person():
+        raise click.MissingParameter(ctx=context, param=parameter, param_hint="'PATH'")
+    if not context.params.get("files") and not any(Path(name).is_file() for name in FILE_NAMES):
+        raise click.UsageError(
+            f"there is no {FILE_NAMES[0]} in the current directory; give the project's PATH", context
+        )
+    return Path()
+
+
+def _is_for_person() -> bool:
+    return sys.stdout.isatty()
 
 
 def adopt_options(command: Callable[..., Any]) -> Callable[..., Any]:
@@ -179,6 +201,7 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
 @pull_option
 @click.option("--no-snapshot", is_flag=True, help="Take no snapshots of replicated volumes first.")
 @click.option("--backup", is_flag=True, help="Run `argosy app backup` first: the way back for local volumes.")
+@click.option("--verbose", "-v", is_flag=True, help="In a terminal, also show the notes that are as before.")
 @no_block_option
 @as_json_option
 @pass_session
@@ -188,12 +211,13 @@ def app_deploy(
     """Make a project the next release of its application.
 
     The cluster fetches the images, runs the jobs that others require, and rolls the services, even if this command is
-    interrupted.  If one of them fails, the whole release is rolled back, and the command exits with 1.
+    interrupted.  If one of them fails, the whole release is rolled back, and the command exits with 1.  In a
+    terminal, PATH defaults to the Compose file in the current directory.
     """
     from ..apps import loading
 
     adopt, no_snapshot = _adopt_choice(choices), choices.pop("no_snapshot", False)
-    backs_up = choices.pop("backup", False)
+    backs_up, is_verbose = choices.pop("backup", False), choices.pop("verbose", False)
     project, units = loading.load(path, name, session=session, **choices)
     release, imported = loading.prepare(session, project, units, bool(name), dry_run=False, pull=pull, adopt=adopt)
     if backs_up and session.call(app_verbs.PLAN.of(release))["changes"]:
@@ -202,6 +226,11 @@ def app_deploy(
         release = replace(release, backed_up=back_up_now(session, project.name))
     plan = session.call(app_verbs.DEPLOY.of(replace(release, no_snapshot=no_snapshot)))
     plan["notes"] = loading.notes(project) + imported + plan.get("notes", [])
+    if _is_for_person() and not as_json:
+        from ..apps.seen_notes import without_seen
+
+        news = without_seen(plan["notes"], session.context, plan["app"])
+        plan["notes"] = plan["notes"] if is_verbose else news
     _release(session, plan, no_block, as_json)
 
 
@@ -299,7 +328,12 @@ def _release(session: ClientSession, plan: dict[str, Any], no_block: bool, as_js
         _show_plan(plan)
     row = follow(session, name, number, as_json) if plan["changes"] and not no_block else {}
     state = row.get("state", "deploying" if plan["changes"] else "current")
+    found = sites.of_application(session, name) if state == "current" else []
+    if not as_json and (plan["changes"] or _is_for_person()):  # a script may read the last line of either outcome
+        for line in sites.lines(found):
+            click.echo(line)
     if as_json:
+        plan["sites"] = to_builtins(found)
         print_json(plan | {"state": state, "reason": row.get("reason", ""), "relapse": row.get("relapse", "")})
     if state == "failed":
         die(show.cell(_failure(name, number, row)), FAILED)
@@ -326,7 +360,9 @@ def app_list(session: ClientSession) -> Answer:
 @pass_session
 def app_status(session: ClientSession, name: str) -> Answer:
     """Show an application, its services and their units."""
-    status = session.call(app_verbs.STATUS(name))
+    status = session.call(app_verbs.STATUS(name, sites=True))
+    found = sites.checked(session, status.get("sites", []))
+    status["sites"], urls = to_builtins(found), [*sites.lines(found), ""] if found else []
     tables = Table([status], _APP_COLUMNS), Table(status["services"], SERVICE_COLUMNS)
     instances, verdict = Table(status["instances"], show.UNIT_USAGE_COLUMNS), []
     if survival := status.get("survival"):
@@ -335,7 +371,7 @@ def app_status(session: ClientSession, name: str) -> Answer:
     schedules: list[Table | str] = (
         [Table(status["schedules"], _SCHEDULE_COLUMNS), ""] if status.get("schedules") else []
     )
-    return Answer(status, tables[0], "", tables[1], "", *schedules, instances, *verdict)
+    return Answer(status, tables[0], "", tables[1], "", *urls, *schedules, instances, *verdict)
 
 
 @app.command("releases")
@@ -358,15 +394,21 @@ def app_releases(session: ClientSession, name: str, keep: int | None = None) -> 
 
 @app.command("restart")
 @click.argument("name", metavar="APP", shell_complete=complete.applications)
+@click.argument("services", metavar="[SERVICE]...", nargs=-1)
 @no_block_option
 @answers
 @pass_session
-def app_restart(session: ClientSession, name: str, no_block: bool) -> Answer:
-    """Restart the services of an application, instance by instance.
+def app_restart(session: ClientSession, name: str, no_block: bool, services: tuple[str, ...] = ()) -> Answer:
+    """Restart some or all services of an application, instance by instance.
 
     Jobs are not run again.
     """
-    rows = session.call(app_verbs.RESTART(name, within=session.timeout, no_block=no_block), session.timeout + 5)
+    command = app_verbs.RESTART(name, within=session.timeout, no_block=no_block)
+    if services:
+        from actors.operator.verbs.app_service import RESTART
+
+        command = RESTART(name, within=session.timeout, no_block=no_block, services=services)
+    rows = session.call(command, session.timeout + 5)
     return Answer(rows, Table(rows, show.UNIT_COLUMNS))
 
 

@@ -7,14 +7,13 @@ from pathlib import Path
 import click
 
 from actors.operator.verbs import ingress as ingress_verbs
-from fleet.ingress.settings import AUTHORITY_CHARS_MAX
 from fleet.version import EXTENDS_ACME, FACES_INTERNET, refusal
-from kernel.text_file import read_text
 
 from ..doctor import entrances
 from ..output.show import PROBLEMS_SHOWN, Answer, Columns, Table, stamp
-from ..session import FAILED, USAGE, ClientSession, die
+from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
+from .acme_options import acme_options, read_authority, terms_of
 from .options import answers, lists, pass_session
 
 _ROUTE_COLUMNS = [
@@ -45,17 +44,7 @@ def ingress() -> None:
 
 
 @ingress.command("enable")
-@click.option(
-    "--acme",
-    metavar="URL",
-    help="Order certificates from this ACME directory, and accept its terms of service; '' ends that.",
-)
-@click.option("--acme-email", metavar="ADDRESS", help="The contact of the ACME account.")
-@click.option(
-    "--acme-authority",
-    type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="Check the ACME server's own certificate against this PEM file, instead of the system's authorities.",
-)
+@acme_options
 @click.option("--acme-eab-id", metavar="ID", help="The key id of an external account binding; '' for none.")
 @click.option("--acme-eab-secret", metavar="NAME", help="The secret with the HMAC key of that binding.")
 @click.option(
@@ -133,18 +122,12 @@ def ingress_enable(
     """
     if all_machines and machine_metadata:
         die("--all-machines and --machine-metadata exclude each other", USAGE)
-    try:
-        authority = read_text(str(acme_authority), AUTHORITY_CHARS_MAX) if acme_authority is not None else None
-    except ValueError as error:
-        die(f"--acme-authority {acme_authority}: {error}", USAGE)
-    if authority == "":
-        die(f"--acme-authority {acme_authority}: the file is empty", USAGE)
     command = ingress_verbs.ENABLE(
         within=session.timeout,
         machine_metadata=list(machine_metadata) if machine_metadata or all_machines else None,
         acme=acme,
         acme_email=acme_email,
-        acme_authority=authority,
+        acme_authority=read_authority(acme_authority),
         trusted_proxies=list(trusted_proxy) or None,
         proxy_protocol=list(proxy_protocol) or None,
         stop_notice_s=stop_notice,
@@ -158,6 +141,8 @@ def ingress_enable(
         acme_dns_resolver=acme_dns_resolver,
     )
     rows = session.call(command, session.timeout + 5)
+    if acme:
+        warn(terms_of(acme))
     asks_for_more = any((*trusted_proxy, *proxy_protocol, *floating_address, floating_command, stop_notice))
     if (asks_for_more or acme_eab_id or acme_dns) and any("floating" not in row for row in rows):
         feature = FACES_INTERNET if asks_for_more else EXTENDS_ACME

@@ -9,13 +9,16 @@ import click
 from actors.operator.verbs import ingress as ingress_verbs
 from actors.operator.verbs import machine as machine_verbs
 from fleet.cluster.user_data import Invitation
+from fleet.ingress.records import IngressConfig
+from fleet.ingress.settings import check_settings
 
 from ..doctor import entrances
 from ..output import show
 from ..output.show import Answer, Table
 from ..provision import addition, deb, ssh_install
 from ..provision.join_tokens import FILE, labels_of, metadata_option, role_option, tunnel_of, wireguard_option
-from ..session import FAILED, USAGE, ClientSession, die
+from ..session import FAILED, USAGE, ClientSession, die, warn
+from .acme_options import acme_options, read_authority, terms_of
 from .options import answers, pass_session
 
 TOKEN_S = addition.TOKEN_S
@@ -31,6 +34,7 @@ TOKEN_S = addition.TOKEN_S
 )
 @click.option("--docker", is_flag=True, help="Install the distribution's Docker on machines that have none.")
 @click.option("--ingress", is_flag=True, help="Then run 'argosy ingress enable', which opens ports 80 and 443.")
+@acme_options
 @click.option("--storage", is_flag=True, help="Install the distribution's Ceph, for replicated storage.")
 @click.option("--public", is_flag=True, help="Hosts advertise the address that ssh connects to, also behind 1:1 NAT.")
 @wireguard_option
@@ -48,16 +52,28 @@ def machine_add(
     wireguard: Path | None,
     storage: bool = False,
     public: bool = False,
+    acme: str | None = None,
+    acme_email: str | None = None,
+    acme_authority: Path | None = None,
 ) -> Answer:
     """Install hosts on Debian or Ubuntu machines, and let them join.
 
     The machines are reached by ssh, with your configuration and keys.  All are checked before one is changed.  The
-    command can be interrupted and repeated.
+    command can be interrupted and repeated.  --acme implies --ingress.
     """
     if wireguard is not None and len(destinations) > 1:
         die("--wireguard: each machine needs its own configuration; add one at a time", USAGE)
     if wireguard is not None and public:
         die("--public and --wireguard exclude each other", USAGE)
+    authority, ingress = read_authority(acme_authority), ingress or bool(acme)
+    if not acme and (acme is not None or acme_email or authority):
+        die("--acme needs a URL or letsencrypt here, and --acme-email and --acme-authority need --acme", USAGE)
+    try:
+        check_settings(IngressConfig(acme=acme or "", acme_email=acme_email or "", acme_authority=authority or ""))
+    except ValueError as error:
+        die(str(error), USAGE)
+    if acme:
+        warn(terms_of(acme))
     settings = Invitation((), "", role, labels_of(metadata), wireguard=tunnel_of(wireguard))
     wanted = addition.Wanted(settings, package, bootstrap, docker, ingress, storage, public)
     try:
@@ -65,7 +81,8 @@ def machine_add(
     except (ssh_install.AddError, deb.PackageError) as error:
         die(str(error), FAILED)
     rows = [row for row in session.call(machine_verbs.LIST()) if row["name"] in names]
-    proxies = session.call(ingress_verbs.ENABLE(within=session.timeout), session.timeout + 5) if ingress else []
+    enable = ingress_verbs.ENABLE(within=session.timeout, acme=acme, acme_email=acme_email, acme_authority=authority)
+    proxies = session.call(enable, session.timeout + 5) if ingress else []
     problems = [
         f"the ingress does not start on {row['machine']}: {row['problem']}" for row in proxies if row["problem"]
     ]

@@ -47,6 +47,7 @@ VIEWS = frozenset(
         machine.PAGE,
         machine.SHOW,
         service.LIST,
+        trouble.DOCTOR,
         trouble.LIST,
         unit.CAT,
         unit.HISTORY,

@@ -23,7 +23,7 @@ def check_settings(config: IngressConfig) -> None:
         if not _PAIR.fullmatch(pair):
             raise ValueError(f"--machine-metadata: {pair[:80]!r} is not KEY=VALUE of letters, digits and _ . : / @ + -")
     if config.acme and not _is_https_url(config.acme):
-        raise ValueError(f"--acme: {config.acme[:80]!r} is not the https:// URL of an ACME directory")
+        raise ValueError(f"--acme: {config.acme[:80]!r} is not the https:// URL of an ACME directory, or letsencrypt")
     if config.acme_email and (len(config.acme_email) > TEXT_CHARS_MAX or not _EMAIL.fullmatch(config.acme_email)):
         raise ValueError(f"--acme-email: {config.acme_email[:80]!r} is not an email address")
     authority = config.acme_authority

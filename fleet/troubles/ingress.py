@@ -4,14 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from msgspec.structs import replace
+
+from ..apps.records import AppRecord
 from ..ingress.certificate_plan import Inventory
 from ..ingress.certificate_status import CertificateRow, State
 from ..ingress.certificates import Source
+from ..ingress.claims import family
 from ..ingress.floating import FLOATING_UNIT, Holding, disagreement
 from ..ingress.records import UNIT, Tls
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 from .units import Copy
 
+#: Seconds after the beginning of a release from which a route without an instance is critical again.
+DEPLOYMENT_S = 300.0
 _SUMMARIES = {
     State.FAILING: "cannot be renewed",
     State.ENDING: "ends soon",
@@ -36,6 +42,23 @@ def route_down(route: str, copy: Copy) -> Trouble:
         remedy="Remove what keeps the unit from serving, and restart it",
         fix=argosy("unit", "restart", copy.unit),
         details=argosy("ingress", "list"),
+    )
+
+
+def during_deployment(down: Trouble, record: AppRecord | None, now: float) -> Trouble:
+    """A route is down for a while if a release creates its service, or replaces the only instance."""
+    if record is None or record.deployment is None:
+        return down
+    release = record.releases[-1]
+    if release.failure or family(down.unit) not in release.changes or now > release.began + DEPLOYMENT_S:
+        return down
+    return replace(
+        down,
+        severity=Severity.WARNING,
+        summary=f"the route {down.name} waits for release {release.number} of {down.app}",
+        reason=f"{down.unit} is being deployed, and no other instance serves the route meanwhile",
+        remedy="Wait for the release; with two replicas, an update leaves no gap",
+        fix=argosy("app", "status", down.app),
     )
 
 

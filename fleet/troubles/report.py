@@ -77,6 +77,7 @@ class Problem(Struct, frozen=True, kw_only=True):
     fix: str
     fix_on: str = ""
     details: str = ""
+    is_trouble: bool = False  # it is also in the list of troubles, which is updated more often than a report
 
 
 class Gap(Struct, frozen=True):
@@ -158,8 +159,8 @@ class Findings:
 
 def as_problem(trouble: Trouble) -> Problem:
     """A trouble as the report has it."""
-    fields = {name: getattr(trouble, name) for name in Problem.__struct_fields__ if name != "check"}
-    return Problem(check=CHECK_OF[trouble.kind], **fields)
+    fields = {name: getattr(trouble, name) for name in Problem.__struct_fields__ if name not in ("check", "is_trouble")}
+    return Problem(check=CHECK_OF[trouble.kind], is_trouble=True, **fields)
 
 
 def some(names: Iterable[str]) -> str:

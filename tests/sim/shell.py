@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, chdir, contextmanager
 from pathlib import Path
 from typing import Any
@@ -26,6 +26,9 @@ SERVICE = "[Service]\nExecStart=/bin/serve\n"
 
 class Shell:
     """Runs ``argosy`` as root on the first machine."""
+
+    #: The addresses of names; any other name stands for itself, so that no real resolver is asked.
+    dns: Mapping[str, set[str]] = {}
 
     def __init__(self, world: World, size: int, agents: int = 0, fleet: Fleet | None = None) -> None:
         self.world = world
@@ -91,4 +94,5 @@ def _connected(shell: Shell) -> Iterator[Shell]:
 
         patch.setattr(ClientSession, "try_ask", try_ask)
         patch.setattr("cli.commands.deploy.POLL_S", 0)
+        patch.setattr("cli.apps.sites.look_up", lambda names: {name: shell.dns.get(name, {name}) for name in names})
         yield shell

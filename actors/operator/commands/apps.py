@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Iterable
+from contextlib import suppress
 
 import msgspec
 from msgspec import Struct
@@ -34,7 +36,7 @@ from fleet.storage.volumes import REPLICATED
 from fleet.unitfile import names
 from fleet.version import LIMITS_RELEASES
 from fleet.volumes import backups
-from kernel.errors import BadRequest, Failed, Missing
+from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 
 from ...replica.messages import ReplicaError
 from ..access import Forbidden
@@ -43,12 +45,15 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..troubles.survival import Survival, of_units
 from ..verbs import volume as volume_verbs
-from ..verbs.app import AppArguments, KeepArguments, RemoveArguments, StatusArguments, WaitArguments
+from ..verbs.app import AppArguments, KeepArguments, RemoveArguments, Site, StatusArguments, WaitArguments
+from ..verbs.app_service import ServicesArguments
 from ..verbs.secret import SecretArguments
 from ..verbs.unit import ChangeArguments, LogsArguments
 from . import secrets, volume_storage, volumes
 from .app_records import catch_up, contents, find_app, one_offs, unit_states, with_extras
 from .app_schedules import ScheduleRow, schedules
+from .app_services import parts_of
+from .app_sites import sites_of
 from .app_tasks import refuse_during_restore
 from .edits import EDIT_TRIES, change_units, is_timer, want
 from .listings import UnitRow, rows, rows_in_turns
@@ -115,6 +120,7 @@ class AppStatus(AppRow):
     survival: Survival = Survival()  # of the loss of any one machine
     schedules: list[ScheduleRow] = []
     way_back: str = ""  # after a failed release: what to do if the data no longer fits the live one
+    sites: list[Site] = []  # only on request, and with a quorum
 
 
 # -- showing -----------------------------------------------------------------------------------------
@@ -162,6 +168,9 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
         status.cpu = round(sum(cpus), 4)
     if sizes := [one.memory_bytes for one in instances if one.memory_bytes is not None]:
         status.memory_bytes = sum(sizes)
+    if args.sites and not fleet.last_seen_s:
+        with suppress(ArgosyError):  # the quorum was lost just now
+            status.sites = await sites_of(call, units)
     if units:
         status.survival = await of_units(call, units)
     return status
@@ -343,16 +352,26 @@ def _summary(fleet: FleetMirror, name: str, record: AppRecord, services: list[Se
 
 async def restart(call: Call, args: WaitArguments) -> list[UnitRow]:
     """Restart the services that are started, instance by instance; jobs are not run again."""
+    return await restart_services(call, ServicesArguments(args.name, args.within, args.no_block))
+
+
+async def restart_services(call: Call, args: ServicesArguments) -> list[UnitRow]:
+    """The same for some services.  It has a verb of its own, since an older host would ignore their names."""
     fleet, name = call.fleet, args.name
     await catch_up(call, name)
     record = find_app(fleet, name)
     if record.deployment is not None:
         raise Failed(f"{name} is being changed; 'argosy app status {name}' shows how far it is")
     parts, stored = with_extras(fleet, name, contents(fleet, name, record.current).parts), fleet.stored_units()
-    seen = unit_states(fleet).seen(
-        name, (unit for unit, part in parts.items() if not part.is_job and not is_timer(unit))
-    )
-    units = stored.launched([unit for one in seen.values() if not one.is_foreign for unit in one.runs])
+
+    def started(chosen: Iterable[str]) -> list[str]:
+        seen = unit_states(fleet).seen(name, (unit for unit in chosen if not parts[unit].is_job and not is_timer(unit)))
+        return stored.launched([unit for one in seen.values() if not one.is_foreign for unit in one.runs])
+
+    named = {service: started(parts_of(name, parts, service)) for service in args.services}
+    if idle := [service for service, found in named.items() if not found]:
+        raise Failed(f"{idle[0]} is a job, or is stopped, so nothing was restarted; see 'argosy app status {name}'")
+    units = sorted({unit for found in named.values() for unit in found}) or started(parts)
     if not units:
         raise Failed(f"no service of {name} is started; 'argosy app start {name}' starts them")
     everywhere = [unit for unit in units if (spec := stored.spec(unit)) is not None and spec.is_global]

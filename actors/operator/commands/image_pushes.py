@@ -157,7 +157,7 @@ async def begin(call: Call, args: BeginArguments) -> Begun:
     ticket = call.host.ports.rng.token()
     await _on_each(call, chosen, image_verbs.CLAIM_HERE(blobs, ticket))
     present = {digest for survey in surveys.values() for digest in survey.present}
-    if count < copies.COPIES:
+    if count < copies.COPIES and sum(one.role != "agent" for one in call.fleet.machines().values()) > 1:
         warnings.append(f"only {call.fleet.machine_name(chosen[0])} keeps {args.name}, until another voter is up")
     return Begun(ticket, chosen, [digest for digest in blobs if digest not in present], warnings)
 

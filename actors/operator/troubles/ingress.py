@@ -9,6 +9,7 @@ from functools import partial
 from itertools import islice
 
 from brain.store import Item, Store, prefix_end
+from fleet.apps.records import APPS, AppRecord
 from fleet.ingress.certificate_plan import Inventory
 from fleet.ingress.certificate_status import rows
 from fleet.ingress.certificates import Source
@@ -77,7 +78,9 @@ async def _find(call: Call, examiner: Examiner) -> list[Trouble]:
     while some := list(islice(routes, TURN_ROUTES)):
         for route in await call.read(partial(_unserved, some), linearizable=False):
             if unit := next(iter(examiner.routed.get(route, ())), ""):
-                found.append(ingress.route_down(route, examiner.copy(unit)))
+                down = ingress.route_down(route, examiner.copy(unit))
+                record = call.fleet.find(AppRecord, APPS, down.app) if down.app else None
+                found.append(ingress.during_deployment(down, record, call.wall()))
     return found
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec import Struct
+
 from fleet.apps.data_search import Search
 from fleet.apps.records import Checkout, Reading
 
@@ -45,6 +47,18 @@ class StatusArguments(AppArguments, frozen=True):
 
     since: str = ""
     within: float = 0.0
+    sites: bool = False  # whether the answer lists them
+
+
+class Site(Struct):
+    """A route of an application, as a visitor meets it."""
+
+    url: str
+    host: str
+    certificate: str  # acme, operator, internal, pending, none, or the state of one that needs attention
+    detail: str  # what keeps a browser from showing it
+    addresses: list[str]  # of the ingresses; none if visitors come by way of others
+    dns: str = ""  # the client adds what is wrong with the name
 
 
 class RollbackArguments(AppArguments, frozen=True):

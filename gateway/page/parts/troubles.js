@@ -13,9 +13,15 @@ import { icon } from "./icons.js";
 import { ago, at, faint, link, loaded, machineLink, panel } from "./layout.js";
 import { table } from "./table.js";
 
-const RECENT_EVENTS = 300, RECENT_ROWS = 8;
+const RECENT_EVENTS = 300, RECENT_ROWS = 8, ADVICE_MS = 60000;
 
 export const askTroubles = () => ask("troubles");
+
+/** What `argosy doctor` finds besides the troubles, such as missing backups; undefined while that is not known. */
+export function askAdvice() {
+  const report = may("doctor") ? ask("doctor", {}, ADVICE_MS).value : undefined;
+  return report?.problems.filter(({ is_trouble }) => !is_trouble);
+}
 
 function addressOf({ subject, name, unit }) {
   if (subject === "unit") return address("units", unit || name);
@@ -34,19 +40,22 @@ function fixOf({ fix, name, unit, app, machine }) {
 }
 
 function card(trouble) {
-  const tone = trouble.severity === "critical" ? "bad" : "warn", action = fixOf(trouble);
+  const tone = trouble.severity === "critical" ? "bad" : "warn", action = trouble.subject && fixOf(trouble);
   const log = trouble.unit && trouble.subject !== "app" && may("unit.logs")
     && h("a", { class: "button", href: address("units", trouble.unit, { tab: "logs" }) }, "Log");
+  const title = trouble.summary.startsWith(`${trouble.name} `) ? trouble.summary : sentence(trouble.summary);
   return h("li", { class: `trouble ${tone}`, key: trouble.id },
     icon(tone),
     h("div", null,
       h("div", { class: "summary" },
-        h("h3", null, link(addressOf(trouble), trouble.summary.startsWith(`${trouble.name} `) ? trouble.summary : sentence(trouble.summary))),
+        h("h3", null, trouble.subject ? link(addressOf(trouble), title) : title),
         faint(trouble.severity, trouble.since && [" · ", ago(trouble.since)])),
       trouble.reason && h("p", null, sentence(trouble.reason)),
       h("div", { class: "fix" }, faint(`${trouble.remedy}:`),
         command(trouble.fix), trouble.fix_on && faint(`as root on ${trouble.fix_on}`), action && actionButton(action), log)));
 }
+
+export const adviceList = (advice) => h("ul", { class: "troubles advice" }, advice.map(card));
 
 export const troubleList = (troubles) => troubles.length > 0 && h("ul", { class: "troubles" }, troubles.map(card));
 

@@ -10,19 +10,21 @@ import { appLink, at, heading, joined, link, loaded, machineLink, mono, notice, 
 import { APP_COLUMNS, byUrgency, machineTable } from "../parts/listings.js";
 import { badge, toneOf } from "../parts/states.js";
 import { table } from "../parts/table.js";
-import { askTroubles, pastTrouble, troubleList } from "../parts/troubles.js";
+import { adviceList, askAdvice, askTroubles, pastTrouble, troubleList } from "../parts/troubles.js";
 
 const ROWS = 8;
 const SUBJECT_LINKS = { release: appLink, rollout: unitLink, restart: unitLink, drain: machineLink, update: machineLink };
 const LAST_DAY = { since: "24h", until: "" };
 const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
 
-function trouble(query) {
+function trouble(query, advice) {
+  const risks = advice?.length ? `; argosy doctor finds ${plural(advice.length, "other problem")}, listed below` : "";
+  const calm = advice?.length === 0 ? "Nothing is wrong" : `Nothing has failed${risks}`;
   return panel("", loaded(query, ({ troubles, omitted, unchecked }) => {
     const reasons = [...new Set(Object.values(unchecked))], more = sum(Object.values(omitted));
     const isCalm = !troubles.length && !reasons.length;
     return [
-      isCalm && h("div", { class: "calm ok" }, icon("ok"), query.isStale ? "Nothing was wrong at the last answer" : "Nothing is wrong"),
+      isCalm && h("div", { class: "calm ok" }, icon("ok"), query.isStale ? "Nothing had failed at the last answer" : calm),
       troubleList(troubles),
       more > 0 && notice("warn", `${count(more)} more of the same kinds are not listed.`),
       reasons.map((why) => notice("warn", `Not everything could be checked: ${why}`)),
@@ -83,7 +85,7 @@ function underWay() {
 }
 
 export function overview() {
-  const troubles = askTroubles(), cluster = askCluster();
+  const troubles = askTroubles(), cluster = askCluster(), advice = askAdvice();
   const apps = ask("app.list", {}, 5000), machines = ask("machine.page", { limit: ROWS }), units = ask("unit.page", { limit: 1 }, 5000);
   const current = troubles.value?.troubles ?? [];
   const isPast = (event) => !current.some(({ unit, name, since, reason }) =>
@@ -91,13 +93,14 @@ export function overview() {
     && (event.time >= (since ?? 0) - 60 || event.text.includes(reason)));
   return [
     heading("Overview", { about: current.length > 0 && `${plural(current.length, "problem")} ${current.length > 1 ? "need" : "needs"} attention` }),
-    trouble(troubles),
+    trouble(troubles, advice),
     h("div", { class: "tiles" },
       tile("apps", "Applications", apps, (rows) => share(tally(rows.map(({ state }) => state)), "running")),
       tile("units", "Units", units, ({ counts, pending }) => (pending ? { figure: "…", of: "counting", counts: {} } : share(counts, "active"))),
       tile("machines", "Machines", machines, ({ counts }) => share(withProblems(counts, current), "ready", "healthy")),
       tile("machines", "Quorum", cluster, quorum)),
     underWay(),
+    advice?.length > 0 && panel("What argosy doctor also finds", adviceList(advice)),
     pastTrouble("Earlier problems", {}, LAST_DAY, { isShown: isPast, whenEmpty: "No other problems in the last 24 hours." }),
     apps.value?.length > 0 && panel("Applications",
       loaded(apps, (rows) => table(byUrgency(rows).slice(0, ROWS), (row) => row.app, APP_COLUMNS)), link(address("apps"), "All applications")),

@@ -237,7 +237,8 @@ def _has_green(page: Page) -> bool:
 def test_nothing_is_green_without_a_connection(browser: Browser, url: str) -> None:
     with open_tab(browser, url) as tab:
         page = tab.page
-        expect(page.get_by_text("Nothing is wrong")).to_be_visible()
+        expect(page.get_by_text("Nothing has failed; argosy doctor finds")).to_be_visible()
+        expect(page.locator(".advice")).to_contain_text("has no health check")
         wait_until("green", lambda: _has_green(page))
         page.context.set_offline(True)
         expect(page.get_by_text("No connection")).to_be_visible()

@@ -371,3 +371,7 @@ def test_an_engine_that_is_short_of_space_loses_the_images_of_earlier_releases(o
     engine.is_short = True
     yard.wait(lambda: engine.pulled == [pushed[2], "db:1", "db:2"])
     assert len(yard.images()) == 3
+
+
+def test_a_single_server_is_not_warned_of_a_missing_copy(open_yard: Open) -> None:
+    assert "another voter" not in open_yard(1).try_push("web", TOP).output

@@ -1,0 +1,88 @@
+"""Describes an application's sites, with what this computer's DNS says about their names."""
+
+from __future__ import annotations
+
+import socket
+import threading
+import time
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+
+import msgspec
+
+from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs.app import Site
+from fleet.troubles.report import some
+from kernel.host_port import host_of, is_loopback
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
+
+from ..output import show
+from ..session import ClientSession
+
+#: Seconds for all lookups together, and for the question about the sites after a deployment.
+LOOKUP_S, ANSWER_S = 2.0, 10.0
+
+
+def of_application(session: ClientSession, name: str) -> list[Site]:
+    """The checked sites; none if the cluster does not tell, which must not fail a deployment that has succeeded."""
+    try:
+        return checked(session, session.try_call(app_verbs.STATUS(name, sites=True), ANSWER_S).get("sites", []))
+    except (RemoteError, ClientTimeout, UnreachableError):
+        return []
+
+
+def checked(session: ClientSession, answer: object) -> list[Site]:
+    """The sites in a host's answer, each with its problem in the DNS."""
+    sites = msgspec.convert(answer, list[Site])
+    compared = [site for site in sites if "*" not in site.host and not all(map(is_loopback, site.addresses))]
+    if not compared:
+        return sites
+    public = {host_of(own): host_of(outer) for own, outer in session.reached_at().items()}
+    ingresses = {name for site in compared for own in site.addresses for name in (own, public.get(own, own))}
+    found = look_up({*ingresses, *(site.host for site in compared)})
+    for site in compared:
+        site.dns = _problem(site.host, found, ingresses, {public.get(own, own) for own in site.addresses})
+    return sites
+
+
+def _problem(host: str, found: Mapping[str, set[str]], ingresses: Collection[str], shown: Collection[str]) -> str:
+    if host not in found:
+        return "the DNS has not answered, so its name is not checked"
+    if not found[host]:
+        return f"its name is not in the DNS; point it at {some(shown)}"
+    if any(name not in found for name in ingresses) or any(found[host] & found[name] for name in ingresses):
+        return ""
+    return f"its name points at {some(found[host])}; unless that leads to the ingress, point it at {some(shown)}"
+
+
+def look_up(names: Collection[str]) -> dict[str, set[str]]:
+    """The addresses of names; a name that does not exist has none, and one without an answer is left out."""
+    found: dict[str, set[str]] = {}
+
+    def resolve(name: str) -> None:
+        with suppress(OSError, UnicodeError):
+            try:
+                found[name] = {str(entry[4][0]) for entry in socket.getaddrinfo(name, None)}
+            except socket.gaierror as error:
+                if error.errno != socket.EAI_AGAIN:
+                    found[name] = set()
+
+    # daemons, because a lookup cannot be canceled and must not delay the end of the command
+    threads = [threading.Thread(target=resolve, args=(name,), daemon=True) for name in names]
+    deadline = time.monotonic() + LOOKUP_S
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join(max(0.0, deadline - time.monotonic()))
+    return dict(found)
+
+
+def lines(sites: Sequence[Site]) -> list[str]:
+    """Each URL on a line of its own, and below it what a visitor would run into."""
+    return [
+        show.cell(text) if text == site.url else f"  {show.cell(text)}"
+        for site in sites
+        for text in (site.url, site.dns, site.detail)
+        if text
+    ]
