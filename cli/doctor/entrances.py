@@ -28,6 +28,12 @@ def probe(session: ClientSession) -> tuple[list[Problem], list[str]]:
     }
     doubtful = {address for one, address, _ in remote if closed[one.machine] == one.ports}
     silent = doubtful - reach.reachable(doubtful)
+    # a single server may have only ssh open
+    logins = {
+        at: join_host_port(host, 22) for one, at, host in remote if at in silent and one.transport in session.ssh()
+    }
+    answering = reach.reachable(logins.values())
+    silent -= {address for address, login in logins.items() if login in answering}
     problems = [
         closed_ingress(one.machine, host, closed[one.machine])
         for one, address, host in remote

@@ -220,13 +220,15 @@ def test_the_doctor_tries_the_ingress_from_the_client(edge: Edge, monkeypatch: p
 
     monkeypatch.setattr(edge.proxies["a1"], "open_ports", lambda: [80, 443])
     (entrance,) = edge.ask("ingress.entrances")
-    session = Mock(identity=lambda: None, reached_at=lambda: {entrance["transport"]: "public:7001"})
+    session = Mock(identity=lambda: None, ssh=dict, reached_at=lambda: {entrance["transport"]: "public:7001"})
     session.try_call = lambda command: edge.ask(command.verb, **command.args)
     assert examine(80, 443).checks == {Check.NETWORK: "ok"}
     assert examine().checks == {Check.NETWORK: "unchecked"}
     assert [(one.fix_on, one.fix) for one in examine(7001).problems] == [
         ("a1", "ufw allow 80/tcp && ufw allow 443/tcp")
     ]
+    session.ssh = session.reached_at
+    assert [one.fix for one in examine(22).problems] == ["ufw allow 80/tcp && ufw allow 443/tcp"]
     assert [one.fix for one in examine(80).problems] == ["ufw allow 443/tcp"]
     edge.ask("ingress.enable", trusted_proxies=["192.0.2.1"])
     assert examine(7001).checks == {Check.NETWORK: "ok"}
