@@ -14,7 +14,7 @@ from typing import Any, ClassVar
 
 from brain import commands
 from brain.store import Item
-from fleet.apps import one_off, release, replicas
+from fleet.apps import one_off, relapses, release, replicas
 from fleet.apps.parts import Seen
 from fleet.apps.records import APPS, RELEASES, AppRecord, Change, Contents, Phase, release_key
 from fleet.deploy.health import Run
@@ -82,6 +82,7 @@ class Releases(IndexedActor):
         """Forget what another term has observed."""
         super().on_lead()
         self._busy: dict[str, AppRecord] = {}  # the applications that have a deployment
+        self._relapsed: dict[str, AppRecord] = {}  # those whose live release is watched until it recovers
         self._fetches: dict[tuple[str, float], Fetches] = {}  # by application and the beginning of its release
         self._troubled: dict[str, dict[str, float]] = {}  # by application and unit: since when
         self._unplaced: dict[str, str] = {}
@@ -91,6 +92,7 @@ class Releases(IndexedActor):
         """Find the applications that have a deployment."""
         records = {name_in(APPS, key): AppRecord.load(item.value) for key, item in self.items(APPS).items()}
         self._busy = {name: record for name, record in records.items() if record.deployment is not None}
+        self._relapsed = {name: record for name, record in records.items() if relapses.is_open(record)}
         self.wake()
 
     def on_indexed(self, key: bytes, item: Item | None) -> None:
@@ -100,12 +102,15 @@ class Releases(IndexedActor):
             self._busy.pop(name, None)
             if record is not None and record.deployment is not None:
                 self._busy[name] = record
+            self._relapsed.pop(name, None)
+            if record is not None and relapses.is_open(record):
+                self._relapsed[name] = record
         self.wake()
 
     @property
     def is_busy(self) -> bool:
-        """Whether an application has a deployment."""
-        return bool(self._busy)
+        """Whether an application has a deployment, or is watched after one."""
+        return bool(self._busy or self._relapsed)
 
     async def observe(self) -> None:
         """Ask the scheduler why units have no machine."""
@@ -122,11 +127,13 @@ class Releases(IndexedActor):
         """Advance each deployment by a step."""
         self._fetches = {key: one for key, one in self._fetches.items() if key[0] in self._busy}
         self._troubled = {name: units for name, units in self._troubled.items() if name in self._busy}
-        if not self._busy:
+        if not self.is_busy:
             self._unplaced = {}
             return Round()
         units = self._units()
-        return Round([step for name in sorted(self._busy) if (step := self._advance(name, units)) is not None])
+        steps = [self._advance(name, units) for name in sorted(self._busy)]
+        steps += [self._watch(name, units) for name in sorted(self._relapsed)]
+        return Round([step for step in steps if step is not None])
 
     def _units(self) -> UnitStates:
         return UnitStates(
@@ -180,6 +187,15 @@ class Releases(IndexedActor):
         if after is not None and after.releases[-1].failure != newest.failure:
             logger.warning("release %d of %s has failed: %s", newest.number, name, after.releases[-1].failure)
         return [commands.modified_at(key, self.items(APPS)[key].mod), *guards], steps
+
+    def _watch(self, name: str, units: UnitStates) -> Transaction | None:
+        record, key = self._relapsed[name], key_of(APPS, name)
+        if (item := self.items(RELEASES).get(release_key(name, record.current))) is None:
+            return None
+        live = _contents(item.value)
+        after = relapses.after_recovery(record, live, units.seen(name, live.parts), self._ports.clock.wall())
+        guard = commands.modified_at(key, self.items(APPS)[key].mod)
+        return ([guard], [commands.put(key, after.dump())]) if after != record else None
 
     def _ending(self, seen: dict[str, Seen]) -> list[str]:
         """The stopped units that still have processes."""

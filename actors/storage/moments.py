@@ -11,11 +11,16 @@ from collections.abc import Mapping
 from fleet.storage.volumes import ReplicatedVolume
 
 from ..volume_pauses import PAUSE_S, Quiesce, Resume
-from ..volume_worker import ChangeSnapshots, Workers
+from ..volume_worker import LIST_S, ChangeSnapshots, Workers
 
 
 async def take(
-    workers: Workers, taker: str, name: str, records: Mapping[str, ReplicatedVolume], users: Mapping[str, str]
+    workers: Workers,
+    taker: str,
+    name: str,
+    records: Mapping[str, ReplicatedVolume],
+    users: Mapping[str, str],
+    may_pause: bool = True,
 ) -> str:
     """Have the machine ``taker`` take the snapshots; raises its error.  Returns why they may not fit each other.
 
@@ -25,12 +30,14 @@ async def take(
     takes = [(taker, ChangeSnapshots(stored, name, lists=False)) for stored in volumes.values()]
     # This keeps the pause short.  It also spares the units a pause while the storage does not answer.
     unready = await workers.ask_all([(machine, Quiesce(volumes)) for machine in users], PAUSE_S)
-    paused = list(users) if len(volumes) > 1 and not unready else []
+    paused = list(users) if len(volumes) > 1 and may_pause and not unready else []
     unready += await workers.ask_all([(machine, Quiesce(volumes, name)) for machine in paused], PAUSE_S)
-    failed = await workers.ask_all(takes, PAUSE_S if paused else 6 * PAUSE_S)
+    failed = await workers.ask_all(takes, LIST_S)  # on slow storage, the pause ends by itself meanwhile
     unready += await workers.ask_all([(machine, Resume(name)) for machine in paused], PAUSE_S)
     for _, error in failed:
         raise error
     for machine, error in unready if len(volumes) > 1 else ():
         return f"they are not of one moment, because on {users[machine]}: {str(error) or 'there was no answer'}"
+    if len(volumes) > 1 and not may_pause:
+        return "they are not of one moment, because an attempt during a pause of the units had failed"
     return ""

@@ -43,6 +43,8 @@ RETRY_S, LIST_S = 5.0, 600.0
 BATCH_MAX = 20
 #: Seconds for which a listing waits after a release or a restore, whose units need the storage first.
 _SETTLE_S = 10.0
+#: Seconds of failed attempts at a release's snapshots after which its units are not paused again.
+_ATTEMPTS_S = 2.0
 
 
 class VolumeUpkeep(LeaderActor):
@@ -67,6 +69,7 @@ class VolumeUpkeep(LeaderActor):
         self._due: dict[str, float] = {}  # by stored name: when its snapshots are listed next
         self._failures = 0  # each makes it ask another machine
         self._working: set[str] = set()  # the subjects of the running tasks
+        self._attempted: dict[bytes, tuple[float, float]] = {}  # by application: its release's beginning, and seconds
         self.gather_s = 0.05
 
     @property
@@ -130,12 +133,21 @@ class VolumeUpkeep(LeaderActor):
             after = release.fail(app, f"there is no room for snapshots: {why}")
         else:
             name = snapshots.release_name(app.releases[-1].number, now, yields)
-            problem = await moments.take(self._workers, self._taker(), name, records, self._users(records.values()))
+            problem = await self._take(key, app.releases[-1].began, name, records)
             after, ledger = release.with_snapshots(app, now, dict.fromkeys(records, name), problem), self._ledger()
             for record in filter(lambda one: one.name in ledger.created, records.values()):
                 known = Snapshots(ledger.snapshots_of(record)).with_new(name, ledger.used(record))
                 changes += storage_ledger.put_snapshots(record, known)[1]
         await self._write(([commands.modified_at(key, item.mod)], [*changes, commands.put(key, after.dump())]), term)
+
+    async def _take(self, key: bytes, began: float, name: str, records: dict[str, ReplicatedVolume]) -> str:
+        known, spent_s = self._attempted.pop(key, (began, 0.0))
+        spent_s, started, users = spent_s * (known == began), self.now(), self._users(records.values())
+        try:
+            return await moments.take(self._workers, self._taker(), name, records, users, spent_s < _ATTEMPTS_S)
+        except Exception:
+            self._attempted[key] = began, spent_s + self.now() - started
+            raise
 
     async def _make_room(self, ledger: Ledger) -> None:
         busy = self._busy()
@@ -166,9 +178,14 @@ class VolumeUpkeep(LeaderActor):
             if volume in self._busy() or ledger.active(volume) != record:
                 continue
             self._due[record.name] = self.now() + 12 * RETRY_S  # after a failure
+            apps = (
+                [AppRecord.load(item.value) for item in self.items(APPS).values()]
+                if ledger.snapshots_of(record)
+                else []
+            )
             known, guards = ledger.snapshots_of(record), self._recording(record, Snapshots())[0]
-            old = snapshots.expired(known, self._ports.clock.wall(), app.current if app else 0, _way_back(app))
-            old += [one for one in known if app is not None and _is_stray(one, app)]
+            old = snapshots.expired(known, self._ports.clock.wall(), app.current if app else 0, _ways_back(apps))
+            old += [one for one in known if _is_stray(one, volume, apps)]
             found = await self._workers.snapshots(self._taker(), record.stored, delete=[one.name for one in old])
             self._due[record.name] = self.now() + LIST_S
             if found.entries != known:
@@ -231,17 +248,20 @@ class VolumeUpkeep(LeaderActor):
         return machines[self._failures % len(machines)]
 
 
-def _way_back(app: AppRecord | None) -> set[str]:
-    undone = way_back.release_to_undo(app) if app is not None else None
-    return set(undone.before.copies.values()) if undone is not None and undone.before is not None else set()
+def _ways_back(apps: list[AppRecord]) -> set[str]:
+    undone = (way_back.release_to_undo(app) for app in apps)
+    return {name for one in undone if one is not None and one.before is not None for name in one.before.copies.values()}
 
 
-def _is_stray(snapshot: VolumeSnapshot, app: AppRecord) -> bool:
-    """Whether an attempt that was given up has taken it: perhaps so late that it has the release's changes."""
-    return any(
-        one.number == snapshot.release
-        and snapshot.time > one.began - 1
-        and snapshot.name not in one.before.copies.values()
-        for one in app.releases
-        if one.before is not None and one.before.time
+def _is_stray(snapshot: VolumeSnapshot, volume: str, apps: list[AppRecord]) -> bool:
+    """Whether an attempt that was given up has taken it: perhaps so late that it has the release's changes.
+
+    Several applications may use a volume, and each has a release of that number.
+    """
+    if any(app.deployment is not None and volume in app.deployment.snapshots for app in apps):
+        return False
+    releases = (one for app in apps for one in app.releases if one.number == snapshot.release)
+    around = [one.before for one in releases if one.began - 1 < snapshot.time <= (one.ended or snapshot.time)]
+    return bool(around) and all(
+        one is not None and one.time and snapshot.name not in one.copies.values() for one in around
     )

@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.real.network import images
+from tests.real.network.machine import Machine
 from tests.real.network.site import Site
 from tests.real.storage.album import PHOTOS, ROWS, Album, argosy, prepare, write_archive
 from tests.real.storage.site import ceph_config, missing, storage_site
@@ -24,7 +25,13 @@ SIZE, FILES = 2 << 30, 20_000
 #: The goals: the share of the peer's rate, and the seconds that a rollback and the snapshots may add.
 COPY_SHARE, ROLLBACK_S, SNAPSHOTS_S = 0.5, 20.0, 2.0
 _PEER, _VOLUME = "cp -a and sync", "bulk.data"
-_SIDE = "  side:\n    image: {image}\n    pull_policy: never\n    init: true\n    command: sleep 1d\nvolumes:\n"
+_SIDE = """  side:
+    image: {image}
+    pull_policy: never
+    stop_signal: SIGKILL
+    command: probe serve 80 up
+volumes:
+"""
 
 
 @contextmanager
@@ -65,7 +72,7 @@ class _Bulk:
 
     def peer(self) -> float:
         self._deploy({"sync": False, "size": "4G"})
-        return _timed(self._fill)
+        return self._fill()
 
     def import_folder(self) -> float:
         return _timed(lambda: self._deploy({}, "./files"))
@@ -95,9 +102,8 @@ class _Bulk:
 
     def clear(self) -> None:
         """Check that the archive has arrived, and delete it."""
-        if (
-            found := int(self._site.inside("bulk-box", "sh", "-c", "find /data/archive -type f | wc -l").stdout)
-        ) != FILES:
+        machine, folder = self._mount()
+        if (found := int(machine.ok("sh", "-c", f"find {folder}/archive -type f | wc -l"))) != FILES:
             raise RuntimeError(f"{found} of {FILES} files have arrived")
         argosy(self._site, "app", "remove", "bulk", "--volumes")
         listing = ("rbd", "--conf", str(ceph_config(self._site, 1)), "ls", "volumes")
@@ -112,13 +118,18 @@ class _Bulk:
         }
         volumes = {"data": {"x-argosy": storage} if storage else {}} if source == "data" else {}
         (self._folder / "compose.yaml").write_text(json.dumps({"services": {"box": box}, "volumes": volumes}))
-        self._site.ok("--timeout=600", "app", "deploy", str(self._folder))
+        argosy(self._site, "app", "deploy", str(self._folder))
 
-    def _fill(self) -> None:
+    def _fill(self) -> float:
+        machine, folder = self._mount()
+        return _timed(
+            lambda: machine.ok("sh", "-ec", f"cp -a {self._source}/. {folder}; sync -f {folder}", seconds=3600)
+        )
+
+    def _mount(self) -> tuple[Machine, str]:
         machine, container = self._site.container("bulk-box")
         mounts = json.loads(machine.ok("docker", "inspect", "--format={{json .Mounts}}", container))
-        (folder,) = (one["Source"] for one in mounts if one["Destination"] == "/data")
-        machine.ok("sh", "-ec", f"cp -a {self._source}/. {folder}; sync -f {folder}", seconds=3600)
+        return machine, next(one["Source"] for one in mounts if one["Destination"] == "/data")
 
 
 def copies(lab: Lab) -> list[Row]:
@@ -195,7 +206,7 @@ def rollback(lab: Lab) -> list[Row]:
 def snapshots(lab: Lab) -> list[Row]:
     """A release that changes the image of a third service, with and without snapshots, while a client writes."""
     album = lab.shared(_album)
-    file, tags = album.project.folder / "compose.yaml", [images.MUSL, "postgres:15"]
+    file, tags = album.project.folder / "compose.yaml", list(images.COMPILERS)
     original, waits = file.read_text(), {"argosy": list[float](), "--no-snapshot": list[float]()}
 
     def seconds(name: str) -> float:

@@ -150,13 +150,8 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
     if replaces := (dict.fromkeys(backup.volumes, "its new machine") if args.overwrite else {}) | plan.replaces:
         volumes = ", ".join(f"{volume} on {machine}" for volume, machine in replaces.items())
         if plan.keeps:
-            how = (
-                "'argosy volume snapshots VOLUME' lists it"
-                if args.data_only
-                else f"'argosy app rollback {args.name} --data' brings it back"
-            )
             warn(f"this replaces all that was written since then to {volumes}")
-            warn(f"the present data is kept for {KEPT_S / 86400:g} days, and {how}")
+            warn(f"the present data is kept for {KEPT_S / 86400:g} days; the restore says how to bring it back")
         else:
             warn(f"this deletes all that was written since then to {volumes}; no copy is kept of local volumes")
         if not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):

@@ -6,12 +6,12 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from ..storage.ledger import Ledger
-from ..storage.snapshots import RELEASE
 from ..unitfile.spec import UnitSpec
 from ..volumes.usage import mounted
+from . import way_back
 
-#: The most volumes that one line names.
-_NAMED_MAX = 5
+#: The most volumes that one line names, and that a suggested command leaves out.
+_NAMED_MAX, _LEFT_MAX = 5, 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,6 +23,12 @@ class Precautions:
     replicated: tuple[str, ...] = ()
     dropped: tuple[str, ...] = ()
     local: tuple[str, ...] = ()
+    disposable: tuple[str, ...] = ()  # local ones that a replica can start without
+
+    @property
+    def without_snapshot(self) -> tuple[str, ...]:
+        """The first of the volumes that a rollback to snapshots must leave out."""
+        return (*self.local, *self.disposable)[:_LEFT_MAX]
 
     def snapshots(self, ledger: Ledger, runs_job: bool) -> tuple[str, ...]:
         """The volumes that get a snapshot.  One that is no longer mounted must not make a job's release fail."""
@@ -31,21 +37,19 @@ class Precautions:
             return both if self.changes_image else ()
         return self.replicated if ledger.snapshot_shortage([ledger.volumes[one] for one in both]) else both
 
-    def lines(self, name: str, number: int, snapshots: Sequence[str], runs_job: bool, is_backed_up: bool) -> list[str]:
-        """The notes and warnings of the plan."""
+    def lines(
+        self, name: str, number: int, snapshots: Sequence[str], runs_job: bool, is_backed_up: bool, is_quiet: bool
+    ) -> list[str]:
+        """The notes and warnings of the plan.  ``is_quiet``: it is a rollback or a restore, which makes no backup."""
         if not runs_job and not self.changes_image:
             return []
         found, cause = [], "runs a job" if runs_job else "changes an image"
         if snapshots:
-            how = (
-                f"'argosy volume restore VOLUME --snapshot {RELEASE}-{number}'"
-                if self.local
-                else f"'argosy app rollback {name} --data'"
-            )
+            how = f"'{way_back.command(name, () if is_backed_up else self.without_snapshot, number)}'"
             found.append(
                 f"note: the release {cause}, so it first takes a snapshot of {_listed(snapshots)}; {how} returns to it"
             )
-        if self.local and not is_backed_up:
+        if self.local and not is_backed_up and not is_quiet:
             found.append(
                 f"warning: there is no way back if the release damages {_listed(self.local)}: a local volume has no "
                 "snapshots; --backup makes a backup first"
@@ -67,6 +71,7 @@ def of_release(
         replicated=tuple(sorted(coming & stored)),
         dropped=tuple(sorted((leaving - coming) & stored)),
         local=tuple(sorted(local - disposable)),
+        disposable=tuple(sorted(local & disposable)),
     )
 
 

@@ -89,6 +89,7 @@ class Moment(Record, frozen=True, omit_defaults=True):
     #: by volume: a snapshot, or the data that a restore has kept
     copies: dict[str, str] = {}
     problem: str = ""  # why there are none, or why they may not fit each other
+    local: tuple[str, ...] = ()  # the first of the volumes that can have no snapshot
 
 
 class Reading(Record, frozen=True, omit_defaults=True):
@@ -117,7 +118,7 @@ class Release(Record, frozen=True, omit_defaults=True):
     before: Moment | None = None
     backed_up: str = ""  # the id of the backup that was made for it
     undoes: int = 0  # of a rollback with data: the release from before which it has the data
-    relapse: str = ""  # it has failed, and this is how the live release has failed afterwards
+    relapse: str = ""  # it has failed, and this is how the live release fails, until that recovers
     reading: Reading | None = None  # hosts before 0.5.0 drop it
 
     @property
@@ -199,6 +200,8 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
     deployment: Deployment | None = None
     checkout: Checkout | None = None  # of the last deployment; hosts before 0.4.0 drop it
     keep: int = RELEASES_KEPT  # hosts before 0.5.0 drop it
+    #: while a rollback has restored only some volumes, so that nothing may run: what it has replaced in those
+    half_restored: Moment | None = None
 
     @property
     def kept(self) -> set[int]:

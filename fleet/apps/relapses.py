@@ -7,9 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from msgspec.structs import replace
+
 from ..deploy.health import Run, settling_time
+from ..storage.snapshots import KEPT_S
 from .parts import Seen
-from .records import Contents, Part, Progress
+from .records import AppRecord, Contents, Part, Progress
 
 #: The most seconds for which a service is watched after its return, or after that of one that it depends on.
 WATCH_S = 30.0
@@ -33,6 +36,35 @@ def find(live: Contents, seen: Mapping[str, Seen], progress: Mapping[str, Progre
             else:
                 verdicts.append("" if run.is_held or not run.is_placed else None)
     return next(filter(None, verdicts), None if None in verdicts else "")
+
+
+def is_open(record: AppRecord) -> bool:
+    """Whether the live release has failed after a rollback, and has not been seen to recover."""
+    return record.deployment is None and any(one.relapse and one.number > record.current for one in record.releases)
+
+
+def after_recovery(record: AppRecord, live: Contents, seen: Mapping[str, Seen], now: float) -> AppRecord:
+    """The record without its relapse, if all services have been well for a while, as after a restore by hand.
+
+    A later failure has another cause, and the data from before the failed release is no longer the way back.
+    """
+    runs = [run for name, part in live.parts.items() if not part.is_job for run in seen[name].runs.values()]
+    started = [run for run in runs if run.is_launched]
+    is_well = bool(started) and all(run.state.well and now - run.state.since >= WATCH_S for run in started)
+    if not is_well and now < record.releases[-1].ended + KEPT_S:
+        return record
+    releases = tuple(replace(one, relapse="") if one.number > record.current else one for one in record.releases)
+    return replace(record, releases=releases)
+
+
+def noting_late(record: AppRecord, seen: Mapping[str, Seen]) -> AppRecord:
+    """The record as the next release begins.  A service may have failed only after the rollback had ended."""
+    *earlier, last = record.releases
+    runs = [(unit, run) for name in last.changes if name in seen for unit, run in seen[name].runs.items()]
+    looping = (f"{unit}: {run.state.reason}" for unit, run in runs if run.is_launched and run.state.is_looping)
+    if not last.failure or not last.ended or last.relapse:
+        return record
+    return replace(record, releases=(*earlier, replace(last, relapse=next(looping, ""))))
 
 
 def _is_new(run: Run, part: Part, has_data: bool, now: float) -> bool:

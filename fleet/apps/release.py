@@ -146,7 +146,12 @@ def begin(
         inherited.update(_unreturned(record.deployment.progress))
         record = _ended(record, release.began)
     if record.current:
-        release = replace(release, before=replace(release.before or Moment(), live=record.current))
+        before = replace(release.before or Moment(), live=record.current)
+        if (half := record.half_restored) is not None:  # the application has not run since that attempt
+            before = replace(before, time=half.time, copies=before.copies | half.copies)
+        release = replace(release, before=before)
+    if release.backup:
+        record = replace(record, half_restored=None)
     deployment = Deployment(
         Phase.FETCHING,
         waits,
@@ -190,7 +195,8 @@ def with_snapshots(record: AppRecord, time: float, copies: dict[str, str], probl
     """The record once its release has its snapshots, or goes on without them."""
     assert record.deployment is not None
     *earlier, release = record.releases
-    release = replace(release, before=Moment(record.current, round(time, 3), copies, problem))
+    before = release.before or Moment(record.current)
+    release = replace(release, before=replace(before, time=round(time, 3), copies=copies, problem=problem))
     return replace(record, releases=(*earlier, release), deployment=replace(record.deployment, snapshots=()))
 
 
@@ -297,8 +303,12 @@ class _Turn:
         if len(failed) == len(operations):
             return Step(fail(self._record, f"{why}; no data was replaced"))
         if failed:  # neither release may run on data of two moments
-            return Step(_ended(fail(self._record, f"{why}; {HALF_RESTORED}"), self._now))
-        self._record = replace(self._record, current=self._release.restores)  # a failure must not bring the other back
+            before, earlier = self._release.before or Moment(), self._record.half_restored or Moment()
+            replaced = {one.volume for one in operations if one not in failed}.union(earlier.copies)
+            half = replace(before, copies={volume: before.copies.get(volume, "") for volume in sorted(replaced)})
+            return Step(_ended(fail(replace(self._record, half_restored=half), f"{why}; {HALF_RESTORED}"), self._now))
+        # From now on, a failure must not bring the undone release back.
+        self._record = replace(self._record, current=self._release.restores, half_restored=None)
         self._deployment = replace(self._deployment, phase=Phase.ROLLING, restores=(), stopping_since=0.0)
         return self._step()
 
@@ -321,7 +331,8 @@ class _Turn:
             raise _Failure(busy[0], f"it did not stop within {STOP_WAIT_S / 60:.0f} minutes; no data was replaced")
         if self._edits or busy or self._facts.is_stopping:
             return self._step()
-        release = replace(self._release, before=replace(self._release.before or Moment(), time=self._now))
+        stopped = self._record.half_restored.time if self._record.half_restored is not None else self._now
+        release = replace(self._release, before=replace(self._release.before or Moment(), time=stopped))
         self._record = replace(self._record, releases=(*self._record.releases[:-1], release))
         return Step(self._step().record, proceeds=True)
 

@@ -5,7 +5,8 @@ It returns to the moment before that release: to the files that were live then, 
 
 from __future__ import annotations
 
-from shlex import quote
+import shlex
+from collections.abc import Sequence
 
 from ..storage.snapshots import KEPT_S
 from .records import AppRecord, Release
@@ -25,7 +26,7 @@ def release_to_undo(record: AppRecord, to: int = 0) -> Release | None:
     if not attempts:
         return None if to else newest
     harmful = (one for one in attempts if one.relapse)  # the data of later attempts is what it has left
-    return next(harmful, None) or next((one for one in reversed(attempts) if _has_copies(one)), attempts[-1])
+    return next(harmful, attempts[-1])
 
 
 def _has_copies(release: Release) -> bool:
@@ -37,15 +38,19 @@ def alternatives(record: AppRecord, now: float) -> list[int]:
     return [one.number for one in record.releases if one.backed_up or (_has_copies(one) and now < one.began + KEPT_S)]
 
 
+def command(name: str, leave: Sequence[str] = (), before: int = 0) -> str:
+    """The command line of a rollback with data."""
+    options = [*["--before", str(before)] * bool(before), *(word for volume in leave for word in ("--leave", volume))]
+    return shlex.join(["argosy", "app", "rollback", name, "--data", *options])
+
+
 def advice(name: str, record: AppRecord, now: float) -> tuple[str, str]:
     """For an application whose data may not fit its release: a sentence, and the command that it introduces."""
     undone = release_to_undo(record)
-    if (
-        undone is not None
-        and undone.number in alternatives(record, now)
-        and not (undone.before and undone.before.problem)
-    ):
+    if undone is not None and undone.before is not None and undone.number in alternatives(record, now):
         text = f"If release {undone.number} has changed the data, return to the data from before it"
-        return text, f"argosy app rollback {quote(name)} --data"
+        local = () if undone.backed_up else undone.before.local
+        if undone.backed_up or not undone.before.problem:
+            return text + f", except in {', '.join(local)}, which has no copy" * bool(local), command(name, local)
     text = "There is no snapshot to return to. Deploy a version that works with the data as it is, or restore a backup"
-    return text, f"argosy app backups {quote(name)}"
+    return text, f"argosy app backups {shlex.quote(name)}"

@@ -35,7 +35,7 @@ def incoming(operation: VolumeOperation) -> str:
 
 def safety_snapshot(operation: VolumeOperation) -> str:
     """The name of the snapshot of what a restore replaces."""
-    return snapshots.name_for(snapshots.RESTORE, operation.id[:6].lower(), operation.began)
+    return snapshots.restore_name(operation.id[:6], operation.snapshot, operation.began)
 
 
 def keeps_snapshot(operation: VolumeOperation) -> bool:

@@ -28,6 +28,8 @@ BACKUP_S = 2 * 24 * 3600.0
 _TIME = "%Y%m%dT%H%M%SZ"
 #: Follows the number of a release that only changes images.  Version 0.4.0 takes it for a part of the label.
 _YIELDS = "i"
+#: Follows the id of a restore from a snapshot, which ends a series.
+_RETURNS = "u"
 _NAME = re.compile(rf"(?P<label>(?P<cause>{RELEASE}|{RESTORE}|{BACKUP})-[0-9a-z]+)-(?P<time>\d{{8}}T\d{{6}}Z)")
 
 
@@ -49,6 +51,11 @@ class VolumeSnapshot(Record, frozen=True):
     def yields(self) -> bool:
         """Whether it is deleted as soon as anything else needs its room."""
         return self.cause == RELEASE and label_of(self.name).endswith(_YIELDS)
+
+    @property
+    def ends_series(self) -> bool:
+        """Whether it keeps what a return to an earlier state has replaced, such as the data of a wrong backup."""
+        return self.cause == RESTORE and self.label.endswith(_RETURNS)
 
     @property
     def release(self) -> int:
@@ -82,6 +89,11 @@ def name_for(cause: str, subject: int | str, time: float) -> str:
 def release_name(number: int, time: float, yields: bool) -> str:
     """The name of a snapshot before a release."""
     return name_for(RELEASE, f"{number}{_YIELDS * yields}", time)
+
+
+def restore_name(operation: str, source: str, time: float) -> str:
+    """The name for the data that an operation with this id replaces; ``source``: its backup or snapshot."""
+    return name_for(RESTORE, operation.lower() + _RETURNS * is_name(source), time)
 
 
 def of_storage(found: Iterable[StoredSnapshot]) -> Snapshots:
@@ -120,7 +132,7 @@ def expired(
     """The snapshots that are too old or too many.  The :func:`precious` ones and those ``spared`` go only with age."""
     kinds = [(RELEASE, False), (RELEASE, True), (RESTORE, False)]
     surplus = [one for kind in kinds for one in [one for one in entries if (one.cause, one.yields) == kind][:-KEPT_MAX]]
-    kept = precious(entries, live)
+    kept = precious(entries, live) + [one for one in entries if one.ends_series]
     return [
         one for one in entries if one.expires <= now or (one in surplus and one not in kept and one.name not in spared)
     ]
@@ -135,4 +147,5 @@ def precious(entries: Sequence[VolumeSnapshot], live: int = 0) -> list[VolumeSna
     firsts = [one for yields in (False, True) for one in [one for one in later if one.yields == yields][:1]]
     restores = [one for one in entries if one.cause == RESTORE]
     pairs = zip([None, *restores], restores, strict=False)
-    return firsts + [one for before, one in pairs if before is None or one.time - before.time > SERIES_S]
+    begins = (one for before, one in pairs if before is None or before.ends_series or one.time - before.time > SERIES_S)
+    return firsts + [one for one in begins if not one.ends_series]

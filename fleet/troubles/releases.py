@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from ..apps import way_back
 from ..apps.records import AppRecord
-from ..apps.release import CANCELED, HALF_RESTORED
+from ..apps.release import CANCELED
 from ..records import RolloutPhase, RolloutRecord
 from .trouble import Kind, Severity, Subject, Trouble, argosy, deploy_again, id_of
 
@@ -18,6 +18,8 @@ _RELAPSE_S = 600.0
 
 def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | None] | None:
     """The last failure unless a later release has succeeded, and when it stops counting by itself."""
+    if record.half_restored is not None:
+        return _half_restored(name, record), None
     settled = [
         one for one in record.releases if one.is_given_up or (one.failure != CANCELED and (one.failure or one.ended))
     ]
@@ -45,17 +47,27 @@ def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | N
     return trouble, until
 
 
+def _half_restored(name: str, record: AppRecord) -> Trouble:
+    return Trouble(
+        id=id_of(Kind.RELEASE_FAILED, name, "half-restored"),
+        kind=Kind.RELEASE_FAILED,
+        severity=Severity.CRITICAL,
+        subject=Subject.APP,
+        name=name,
+        app=name,
+        summary=f"{name} is stopped, because a rollback has restored only some of its volumes",
+        reason=next(one.failure for one in reversed(record.releases) if one.failure),
+        remedy="Remove the cause, and repeat it",
+        fix=way_back.command(name),
+        details=argosy("app", "releases", name),
+    )
+
+
 def with_relapse(trouble: Trouble, record: AppRecord, failing: str, now: float) -> Trouble | None:
     """The trouble of :func:`of_app`, given how a service of the live release is ``failing`` now, if one is."""
     last = record.releases[-1]
-    if not last.failure or not last.ended or not record.current:
+    if not last.failure or not last.ended or not record.current or record.half_restored is not None:
         return trouble
-    if last.failure.endswith(HALF_RESTORED):
-        fix = argosy("app", "rollback", trouble.app, "--data")
-        summary = f"{trouble.app} is stopped, because a rollback has restored only some of its volumes"
-        return replace(
-            trouble, severity=Severity.CRITICAL, summary=summary, remedy="Remove the cause, and repeat it", fix=fix
-        )
     if not failing or not (last.relapse or now < last.ended + _RELAPSE_S):
         return trouble if now < last.ended + UNDONE_S else None
     remedy, fix = way_back.advice(trouble.app, record, now)

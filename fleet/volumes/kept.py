@@ -64,7 +64,7 @@ def of_operation(operation: VolumeOperation) -> list[Kept]:
     places = [False] * is_left + [True] * operation.replaces if operation.keeps else []
     found = []
     for digits, is_staged in enumerate(places, 6):
-        name = snapshots.name_for(snapshots.RESTORE, operation.id[:digits].lower(), operation.began)
+        name = snapshots.restore_name(operation.id[:digits], operation.snapshot, operation.began)
         time = operation.since if operation.phase.is_over else operation.began
         size = operation.kept_bytes if is_staged else 0
         found.append(

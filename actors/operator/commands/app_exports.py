@@ -38,7 +38,7 @@ from ..verbs.app import AppArguments
 from ..verbs.app_backup import FileArguments, LayerArguments, StoredSecretArguments
 from .app_data import SEARCH_S
 from .app_records import catch_up, contents, find_app, unit_states, with_extras
-from .app_tasks import refuse_during_restore
+from .app_tasks import refuse_during_restore, refuse_half_restored
 from .edits import is_timer
 from .secrets import KEYS_S, keys_actor
 from .shipped import require_stored
@@ -55,6 +55,7 @@ async def live_inventory(call: Call, name: str) -> Inventory:
     """What the live release needs; raises :class:`Failed` if some of that cannot be read now."""
     fleet = call.fleet
     refuse_during_restore(fleet, name)
+    refuse_half_restored(fleet, name)
     if not (number := find_app(fleet, name).current):
         raise Failed(f"{name} has no live release; 'argosy volume backup' saves single volumes")
     live = contents(fleet, name, number)

@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
-from fleet.apps import handover, identity, parts, release, storage
+from fleet.apps import handover, identity, parts, relapses, release, storage
 from fleet.apps.adoption import Adoption
 from fleet.apps.backups.tasks import RestoreRecord
 from fleet.apps.data_search import Copy, Search
@@ -56,7 +56,7 @@ from ..verbs.app import DeployArguments, RollbackArguments
 from . import handovers
 from .app_data import homes_transaction, plan_data
 from .app_records import catch_up, contents, find_app, unit_states, with_extras
-from .app_tasks import refuse_during_restore
+from .app_tasks import refuse_during_restore, refuse_half_restored
 from .edits import (
     EDIT_TRIES,
     CheckedFiles,
@@ -274,6 +274,7 @@ async def _read(call: Call, args: DeployArguments, is_plan: bool = False) -> tup
     name = args.name
     await catch_up(call, name)
     refuse_during_restore(call.fleet, name)  # before the client sets secrets or imports data
+    refuse_half_restored(call.fleet, name)
     _refuse_many_files(len(args.files), args.size)
     call.fleet.require(HAS_APPLICATIONS)
     files = await check_files(call, args, is_plan)
@@ -467,9 +468,11 @@ async def _begin(
     for _ in range(EDIT_TRIES):
         if request is None:
             refuse_during_restore(call.fleet, name)
+        if not replaces_data:
+            refuse_half_restored(call.fleet, name)
         draft = await _draft(call, name, files, new, search, stops_all=data is not None)
         answer = await _plan(
-            call, draft, files, bool(restores), no_snapshot or replaces_data, bool(backed_up) or replaces_data
+            call, draft, files, bool(restores), no_snapshot or replaces_data, bool(backed_up), not replaces_data
         )
         if not draft.is_new and data is not None:
             raise Failed(f"another command is changing {name}; see 'argosy app status {name}'")
@@ -480,13 +483,20 @@ async def _begin(
             raise Failed(why)
         entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores, backed_up=backed_up)
         entry = replace(entry, reading=draft.record.reading_of(restores) if draft.record and restores else reading)
+        if local := draft.data.precautions.without_snapshot:
+            entry = replace(entry, before=Moment(local=local))
         if request is not None:
             entry = replace(entry, who=request.who, backup=request.backup, before=_moment(_restored(call.fleet, name)))
         if data is not None:
             entry = replace(entry, undoes=data.undoes, before=_moment(data.operations))
         rolling_back = [unit for unit, one in draft.seen.items() if one.active is not None and not one.is_foreign]
         begun = release.begin(
-            draft.record, entry, draft.waits, _fetch_on(call.fleet, draft, answer.rows), rolling_back, answer.snapshots
+            draft.record and relapses.noting_late(draft.record, draft.seen),
+            entry,
+            draft.waits,
+            _fetch_on(call.fleet, draft, answer.rows),
+            rolling_back,
+            answer.snapshots,
         )
         key, work = key_of(APPS, name), begun.deployment
         assert work is not None
@@ -543,6 +553,7 @@ async def _plan(
     is_rollback: bool = False,
     no_snapshot: bool = False,
     is_backed_up: bool = False,
+    warns: bool = True,
 ) -> AppPlan:
     """The rows of a plan: one for each file, with the machines of its units."""
     fleet, pace, rows = call.fleet, Pace(call.actor), {}
@@ -578,7 +589,9 @@ async def _plan(
     runs_job, snapshots = draft.runs_job and not is_rollback, tuple[str, ...]()
     if draft.room is not None and not no_snapshot and (runs_job or not fleet.lacking(UNDOES_RESTORES)):
         snapshots = data.precautions.snapshots(draft.room.ledger, runs_job)
-    notes += data.precautions.lines(draft.name, draft.number, snapshots, runs_job, is_backed_up or is_rollback)
+    notes += data.precautions.lines(
+        draft.name, draft.number, snapshots, runs_job, is_backed_up, is_rollback or not warns
+    )
     warnings += filter(None, [draft.snapshot_refusal] if snapshots and runs_job else [])
     homes = {volume: fleet.machine_name(machine) for volume, machine in data.homes.items()}
     return AppPlan(

@@ -66,9 +66,14 @@ async def plan(call: Call, args: DataRollbackArguments) -> DataRollback:
     await require_stored(call, old.texts())
     ledger, _ = await call.read(storage_ledger.read)
     volumes, left_out = await _volumes(call, args, moment.live, ledger)
+    if record.half_restored is not None and undone.undoes and undone.number > record.current:  # it is to be given up
+        moment = record.half_restored
+        volumes = [one for one in volumes if one in moment.copies]
     lacking = [
         one for one in volumes if moment.copies.get(one) not in {e.name for e in snapshots_of(fleet, ledger, one)}
     ]
+    if not volumes:
+        raise BadRequest(f"--leave: no volume of {name} is left to restore")
     is_torn = bool(moment.problem) and len(volumes) > 1
     found = DataRollback(name, undone.number, moment.live, moment.time, {}, "", left_out, [])
     if not lacking and not is_torn:

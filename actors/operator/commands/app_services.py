@@ -19,7 +19,7 @@ from ..verbs.app_service import GRACE_HERE, GraceArguments, Replica, ServiceArgu
 from ..verbs.unit import ChangeArguments
 from . import units as unit_commands
 from .app_records import catch_up, contents, find_app, unit_states, with_extras
-from .app_tasks import refuse_during_restore
+from .app_tasks import refuse_during_restore, refuse_half_restored
 from .edits import is_timer
 from .listings import UnitRow, rows_in_turns
 
@@ -41,11 +41,13 @@ def stored_units(fleet: FleetMirror, application: str, parts: Iterable[str]) -> 
     return [unit for one in seen.values() if not one.is_foreign for unit in one.runs]
 
 
-async def settled_parts(call: Call, name: str) -> dict[str, Part]:
+async def settled_parts(call: Call, name: str, only_stops: bool = False) -> dict[str, Part]:
     """The parts of an application that nothing else is changing."""
     await catch_up(call, name)
     record = find_app(call.fleet, name)
     refuse_during_restore(call.fleet, name)
+    if not only_stops:
+        refuse_half_restored(call.fleet, name)
     if record.deployment is not None:
         raise Failed(f"{name} is being changed; 'argosy app status {name}' shows how far it is")
     return with_extras(call.fleet, name, contents(call.fleet, name, record.current).parts)
@@ -75,7 +77,7 @@ def _chosen(parts: Mapping[str, Part], args: ServicesArguments) -> set[str]:
 
 async def stop(call: Call, args: StopArguments) -> list[UnitRow]:
     """Stop services and schedules, each before those that it depends on.  Jobs that have ended stay as they are."""
-    fleet, parts = call.fleet, await settled_parts(call, args.name)
+    fleet, parts = call.fleet, await settled_parts(call, args.name, only_stops=True)
     chosen, deadline = _chosen(parts, args), call.actor.now() + args.within
     if args.grace is not None:
         for unit in stored_units(fleet, args.name, (part for part in chosen if parts[part].has_image)):

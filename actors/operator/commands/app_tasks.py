@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from fleet.apps.backups import tasks
+from fleet.apps.records import APPS, AppRecord
 from fleet.records import UNITS, Desired, key_of
 from fleet.unitfile import parser
 from kernel.errors import Failed
@@ -56,6 +57,16 @@ def refuse_during_restore(fleet: FleetMirror, application: str) -> None:
         raise Failed(
             f"{application} is being restored: 'argosy unit logs {unit}' shows how far it is, "
             f"and 'argosy unit stop {unit}' cancels it"
+        )
+
+
+def refuse_half_restored(fleet: FleetMirror, application: str) -> None:
+    """Raise :class:`Failed` while an application's volumes are of two moments."""
+    if (record := fleet.find(AppRecord, APPS, application)) is not None and record.half_restored is not None:
+        raise Failed(
+            f"a rollback has restored only {', '.join(list(record.half_restored.copies)[:5])}, so the volumes of "
+            f"{application} do not fit each other. Repeat 'argosy app rollback {application} --data', with "
+            f"--leave VOLUME if one is to stay as it is, or run 'argosy app restore {application}'"
         )
 
 

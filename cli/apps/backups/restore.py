@@ -15,6 +15,7 @@ from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import volume as volume_verbs
 from actors.operator.verbs.app_backup import Checked
+from fleet.apps import way_back
 from fleet.apps.backups import catalog, image_tags
 from fleet.apps.backups.manifest import Manifest
 from fleet.apps.backups.tasks import RestoreRecord
@@ -81,7 +82,7 @@ class _Restore:
         with repository.opened_dump(self._backup.id) as read:
             self._manifest = Manifest.read(read)
         self._saved = image_tags.for_restore(name, self._manifest.inventory, request.trust)
-        self._supplied_at = -GRACE_S - 1
+        self._supplied_at, self._has_kept = -GRACE_S - 1, False
         if not self._is_consistent():
             raise Failed(f"backup {self._backup.id[:8]} does not match its manifest; choose another with --snapshot")
 
@@ -188,7 +189,9 @@ class _Restore:
                 report_at += PROGRESS_S
                 logger.info("%s: %s", row.volume, row.summary)
             if row.phase == VolumePhase.DONE and row.kept_as:
-                logger.info("%s: the data that was replaced is kept as the snapshot %s", row.volume, row.kept_as)
+                self._has_kept = True
+                how = f"argosy volume restore {row.volume} --snapshot {row.kept_as}"
+                logger.info("%s is restored; '%s' brings its former data back", row.volume, how)
             for note in row.notes if row.phase == VolumePhase.DONE else ():
                 logger.warning("warning: %s: %s", row.volume, note)
             return "" if row.is_waiting or row.phase == VolumePhase.DONE else row.activity
@@ -200,7 +203,10 @@ class _Restore:
             logger.info("the data of %s is restored; 'argosy app deploy' starts it", self._name)
             return 0
         self._supply()
-        return answer(self._session, verbs.RELEASE(self._name, self._saved.contents), int)
+        number = answer(self._session, verbs.RELEASE(self._name, self._saved.contents), int)
+        if self._has_kept and self._request.after_release:
+            logger.info("'%s' undoes the whole restore", way_back.command(self._name, before=number))
+        return number
 
 
 def _listed(what: str, names: list[str]) -> str:

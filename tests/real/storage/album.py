@@ -45,7 +45,12 @@ def argosy(site: Site, *words: str, status: int = 0) -> str:
     command = site.client.command(argosy_command(), "--context", str(site.folder / "h1/context.toml"), *words)
     output = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     done = subprocess.run(
-        command, env=environment(site.folder), text=True, timeout=2 * RELEASE_S, check=False, **output
+        command,
+        env=environment(site.folder, ARGOSY_COMPOSE=str(docker_compose.program())),
+        text=True,
+        timeout=2 * RELEASE_S,
+        check=False,
+        **output,
     )
     assert done.returncode == status, done.stdout
     return done.stdout

@@ -115,12 +115,14 @@ def test_services_run_on_their_data_until_all_volumes_are_staged(case: Case) -> 
     case.await_running_with(b"saved")
 
 
-def test_a_mistaken_restore_is_undone_with_the_release_that_it_has_replaced(case: Case) -> None:
+def test_a_mistaken_restore_is_undone_with_the_release_that_it_has_replaced(case: Case, caplog) -> None:
     case.back_up(FILES)
     case.shell.ask("app.deploy", arguments(FILES | {"web": service("2")}))
     case.await_running_with(b"present")
     case.request()
-    case.run()
+    with caplog.at_level("INFO", "argosy.backup"):
+        case.run()
+    assert "'argosy app rollback shop --data --before 3' undoes" in caplog.text
     case.await_running_with(b"saved")
     case.shell.ok("unit", "stop", "restore.shop")
     case.shell.ok("app", "rollback", "shop", "--data")
@@ -291,7 +293,7 @@ def test_the_command_says_what_a_restore_loses(case: Case) -> None:
     case.back_up({"db": FILES["db"] + "[X-Argosy]\nOnPartition=keep\n"})
     output = case.request()
     assert "/var/lib/d0 on a1" in output
-    assert "is kept for 7 days, and 'argosy app rollback shop --data' brings it back" in output
+    assert "the present data is kept for 7 days" in output
     assert "as of Jan 01 00:00:01" in output, "the time of its oldest data"
     assert "argosy app backup shop /backups --every daily" in output
     assert "cut off" not in output

@@ -19,7 +19,7 @@ from runners.sim.pauses import SimPauses
 from runners.sim.processes import SimHandle
 from runners.sim.replicated import SimReplicated, SimVolume
 
-from ..apps.shop import MIGRATE, Shop, container, exit_with, service
+from ..apps.shop import MIGRATE, Shop, arguments, container, exit_with, service
 from ..files.site import act_as
 from ..shell import Shell, in_front_of
 from .volume_site import VolumeSite
@@ -265,6 +265,7 @@ def test_volumes_of_other_applications_are_left_out_and_a_local_one_is_refused(c
     case.start("local")
     plan = case.shop.release(files("2", "local"))
     (line,) = (note for note in plan["notes"] if "no way back" in note)
+    assert f"--data --before 2 --leave {FILES}' returns" in str(plan["notes"])
     assert FILES in line and "--backup" in line and not case.shop.ended()["reason"]
     case.write(b"bad")
     runs = case.site.runs("shop-db")
@@ -295,8 +296,8 @@ def test_a_release_that_hangs_is_canceled_for_the_rollback(case: Case) -> None:
     assert case.roll_back().exit_code == 0 and case.runs("1", b"good")
 
 
-@pytest.mark.parametrize("method", ["clone", "take_snapshot"])
-def test_a_volume_that_fails_stops_nothing_or_starts_nothing(case: Case, method: str) -> None:
+def roll_back_without_files(case: Case, method: str) -> None:
+    """A method of the storage fails for one of the two volumes."""
     real = getattr(SimReplicated, method)
 
     def failing(port: SimReplicated, volume: Any, name: str) -> None:
@@ -304,26 +305,92 @@ def test_a_volume_that_fails_stops_nothing_or_starts_nothing(case: Case, method:
             raise StorageError("Input/output error")
         real(port, volume, name)
 
-    case.start()
-    assert not case.shop.outcome(files("2"))
-    case.write(b"bad")
-    runs = case.site.runs("shop-db")
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(SimReplicated, method, failing)
         result = case.roll_back()
     assert result.exit_code == 1 and "Input/output error" in result.output
     case.site.world.run(10)
-    if method == "clone":
-        assert case.runs("2", b"bad") and case.site.runs("shop-db") == runs and len(case.site.storage.volumes) == 2
-    else:
-        assert not case.shop.running() and [one["fix"] for one in case.problems()] == [
-            "argosy app rollback shop --data"
-        ]
+
+
+def test_a_copy_that_cannot_be_prepared_stops_nothing(case: Case) -> None:
+    case.start()
+    assert not case.shop.outcome(files("2"))
+    case.write(b"bad")
+    runs = case.site.runs("shop-db")
+    roll_back_without_files(case, "clone")
+    assert case.runs("2", b"bad") and case.site.runs("shop-db") == runs and len(case.site.storage.volumes) == 2
     assert case.roll_back().exit_code == 0 and case.runs("1", b"good")
 
 
+@pytest.mark.parametrize("is_repeated", [True, False])
+def test_nothing_runs_on_half_of_a_rollback_until_it_is_finished_or_given_up(case: Case, is_repeated: bool) -> None:
+    case.start()
+    assert not case.shop.outcome(files("2"))
+    case.write(b"bad")
+    for method in ("take_snapshot", "clone"):
+        roll_back_without_files(case, method)
+        assert [(one["severity"], one["fix"]) for one in case.problems()] == [
+            ("critical", "argosy app rollback shop --data")
+        ]
+    for verb, args in (("deploy", arguments(files("3"))), ("rollback", {}), ("start", {}), ("backup-inventory", {})):
+        assert "do not fit each other" in case.shop.refusal(f"app.{verb}", **{"name": "shop", **args})
+    assert not case.shop.running()
+    if is_repeated:
+        assert case.roll_back().exit_code == 0 and case.runs("1", b"good")
+    result = case.roll_back("--before", "5" if is_repeated else "3")
+    assert result.exit_code == 0 and case.runs("2", b"bad") and not case.problems(), result.output
+
+
+def test_a_relapse_that_was_repaired_by_hand_is_neither_blamed_nor_returned_to(case: Case) -> None:
+    case.start()
+    assert case.shop.outcome(files("migrates"))
+    for volume in (FILES, ROWS):
+        case.shell.run("volume", "restore", volume, "--snapshot", "before-release-2")
+    case.site.wait(lambda: not case.shop.releases()[-1]["relapse"], 120)
+    case.write(b"orders")
+    assert not case.shop.outcome(files("3"))
+    case.write(b"bad")
+    assert case.roll_back().exit_code == 0 and case.runs("1", b"orders")
+
+
+def test_a_release_without_copies_is_not_undone_with_those_of_an_earlier_attempt(case: Case) -> None:
+    case.start()
+    assert case.shop.outcome(files("2", other=service("bad")))
+    case.write(b"orders")
+    assert not case.shop.outcome(files("1", other=service()))
+    assert "--before 2 chooses another moment" in case.roll_back().output and case.runs("1", b"orders")
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_slow_storage_pauses_the_units_once_and_fails_no_release(case: Case, fails: bool) -> None:
+    real, pauses, begin = VolumeWorker._on_storage, set(), SimPauses.begin
+
+    async def slow(worker: VolumeWorker, work: Any) -> Any:
+        await worker.sleep(12)
+        if fails and case.site.world.now < began + 20:
+            raise StorageError("the storage did not answer")
+        return await real(worker, work)
+
+    case.start()
+    began = case.site.world.now
+    case.patch.setattr(VolumeWorker, "_on_storage", slow)
+    case.patch.setattr(SimPauses, "begin", lambda port, name, *more: pauses.add(name) or begin(port, name, *more))
+    assert not case.shop.outcome(files("1", migrate=MIGRATE.format("1")))
+    assert len(pauses) == 1 and "not of one moment" in case.shop.releases()[-1]["warning"]
+
+
+def test_applications_that_share_a_volume_keep_each_others_snapshots(case: Case) -> None:
+    case.start("shared")
+    assert not case.shop.outcome(files("2", "shared"))
+    for tag in "12":
+        text = mounting(tag, FILES).replace("Application=shop", "Application=blog")
+        case.site.fleet.do("app.deploy", name="blog", files=[{"name": "blog-web.service", "content": text}])
+        case.site.world.run(25)
+    assert len(case.labels(FILES)) == 2
+
+
 @pytest.mark.parametrize("moment", ["clone", "set-aside"])
-@pytest.mark.parametrize("victim", ["leader", "m2", "frozen"])
+@pytest.mark.parametrize("victim", ["leader", "m2", "frozen", "gone"])
 def test_a_rollback_survives_the_loss_of_a_machine(case: Case, moment: str, victim: str) -> None:
     case.start()
     assert not case.shop.outcome(files("2"))
@@ -337,7 +404,7 @@ def test_a_rollback_survives_the_loss_of_a_machine(case: Case, moment: str, vict
     machine = case.site.fleet.leader() if victim == "leader" else case.site.machine("m2")
     machine.pause(40) if victim == "frozen" else machine.crash(power=True)
     case.site.world.run(40)
-    if victim != "frozen":
+    if victim not in ("frozen", "gone"):
         machine.start()
     case.site.world.run(10)
     if case.shop.ended(120)["reason"]:

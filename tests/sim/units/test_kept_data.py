@@ -107,6 +107,17 @@ def test_the_data_from_before_the_first_of_many_restores_stays_until_its_time(sh
     until(shell, lambda: case.disk == {DATA: b"5"} and not case.labels())
 
 
+def test_the_data_that_an_undo_has_brought_back_is_again_the_first(shell: Shell) -> None:
+    case = Case(shell)
+    case.restored("bbbb")
+    case.restored(case.labels()[0])
+    for _ in range(5):
+        shell.world.run(8)
+        case.restored("aaaa")
+    shell.world.run(8)
+    assert case.kept().count(b"today") == 1 and len(case.kept()) == 5
+
+
 def test_an_undo_that_fails_keeps_both(shell: Shell, monkeypatch) -> None:
     def failing(*args: Any) -> None:
         switch(*args)

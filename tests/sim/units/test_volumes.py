@@ -67,7 +67,7 @@ def test_forgetting_a_volume_lets_its_unit_start_elsewhere(world: World) -> None
     home = stage.where("db")
     [row] = stage.fleet.do("volume.list")
     assert row.pop("operation") == ""
-    assert [row.pop(key) for key in ("kind", "size", "used")] == ["local", None, None]
+    assert [row.pop(key) for key in ("kind", "size", "used", "copy")] == ["local", None, None, None]
     assert row == {"volume": VOLUME, "machine": home, "state": "ready", "moving_to": "", "units": ["db.service"]}
     assert "db.service uses it on m" in stage.refusal("volume.forget", volume=VOLUME)
     stage.machine(home).crash(power=True)
