@@ -258,14 +258,15 @@ def volume_backup(
     check_change(session, change)
     try:
         backup = backups.Backup(name, session.call(volume_verbs.PATH(volume=name)), repository)
-        policy = _stored_policy(session, backup).changed(change, time.time())
+        _initialize(session, name, repository)
+        older = older_machines(session)
+        policy = _stored_policy(session, backup, change, can_list=not older).changed(change, time.time())
         job = BackupJob((name,), repository, policy.keep, max_pause, policy=policy)
     except ValueError as error:
         die(backups.without_password(str(error)), USAGE)
-    _initialize(session, name, repository)
     if repository.startswith("/"):
         warn(f"unless {repository} is a network share, these backups are lost with the volume's machine")
-    if older := older_machines(session):
+    if older:
         warn(f"these backups read live files and are unsafe; repeat this command after upgrading {', '.join(older)}")
     files = {f"{backup.name}.service": backup.unit(policy.plain_keep or 10_000) if older else job.unit()}
     if every:
@@ -417,14 +418,19 @@ def _backups(session: ClientSession, name: str, repository: str, machine: str) -
     return msgspec.convert(rows, list[Snapshot])
 
 
-def _stored_policy(session: ClientSession, backup: backups.Backup) -> Policy:
+def _stored_policy(session: ClientSession, backup: backups.Backup, change: PolicyChange, can_list: bool) -> Policy:
     """The settings of the last command, so that a backup by hand deletes nothing that the schedule keeps."""
     rows = session.call(unit_verbs.RECORDS(units=[f"{backup.name}.service"]))
     text = rows[0]["content"] if rows else ""
     keep = re.search(r"--keep(?:=|-last )(\d+)", text)
     policy = Policy.of_unit(text, int(keep[1]) if keep else backups.KEEP)
     policy = replace(policy, keep=policy.keep and max(policy.keep, backups.KEEP))
-    return policy if backups.repository_in(text) == backup.repository else replace(policy, taken_over=0)
+    is_new = backups.repository_in(text) != backup.repository
+    listed = (
+        _backups(session, backup.volume, backup.repository, "") if can_list and (is_new or change.take_over) else []
+    )
+    policy = policy.continuing([one for one in listed if not one.series], is_new, change.take_over)
+    return replace(policy, taken_over=0) if is_new else policy
 
 
 def _warn_of_flaw(session: ClientSession, unit: str) -> None:
