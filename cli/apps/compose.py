@@ -160,6 +160,7 @@ def read_translator(
         {key: one.extension for key, one in document.volumes.items() if one.extension is not None},
         {(key, one.target): one.extension for key, one in mounts if one.extension is not None},
         adopts_routes=bool(adopt_routes),
+        written=msgspec.json.decode(to_json(written)) if b"x-argosy" in written.lower() else None,
     )
     other_name, own_digest = usual.result(), digest([one.read_bytes() for one in named or [file] if one.is_file()])
 

@@ -113,6 +113,26 @@ def check(document: object, report: Report) -> None:
             report.refuse((*path, key), f"is unknown to this version of Argosy{syntax.nearest(key, known(owner))}")
 
 
+def check_extensions(written: object, report: Report, path: tuple[str, ...] = ()) -> None:
+    """Report each ``x-argosy`` that nothing reads, since Compose accepts any key with ``x-`` anywhere."""
+    if isinstance(written, list):
+        for item in written:
+            check_extensions(item, report, path)
+    for key, value in written.items() if isinstance(written, dict) else ():
+        if key.lower() == model.EXTENSION and isinstance(value, dict):
+            _check_extension((*path, key), value, report)
+        elif not key.startswith("x-") or path in (("services",), ("volumes",)):  # others only hold YAML's anchors
+            check_extensions(value, report, (*path, key))
+
+
+def _check_extension(place: tuple[str, ...], value: dict[str, object], report: Report) -> None:
+    is_read = len(place) == 1 or (len(place) == 3 and place[0] in ("services", "volumes"))
+    is_read |= len(place) == 4 and place[::2] == ("services", "volumes")
+    if not is_read or place[-1] != model.EXTENSION:
+        text = f"is not read here; write {model.EXTENSION}, in lower case, directly in the service or volume"
+        (report.refuse if "schedule" in value else report.warn)(place, text)  # the job would run in a loop
+
+
 def known(owner: type) -> set[str]:
     """All keys that may stand in a part of the model."""
     info = inspect.type_info(owner)

@@ -85,6 +85,8 @@ class Source:
     version: str = VERSION
     #: the live release of the application
     deployed: Deployed | None = None
+    #: the project with all its extensions
+    written: object = None
 
     def is_since(self, version: str) -> bool:
         """Whether the translation has the changes that this release has made to it."""
@@ -117,8 +119,10 @@ def read(source: Source, report: Report) -> Model:
             why = "at the top it has only 'kind: stack|compose'; otherwise it belongs in a service or a volume"
             report.refuse((EXTENSION,), why)
         keys.check(document, report)
+        keys.check_extensions(source.written, report)
         for name, service in services.items():
             _check_types(name, service, report)
+            _check_schedule(name, service.get(EXTENSION), report)
         report.check()
         model = msgspec.convert(document, Model, strict=False)
     except msgspec.DecodeError as error:
@@ -129,6 +133,12 @@ def read(source: Source, report: Report) -> Model:
     if len(model.services) > SERVICES_MAX:
         raise ProjectError(f"{source.file}: services_max: a project has at most {SERVICES_MAX} services")
     return model
+
+
+def _check_schedule(service: str, extension: object, report: Report) -> None:
+    if isinstance(extension, dict) and extension.get("schedule", True) in ("", None):
+        why = "is empty, so the job would run as a service, at once and perhaps in a loop; set it, or remove the key"
+        report.refuse(("services", service, EXTENSION, "schedule"), why)
 
 
 def _extend(entry: dict[str, object], extension: object, place: Place, report: Report) -> None:

@@ -65,6 +65,7 @@ def project(
             variables={"TOKEN": "t0ken"},
             is_upgraded=is_upgraded,
             deployed=deployed,
+            written=whole,
         )
     )
 

@@ -45,3 +45,21 @@ def test_a_scheduled_job_has_neither_replicas_nor_dependents() -> None:
 def test_the_plan_names_a_time_that_daylight_saving_skips(schedule: str, is_named: bool) -> None:
     found = project({"web": {"x-argosy": {"schedule": f"{schedule} Europe/Berlin"}}})
     assert ("daylight saving" in notes(found)) == is_named
+
+
+@pytest.mark.parametrize(
+    ("keys", "reason"),
+    [
+        ({"x-argosy": {"schedule": ""}}, "schedule: is empty"),
+        ({"x-argosy": {"schedule": None}}, "schedule: is empty"),
+        ({"deploy": {"x-argosy": {"schedule": "daily"}}}, "deploy.x-argosy: is not read"),
+        ({"x-Argosy": {"schedule": "daily"}}, "x-Argosy: is not read"),
+    ],
+)
+def test_a_schedule_that_would_be_lost_is_refused(keys: dict[str, object], reason: str) -> None:
+    assert reason in refusal({"web": {"restart": "always", **keys}})
+
+
+def test_other_misplaced_settings_are_named_but_anchors_are_not() -> None:
+    assert "is not read" in notes(project({"web": {"deploy": {"x-argosy": {"route": "a.test"}}}}))
+    assert "is not read" not in notes(project({"web": {}}, **{"x-job": {"x-argosy": {"schedule": "daily"}}}))
