@@ -22,6 +22,7 @@ from kernel._aliases import keep_old_names
 
 from ..ports import Ports
 from ..stored_units import start
+from .held_jobs import stopped_dependency
 from .indexed import IndexedActor
 from .leader_actor import Round
 
@@ -69,6 +70,9 @@ class Timers(IndexedActor):
             if record is None or record.hash != unit.hash:
                 return self._store(name, TimerRecord(unit.hash, now), [], [])
             elapse = timer.next_elapse(spec, record, self._target(spec.unit), now)
+            if elapse is not None and elapse <= now and (stopped := stopped_dependency(self.stored, spec.unit)):
+                self._targets.add(stopped)  # nothing is recorded, so the turn is made up like any missed one
+                continue
             if elapse is not None and elapse <= now:
                 late = max(elapse, now) if spec.persistent else elapse
                 return self._store(name, replace(record, last=late, fired=now), *self._start(name, spec.unit))

@@ -9,6 +9,7 @@ from msgspec import Struct
 from fleet.records import DONE, TIMERS, Desired, JobEnd, TimerRecord, UnitRecord
 from fleet.unitfile import parser, timer
 
+from ...leader.held_jobs import stopped_dependency
 from ..fleet_mirror import FleetMirror
 
 
@@ -19,7 +20,7 @@ class ScheduleRow(Struct):
     unit: str
     schedule: str
     last: float | None
-    result: str  # running, succeeded, waiting, stopped or unknown, or how it has failed; empty before the first run
+    result: str  # running, succeeded, waiting, stopped or unknown, or why it fails or is skipped; or empty
     next: float | None  # None while the timer is stopped
 
 
@@ -33,6 +34,8 @@ def _row(fleet: FleetMirror, name: str, record: UnitRecord) -> ScheduleRow:
     last, result = _last_run(fleet, spec.unit, started.fired if started is not None else 0.0)
     due = None
     if record.desired is Desired.LAUNCHED:
+        if result != "running" and (stopped := stopped_dependency(fleet.stored_units(), spec.unit)):
+            result = f"skipped while {stopped} is stopped"
         target = timer.Target(last, 0.0) if result == "running" else timer.Target(0.0, last)
         due = timer.next_elapse(spec, started or TimerRecord(record.hash, fleet.wall()), target, fleet.wall())
     when = "; ".join(calendar.normalized() for calendar in spec.calendars) or "at intervals"
