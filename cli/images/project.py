@@ -52,13 +52,15 @@ def fix_images(
     files = [builder.built(file) for file in files]
     named = [named_images(file) for file in files]
     pins: dict[str, str] = {}
-    wanted = []
+    wanted, must_be_new = [], set[str]()
     for one in (one for of_file in named for one in of_file.values() if one.image and "@" not in one.image):
         if built := builder.by_tag.get(names.canonical(one.image)):
             pins[one.unit] = built
         else:
             wanted.append(Wanted(one.unit, one.image, _pull(one.container.pull, refresh)))
-    pins |= _resolve(session, application, wanted, dry_run, builder.sources) if wanted else {}
+            if wanted[-1].pull is Pull.ALWAYS and (refresh or one.container.pull == "always"):  # "newer" may fail
+                must_be_new.add(one.unit)
+    pins |= _resolve(session, application, wanted, dry_run, builder.sources, must_be_new) if wanted else {}
     if sources is not None:
         sources |= builder.sources
     return [with_pins(file, own, lambda one: pins.get(one.unit, "")) for file, own in zip(files, named, strict=True)]
@@ -69,9 +71,14 @@ def _pull(policy: str, refresh: bool) -> Pull:
 
 
 def _resolve(
-    session: ClientSession, application: str, wanted: list[Wanted], dry_run: bool, sources: dict[str, str]
+    session: ClientSession,
+    application: str,
+    wanted: list[Wanted],
+    dry_run: bool,
+    sources: dict[str, str],
+    must_be_new: set[str],
 ) -> dict[str, str]:
-    """The image of each unit."""
+    """The image of each unit; exits if one of ``must_be_new`` would keep the digest that its registry gave before."""
     seconds = max(session.timeout, RESOLVE_S * len({one.image for one in wanted}))
     found = msgspec.convert(session.call(image_verbs.RESOLVE(application, wanted), seconds), Resolution)
     answers = dict(zip(wanted, found.images, strict=True))
@@ -79,6 +86,10 @@ def _resolve(
     own = _borrow(session, application, sorted(local), found.architectures, dry_run) if local else {}
     sources |= {pinned: image for image, pinned in own.items()}
     answers |= {one: Resolved(own[one.image]) for one in wanted if one.image in own}
+    for one, answer in answers.items():
+        if one.unit in must_be_new and answer.reason and "@" in answer.image and not names.is_reserved(answer.image):
+            remedy = "check the registry and 'argosy registry login', or deploy without asking for the newest image"
+            die(f"the newest {one.image} cannot be found: {answer.reason}; nothing was changed; {remedy}", FAILED)
     for image, answer in dict.fromkeys((one.image, answer) for one, answer in answers.items() if answer.reason):
         if "@" in answer.image:
             warn(f"{image} keeps its digest: {answer.reason}")

@@ -288,6 +288,10 @@ def test_the_images_of_an_application_are_fixed_once(open_yard: Open, capsys: py
     engine.registry = {"db:1": second}
     assert fixed() == expected
     assert "loaded:1 is not fixed by digest" in capsys.readouterr().err
+    with pytest.raises(SystemExit, match="1"):
+        fixed(refresh=True)
+    assert "the newest cache:1 cannot be found" in capsys.readouterr().err
+    engine.registry["cache:1"] = first
     assert fixed(refresh=True) == [f"db:1@{second}", *expected[1:]]
 
 
@@ -298,6 +302,16 @@ def deployed(yard: Yard, image: str, more: str = "") -> str:
     )
     yard.ask("unit.submit", {"files": files, "replace": True})
     return files[0].merged()[0].rpartition("Image=")[2].split()[0]
+
+
+def test_only_pull_always_fails_when_the_registry_stops_answering(open_yard: Open) -> None:
+    yard, digest = open_yard(1), digest_of(b"1")
+    yard.engines["m1"].registry = {"web:1": digest}
+    assert deployed(yard, "web:1", "Pull=always") == f"web:1@{digest}"
+    yard.engines["m1"].registry = {}
+    assert deployed(yard, "web:1", "Pull=newer") == f"web:1@{digest}"
+    with pytest.raises(SystemExit, match="1"):
+        deployed(yard, "web:1", "Pull=always")
 
 
 def test_a_digest_of_the_containerd_store_counts_only_if_the_registry_has_it(open_yard: Open) -> None:
