@@ -11,6 +11,7 @@ from typing import Any
 import click
 
 from actors.operator.verbs import app as app_verbs
+from fleet.images.names import is_gone
 from kernel.errors import outcome_of
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
@@ -30,6 +31,8 @@ _IGNORES_SIGNAL = (
     "process does by default, add 'init: true' (RunInit=true) or handle the signal; if it needs the time, raise "
     "stop_grace_period"
 )
+#: The polls in which a service must be down to fail a deployment that does not change it.
+_DOWN_POLLS = 4
 SERVICE_COLUMNS: show.Columns = [
     ("SERVICE", "unit"),
     ("STATE", "state"),
@@ -90,6 +93,26 @@ def _slow_to_stop(status: Status, named: set[str]) -> Iterator[str]:
         if row["sub"] == "stop-sigterm" and (row["since_s"] or 0.0) >= STOP_S and service not in named:
             named.add(service)
             yield row["unit"]
+
+
+def left_down(session: ClientSession, name: str, is_unchanged: bool) -> str:
+    """Why a deployment has not left its application running; empty if it has.
+
+    A release answers only for the services that it changes, and for images that nothing but a release can replace.
+    """
+    token, down = "", list[dict[str, Any]]()
+    for _ in range(_DOWN_POLLS):  # it may be restarting
+        status = _status(session, name, token, POLL_S, f"'argosy app status {name}' shows whether it runs")
+        down = [row for row in status["services"] if row["state"] in ("degraded", "failed") and not row["healthy"]]
+        if not (down := [row for row in down if is_unchanged or is_gone(row["detail"])]):
+            return ""
+        token = status["token"]
+    return f"{down[0]['unit']} is down: {down[0]['detail']}{about_pull(down[0]['detail'])}"
+
+
+def about_pull(reason: str) -> str:
+    """The remedy to append, if a registry has deleted an image."""
+    return "; deploy with --pull to get the image that its tag stands for now" if is_gone(reason) else ""
 
 
 def _status(session: ClientSession, name: str, token: str, within: float, goes_on: str) -> Status:

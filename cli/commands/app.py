@@ -16,7 +16,7 @@ from actors.operator.verbs.app import DataRollbackArguments
 from fleet.apps.records import KEEP_MAX, KEEP_MIN, RELEASES_KEPT, ROLLBACK_STOPPED
 
 from ..apps import sites
-from ..apps.progress import SERVICE_COLUMNS, follow
+from ..apps.progress import SERVICE_COLUMNS, about_pull, follow, left_down
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, print_json, warn
@@ -232,6 +232,8 @@ def app_deploy(
         news = without_seen(plan["notes"], session.context, plan["app"])
         plan["notes"] = plan["notes"] if is_verbose else news
     _release(session, plan, no_block, as_json)
+    if not no_block and (why := left_down(session, plan["app"], is_unchanged=not plan["changes"])):
+        die(show.cell(why), FAILED)
 
 
 @app.command("rollback")
@@ -336,7 +338,7 @@ def _release(session: ClientSession, plan: dict[str, Any], no_block: bool, as_js
         plan["sites"] = to_builtins(found)
         print_json(plan | {"state": state, "reason": row.get("reason", ""), "relapse": row.get("relapse", "")})
     if state == "failed":
-        die(show.cell(_failure(name, number, row)), FAILED)
+        die(show.cell(_failure(name, number, row) + about_pull(row["reason"])), FAILED)
     if row and not as_json and row["ended"]:
         click.echo(f"release {number} of {name} is live")
     elif row and not as_json:

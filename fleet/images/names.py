@@ -91,6 +91,14 @@ def local_digest(name: str) -> str:
     return f"sha256:{match[1]}" if match else ""
 
 
+def is_gone(error: str) -> bool:
+    """Whether a failed pull shows that a registry has deleted the digest which a release has fixed."""
+    is_absent = any(text in error for text in ("manifest unknown", "not found"))
+    return (
+        is_absent and re.search(rf"image (?!{re.escape(CLUSTER)})\S+@sha256:\S+ could not be pulled", error) is not None
+    )
+
+
 def shortened(text: str) -> str:
     """A text with abbreviated digests.  A whole one gives access to an image, so states of units must not show it."""
     return re.sub(r"\b([0-9a-f]{12})[0-9a-f]{52}\b", r"\1", text)

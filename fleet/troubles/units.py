@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from ..images.names import is_gone
 from ..ingress.claims import family
 from ..records import StateRecord
 from .trouble import Kind, Severity, Subject, Trouble, argosy, deploy_again, id_of
@@ -86,7 +87,7 @@ def _loop(copy: Copy, state: StateRecord) -> Trouble:
     if state.active == "failed":
         return _failure(copy, Kind.RESTART_LOOP, "has failed in a restart loop", reason, last.result, since)
     found = _failure(copy, Kind.RESTART_LOOP, "is in a restart loop", reason, last.result, since)
-    if last.result == "oom-kill":
+    if last.result == "oom-kill" or is_gone(reason):
         return found
     remedy = "Remove the cause, which its log shows; if that is in its file, deploy the corrected one"
     return replace(found, remedy=remedy, fix=deploy_again(copy.app))
@@ -95,6 +96,9 @@ def _loop(copy: Copy, state: StateRecord) -> Trouble:
 def _failure(copy: Copy, kind: Kind, what: str, reason: str, result: str, since: float) -> Trouble:
     if result == "oom-kill":
         remedy, fix = "Raise the limit of its memory, and deploy the file", deploy_again(copy.app)
+    elif copy.app and is_gone(reason):
+        remedy = "Its registry no longer has this image; deploy the one that its tag stands for now"
+        fix = f"{deploy_again(copy.app)} --pull"
     else:
         remedy = f"If the cause is in its file, use '{deploy_again(copy.app)}'; otherwise remove it, and start it again"
         fix = _restart([copy.unit])
