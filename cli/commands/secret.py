@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from actors.operator.verbs import secret as secret_verbs
+from fleet.images import logins
 from fleet.unitfile import secrets
 from kernel.host_port import host_of, is_loopback
 
@@ -50,7 +51,10 @@ def secret_list(session: ClientSession) -> Answer:
 
 def _names(session: ClientSession, kind: str) -> Answer:
     rows = [row for row in session.call(secret_verbs.LIST()) if row["kind"] == kind]
-    return Answer(rows, Table(rows, [(kind.upper(), "name")]))
+    return Answer(
+        rows,
+        Table(rows, [(kind.upper(), "name"), *[("USER", lambda row: row.get("username", ""))] * (kind == "registry")]),
+    )
 
 
 @secret.command("delete")
@@ -114,21 +118,22 @@ def registry_login(
 ) -> None:
     """Check a login with the registry, and store it for all machines.
 
-    HOST is the registry; images without one come from docker.io.  A login that the registry rejects is not
+    HOST is the registry; images without one come from docker.io.  With HOST/PATH, the login is used only for the images
+    below that path, so that each project can have its own token.  A login that the registry rejects is not
     stored; if the registry cannot be reached from here, the login is stored with a warning.
     """
     from ..units.registry_login import LoginRejected, LoginUnchecked, check_login
 
     try:
-        secrets.login_of(host)
+        server = logins.split(host)[0]
     except ValueError as error:
         die(str(error), USAGE)
     password, outcome = _password(password_stdin), "stored"
     try:
         if not no_check:
-            if is_loopback(host_of(host)) and not _is_local(session):
+            if is_loopback(host_of(server)) and not _is_local(session):
                 raise LoginUnchecked("it is a loopback address of the cluster's machines, not of this one")
-            check_login(host, username, password)
+            check_login(server, username, password)
             outcome = "checked and stored"
     except LoginRejected as error:
         die(
@@ -136,7 +141,10 @@ def registry_login(
         )
     except LoginUnchecked as error:
         warn(f"warning: the login was not checked with {host}: {error}")
+    before = [row.get("username") for row in session.call(secret_verbs.LIST()) if row["name"] == host]
     session.call(secret_verbs.SET(registry=host, username=username, password=password))
+    for replaced in (one for one in before if one and one != username):
+        warn(f"it replaces the login of {replaced}; to keep both, log in to a path for each, as in {server}/team")
     click.echo(f"{host}: login {outcome}")
 
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Any
 
+from ..images import logins
 from ..images.names import local_name
 from ..unitfile import legacy, secrets, variables
 from . import engine_keys, inline_secrets, mounts
@@ -201,7 +201,7 @@ class ImageSource:
 def image_source(spec: ContainerSpec, kept: Mapping[str, bytes]) -> ImageSource:
     """The source of a container's image; ``kept``: secrets, with the login of its registry if there is one."""
     login = kept.get(secrets.login_of(secrets.registry_of(spec.image))) if spec.pull != "never" else None
-    known = json.loads(login) if login is not None else None
+    known = logins.for_image(spec.image, login)
     return ImageSource(spec.image, spec.pull, spec.retry, spec.retry_delay, known, spec.platform)
 
 

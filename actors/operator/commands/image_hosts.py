@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 from typing import TypeVar
 
+from fleet.images import logins
 from fleet.images.port import Images, LocalImage, Survey
 from fleet.unitfile import secrets
 from kernel.errors import Failed
@@ -72,5 +72,5 @@ async def find(call: Call, args: FindArguments) -> LocalImage | None:
         return await _work(call, lambda images: images.engine.find(args.image))
     name = secrets.login_of(secrets.registry_of(args.image))
     kept = await call.ask(call.actor.system.find("machine"), ReadSecrets((name,)))
-    login = json.loads(kept[name]) if name in kept else None
+    login = logins.for_image(args.image, kept.get(name))
     return await _work(call, lambda images: LocalImage(images.engine.registry_digest(args.image, login)))

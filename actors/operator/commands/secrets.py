@@ -5,19 +5,22 @@ from __future__ import annotations
 from typing import Any
 
 from brain import commands
-from brain.store import Store, prefix_end
+from brain.store import Item, Store, prefix_end
 from fleet.cluster.keyring import Keyring
 from fleet.files.records import SECRET_VERSIONS
+from fleet.images import logins
+from fleet.images.logins import LOGINS_MAX, Login
 from fleet.ingress.certificates import SECRETS_PREFIX
 from fleet.notify.records import SECRETS_PREFIX as NOTIFY_PREFIX
 from fleet.records import SECRETS, key_of, name_in
 from fleet.storage.cluster import CLIENT_KEY, SERVER_SEED
 from fleet.unitfile import secrets
+from fleet.version import LOGS_IN_BY_PATH
 from kernel._aliases import keep_old_names
-from kernel.errors import BadRequest, Failed, Missing
+from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 
-from ...secret_keys import Encrypt, Export, Import, Rotate
-from ...store_client import to_json
+from ...replica.messages import OVERLOADED, ReplicaError
+from ...secret_keys import Decrypt, Encrypt, Export, Import, Rotate
 from ..arguments import Arguments
 from ..call import Call
 from ..verbs.secret import RecoverArguments, SecretArguments, SetArguments
@@ -32,11 +35,43 @@ async def put(call: Call, args: SetArguments) -> bool:
     """Store a secret; one of the same name is replaced."""
     name, value = args.stored_name(), args.value
     if args.registry:
-        value = to_json({"username": args.username, "password": args.password})
+        await _change_login(call, args, {"username": args.username, "password": args.password})
+        return True
     await check_value(call, name, value)
     stored = await call.ask(keys_actor(call), Encrypt(name, value), KEYS_S)
     await call.change(commands.put(key_of(SECRETS, name), stored))
     return True
+
+
+async def _change_login(call: Call, args: SecretArguments, login: Login | None) -> None:
+    """Store or delete one of a registry's logins."""
+    name, path = args.stored_name(), logins.split(args.registry)[1]
+    if path and login is not None:
+        call.fleet.require(LOGS_IN_BY_PATH)
+    item = await call.read(lambda store: store.live.get(key_of(SECRETS, name)))
+    known = await _logins(call, name, item)
+    if login is None and path not in known and (known or path or item is None):
+        raise Missing(f"no login is stored for {args.registry}")
+    known = {other: one for other, one in known.items() if other != path} | ({path: login} if login else {})
+    if len(known) > LOGINS_MAX:
+        raise Failed(f"logins_max: a registry has at most {LOGINS_MAX} logins")
+    step = commands.delete(key := key_of(SECRETS, name))
+    if known:
+        await check_value(call, name, value := logins.dump(known))
+        step = commands.put(key, await call.ask(keys_actor(call), Encrypt(name, value), KEYS_S))
+    if not await call.transaction([commands.modified_at(key, item.mod if item is not None else 0)], [step]):
+        raise ReplicaError(OVERLOADED, f"the logins of {args.registry} are being changed right now; try again")
+
+
+async def _logins(call: Call, name: str, item: Item | None) -> dict[str, Login]:
+    """Empty if they cannot be decrypted, so that a new login can replace them."""
+    try:
+        values = await call.ask(keys_actor(call), Decrypt({name: item.value}), KEYS_S) if item is not None else {}
+    except ArgosyError as error:
+        if error.code not in ("missing_key", "damaged_secret"):
+            raise
+        return {}
+    return logins.load(values.get(name))
 
 
 async def check_value(call: Call, name: str, value: bytes) -> None:
@@ -70,18 +105,28 @@ async def recover(call: Call, args: RecoverArguments) -> Any:
 
 async def list_names(call: Call, _: Arguments) -> list[dict[str, str]]:
     """The names of all secrets, and of the registries that have a login."""
-    logins = {name: secrets.registry_of_login(name) for name in await call.read(_names)}
-    return [{"name": login or name, "kind": "registry" if login else "secret"} for name, login in logins.items()]
+    rows = []
+    for name, item in await call.read(lambda store: [(one, store.live[key_of(SECRETS, one)]) for one in _names(store)]):
+        if not (registry := secrets.registry_of_login(name)):
+            rows.append({"name": name, "kind": "secret"})
+            continue
+        for path, login in sorted((await _logins(call, name, item) or {"": {}}).items()):
+            target = f"{registry}/{path}".removesuffix("/")
+            rows.append({"name": target, "kind": "registry", "username": login.get("username", "")})
+    return rows
 
 
 async def delete(call: Call, args: SecretArguments) -> bool:
     """Delete a secret and all its versions; units that run keep their copy."""
+    if args.registry:
+        await _change_login(call, args, None)
+        return True
     name = args.stored_name()
     key = key_of(SECRETS, name)
     versions = [key_of(below, secrets.version_of(name, "")) for below in (SECRETS, SECRET_VERSIONS)]
     steps = [commands.delete(key), *(commands.delete_range(prefix, prefix_end(prefix)) for prefix in versions)]
     if not await call.transaction([commands.compare(key, "version", "!=", 0)], steps):
-        raise Missing(f"no login is stored for {args.registry}" if args.registry else f"unknown secret {name}")
+        raise Missing(f"unknown secret {name}")
     return True
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from fleet.images import logins
 from fleet.unitfile import secrets
 from kernel.errors import BadRequest
 
@@ -10,7 +11,7 @@ from ..verb import Verb
 
 
 class SecretArguments(Arguments, frozen=True):
-    """A secret by its name, or the login of a registry."""
+    """A secret by its name, or the login of a registry, as ``HOST[/PATH]``."""
 
     name: str = ""
     registry: str = ""
@@ -18,7 +19,7 @@ class SecretArguments(Arguments, frozen=True):
     def stored_name(self) -> str:
         """The name below which the secret is stored."""
         try:
-            return secrets.login_of(self.registry) if self.registry else secrets.check_name(self.name)
+            return secrets.login_of(logins.split(self.registry)[0]) if self.registry else secrets.check_name(self.name)
         except ValueError as error:
             raise BadRequest(str(error)) from None
 

@@ -83,9 +83,12 @@ def stored(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The passwords that reach the cluster."""
     passwords: list[str] = []
 
-    def try_ask(_: ClientSession, verb: str, timeout: float, **args: Any) -> None:
+    def try_ask(_: ClientSession, verb: str, timeout: float, **args: Any) -> object:
+        if verb == "secret.list":
+            return []
         assert verb == "secret.set"
         passwords.append(args["password"])
+        return True
 
     monkeypatch.setattr(ClientSession, "try_ask", try_ask)
     return passwords
@@ -184,7 +187,7 @@ def test_the_check_can_be_switched_off(registry: Registry, stored: list[str]) ->
 def test_bad_input_is_refused_before_any_request(registry: Registry, stored: list[str]) -> None:
     for password in (b"", b"\n", b"\xff", b"x" * 512_001):
         assert login(registry.host, password).exit_code == 2
-    assert login(f"{registry.host}/path", "right").exit_code == 2
+    assert login(f"{registry.host}/Path/", "right").exit_code == 2
     assert (registry.requests, stored) == ([], [])
 
 
