@@ -30,7 +30,12 @@ class Timeout(AssertionError):
 
 
 class HostExited(AssertionError):
-    """A host exited unexpectedly during a wait."""
+    """A host exited unexpectedly during a wait or a command."""
+
+
+def new_exits() -> list[str]:
+    """What the alarms report; each exit is reported once."""
+    return [text for alarm in ALARMS.copy() for text in alarm()]
 
 
 def wait_until(what: str, condition: Callable[[], T | None], seconds: float = PATIENCE_S, look_s: float = LOOK_S) -> T:
@@ -49,7 +54,7 @@ def wait_until(what: str, condition: Callable[[], T | None], seconds: float = PA
             last = error
         if exits:  # only after one more look: the exit may be what the test waits for
             raise HostExited("\n".join([f"{what}: a host has exited; last seen: {last!r}", *exits]))
-        if exits := [text for alarm in ALARMS.copy() for text in alarm()]:
+        if exits := new_exits():
             continue
         now = time.monotonic()
         if now - first > seconds:

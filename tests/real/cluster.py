@@ -28,7 +28,7 @@ from transport.client import ClientTimeout
 from transport.local import SOCKET_NAME, LocalConnection
 
 from ..answers import Answer
-from ..waiting import ALARMS, PATIENCE_S, Timeout, wait_until
+from ..waiting import ALARMS, PATIENCE_S, HostExited, Timeout, new_exits, wait_until
 from .booted import is_booted
 from .exits import SupervisedHosts
 
@@ -106,8 +106,10 @@ def run_argosy(
 def output_of(done: subprocess.CompletedProcess[str]) -> str:
     """The output of a command that must have succeeded."""
     if done.returncode:
-        failure = Timeout if done.returncode == TIMED_OUT else AssertionError
-        raise failure(f"{' '.join(map(str, done.args))}: {done.returncode}: {done.stderr}{done.stdout}")
+        exits = new_exits()
+        failure = HostExited if exits else Timeout if done.returncode == TIMED_OUT else AssertionError
+        said = f"{' '.join(map(str, done.args))}: {done.returncode}: {done.stderr}{done.stdout}"
+        raise failure("\n".join([said, *exits]))
     return done.stdout
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 from itertools import count
 from pathlib import Path
@@ -26,6 +27,14 @@ def test_a_host_that_cannot_start_ends_the_wait_with_its_message(tmp_path: Path)
         with pytest.raises(HostExited, match=r"(?s)h1 exited with status 2.*--no-such-option"):
             wait_until("the founder", hosts.voters)
         look_a_few_times()
+
+
+def test_a_command_that_fails_names_the_host_that_has_exited(tmp_path: Path) -> None:
+    with Hosts.at_free_ports(tmp_path, 3) as hosts:
+        hosts.start(1, "--no-such-option")
+        os.waitid(os.P_PID, hosts.running[1].pid, os.WEXITED | os.WNOWAIT)
+        with pytest.raises(HostExited, match="h1 exited with status 2"):
+            hosts.ok("machine", "list")
 
 
 def test_a_crash_in_a_local_cluster_ends_the_wait_but_a_kill_does_not(tmp_path: Path) -> None:
