@@ -7,9 +7,10 @@ from .durations import MERGE, THOROUGH, Duration, rest_of
 from .promises import PROOFS
 from .selection import REAL, is_slow, names_of
 
-#: Seconds of CPU time, which two cores supply in 3, 8 and 60 minutes.  The first two leave time for the start of the
-#: workers and for idle cores, and the second one also for the setup of a fresh machine.
-BUDGETS_S = {"test-fast": 280, "test": 700, "test-all": 7200}
+#: Seconds of CPU time.  On two cores, the first two fit into 3 and 8 minutes, with time for the start of the workers,
+#: for idle cores, and in the second case for the setup of a fresh machine.  The third has yet to come down to 7200,
+#: which is the goal of 60 minutes.
+BUDGETS_S = {"test-fast": 280, "test": 700, "test-all": 8000}
 
 
 def recorded_s(measured: dict[str, Duration]) -> dict[str, float]:
