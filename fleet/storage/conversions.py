@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from ..records import StorageChoice, VolumeOperation
 from ..sizes import format_size
 from ..volumes import kept
-from ..volumes.operations import DONE, FAILED, holds
+from ..volumes.operations import CHECKING, DONE, FAILED, holds
 from ..volumes.usage import STATE_ROOT
 from . import choices, snapshots
 from .ledger import Ledger, needed_for
@@ -71,7 +71,8 @@ def record_after(before: VolumeOperation, after: VolumeOperation, ledger: Ledger
     """The record after a step; None if there is none."""
     record = record_of(after, ledger)
     if record is None:
-        return _pending(after, ledger) if after.creates is not None and not after.phase.is_over else None
+        is_measured = after.phase is not CHECKING and not after.phase.is_over  # a long check reports its progress
+        return _pending(after, ledger) if after.creates is not None and is_measured else None
     if before.phase.is_over:
         return record
     if (after.phase is FAILED and after.creates is not None) or (

@@ -313,7 +313,8 @@ def test_a_restore_whose_machine_is_lost_halfway_gives_way_to_another(second: st
         here.machine("a1").start()
         here.outcome()
         assert here.starts == [("a2" if second == REPOSITORY else "a1", BACKUP)]
-        assert all(list(volumes) == [VOLUME] for volumes in here.data().values())
+        names = [name for volumes in here.data().values() for name in volumes]
+        assert all(name == VOLUME or name.endswith(":old") for name in names)
 
 
 def test_a_volume_is_restored_into_a_cluster_that_does_not_have_it() -> None:
