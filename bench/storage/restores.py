@@ -35,19 +35,19 @@ volumes:
 
 
 @contextmanager
-def _site(lab: Lab) -> Iterator[Site]:
+def _site(lab: Lab, size: str) -> Iterator[Site]:
     lab.need("restic")
     if reason := missing():
         raise MissingError(reason)
     lab.say("starting three machines with replicated storage")
-    with storage_site(Path(tempfile.mkdtemp(dir=lab.folder)), size="12G", network="routes") as site:
+    with storage_site(Path(tempfile.mkdtemp(dir=lab.folder)), size=size, network="routes") as site:
         prepare(site)
         yield site
 
 
 @contextmanager
 def _album(lab: Lab) -> Iterator[Album]:
-    with _site(lab) as site:
+    with _site(lab, "12G") as site:
         album = Album(site, SIZE, FILES)
         album.write()
         album.compose("stop")
@@ -135,7 +135,7 @@ class _Bulk:
 def copies(lab: Lab) -> list[Row]:
     """Imports, a restore and ``volume replicate`` of 2 GiB in 20,000 files, each as a whole command."""
     lab.unshare()
-    with _site(lab) as site:
+    with _site(lab, "7G") as site:
         bulk = _Bulk(site)
         ways = {
             "volume replicate": bulk.replicate,  # first, because it makes the backup

@@ -63,7 +63,7 @@ def test_two_applications_have_the_same_files_and_one_is_rolled_back(shell: Shel
 def test_a_refused_deployment_sets_no_secret(shell: Shell, shop: Path) -> None:
     (shop / "secrets").mkdir()
     (shop / "secrets/pw").write_text("first")
-    (shop / "db.service").write_text(DB + "Secret=pw\n")
+    (shop / "db.service").write_text(DB.replace("monitor 0s", "monitor 5s") + "Secret=pw\n")
     (shop / "bad.service").write_text(DB + "Colour=blue\n")
     assert shell.run("app", "deploy", shop).exit_code == 2 and not stored(shell, SECRETS)
     (shop / "bad.service").unlink()
