@@ -42,7 +42,7 @@ _STDERR_BYTES_MAX, _MESSAGE_CHARS_MAX = 512 * 1024, 600
 TIMED_OUT = 124
 _LOCKED = "already locked"
 #: restic repeats a refused write for up to 15 minutes.
-_CANNOT_LOCK = re.compile(r"Save\(<lock/\w+>\) (returned error|failed)|unable to create lock")
+_CANNOT_LOCK = re.compile(r"(Save\(<lock/\w+>|List\(lock)\) (returned error|failed)|unable to create lock")
 _STACK_FRAME = re.compile(r"^(\t.*|(github\.com/|golang\.org/|runtime\.|main\.)\S+)$\n?", re.MULTILINE)
 
 Check = Callable[[], None]
