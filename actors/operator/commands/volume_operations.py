@@ -322,6 +322,8 @@ async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
     }
     starting, failing = _not_running(fleet, [unit for unit in units if unit not in lost])
     waiting = [f"{unit} waits for {lost[unit]}, which is on a lost machine" for unit in units if unit in lost]
+    # A deployment must not wait while the local copy is deleted: its application is down.
+    is_imported = operation.kind == "import" and bool(operation.stored) and operation.phase is VolumePhase.DONE
     return OperationRow(
         id=operation.id,
         volume=operation.volume,
@@ -336,7 +338,7 @@ async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
         total_bytes=operation.total_bytes,
         notes=(*operation.notes, *waiting[:_EXPLAINED_MAX]),
         canceled=operation.canceled,
-        cleaning=any(map(fleet.is_alive, operation.leftovers)),
+        cleaning=any(map(fleet.is_alive, operation.leftovers)) and not is_imported,
         starting=tuple(await in_short(call, starting[:_EXPLAINED_MAX])),
         warnings=_second_copies(fleet, operation) + _ended_copies(fleet, operation),
         failing=tuple(await in_short(call, failing[:_EXPLAINED_MAX])),
