@@ -47,7 +47,7 @@ def _site(lab: Lab, size: str) -> Iterator[Site]:
 
 @contextmanager
 def _album(lab: Lab) -> Iterator[Album]:
-    with _site(lab, "12G") as site:
+    with _site(lab, "13G") as site:
         album = Album(site, SIZE, FILES)
         album.write()
         album.compose("stop")
