@@ -23,6 +23,7 @@ class Progress:
         "match",
         "next",
         "probe_sent",
+        "short_replies",
         "state",
     )
 
@@ -36,6 +37,7 @@ class Progress:
         self.durable = 0  # the last index that it reports to be on disk; not an acknowledgement
         self.counted = (0, 0, 0)  # unused; kept for programs written against 0.2.0
         self.commit_sent = 0  # the latest commit index that was sent to it
+        self.short_replies = 0  # replies to heartbeats, in a row, in which its log has ended before ``match``
         self.is_idle = False  # it serves no clients
         self.active = True  # it has answered since the last check of the quorum
 

@@ -51,6 +51,8 @@ IDLE_TICKS: Final = 20
 #: two writes in a row, so slow disks need more time; a single split vote must not delay the next attempt.
 _PROMPT_TERMS: Final = 2
 _DOUBLINGS_MAX: Final = 3
+#: After so many replies to heartbeats, a log that ends before what was acknowledged is not explained by late messages.
+_SHORT_REPLIES_MAX: Final = 20
 
 
 class Raft:
@@ -615,6 +617,10 @@ class Raft:
 
     def _on_heartbeat_reply(self, m: Message, progress: Progress) -> None:
         progress.probe_sent = False
+        progress.short_replies = progress.short_replies + 1 if 0 < m.index < progress.match else 0
+        if progress.short_replies >= _SHORT_REPLIES_MAX:  # a clone of its machine has acknowledged in its name
+            self.forget_progress(m.frm)
+            progress = self.progress[m.frm]
         if progress.match < self.log.last_index and progress.state != "snapshot":
             self._send_more(m.frm, progress, m.index)
         if m.context and m.context == self._read_round and self._reads_in_round:

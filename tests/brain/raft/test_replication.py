@@ -232,3 +232,19 @@ def test_5_3_any_two_logs_that_can_exist_are_reconciled(mine: list[int], theirs:
     net.tick(3)
     assert log_terms(behind) == log_terms(lead)
     assert behind.log.commit == lead.log.commit
+
+
+def test_a_follower_gets_the_entries_that_its_clone_has_acknowledged() -> None:
+    """A single late reply changes nothing."""
+    core = leader(raft(terms=[1, 1]))
+    ack(core, "2", "3")
+    drive(core)
+    short = Message(Kind.HEARTBEAT_REPLY, "2", core.id, core.term, index=2)
+    core.step(short)
+    assert core.progress["2"].match == 3 and not drive(core).kinds(Kind.APPEND)
+    for _ in range(19):
+        core.step(short)
+    (probe,) = drive(core).kinds(Kind.APPEND)
+    core.step(Message(Kind.APPEND_REPLY, "2", core.id, core.term, probe.index, reject=True, hint=2, log_term=1))
+    (append,) = drive(core).kinds(Kind.APPEND)
+    assert (append.to, append.index, len(append.entries), core.log.commit) == ("2", 2, 1, 3)
