@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-import getpass
 import os
+import pwd
+import shutil
 import socket
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass
@@ -19,11 +21,11 @@ from transport.client import Client, UnreachableError
 from transport.context import Context, ContextError
 from transport.ssh_tunnel import Tunnel
 
+from ..real.network.current_engine import unpacked
 from ..waiting import PATIENCE_S, wait_until
 from .nets import LOOPBACK, Cluster
 from .test_client import Listener, credentials
 
-SSHD = Path("/usr/sbin/sshd")
 #: The options of the key for CI in docs/guides/ci.md.
 FORWARD_ONLY = 'restrict,port-forwarding,permitopen="{}",permitlisten="1",command="false"'
 FORWARDER = """import select, socket, sys
@@ -50,34 +52,50 @@ class Server:
         return (self.folder / "runs").read_text().splitlines()
 
 
+@pytest.fixture(scope="module")
+def sshd() -> Path:
+    """Unpacked, because installing it would open this machine's port 22."""
+    if (installed := Path("/usr/sbin/sshd")).exists():
+        return installed
+    return unpacked("sshd", "openssh-server", suite="bookworm") / "usr/sbin/sshd"
+
+
 @pytest.fixture
-def server(cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
-    installing = [Path(__file__).parents[2] / "deploy/debian-packages", "openssh-server"]
-    if missing := subprocess.run(installing, capture_output=True, text=True, check=False).stderr:
-        pytest.skip(missing)
-    if os.geteuid() == 0:
-        Path("/run/sshd").mkdir(exist_ok=True)
+def folder() -> Iterator[Path]:
+    """One that any user may enter."""
+    with tempfile.TemporaryDirectory(prefix="argosy-sshd-") as name:
+        os.chmod(name, 0o755)
+        yield Path(name)
+
+
+@pytest.fixture
+def server(cluster: Cluster, sshd: Path, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
+    """sshd runs without privileges, so that it needs no user of its own."""
+    user = pwd.getpwnam("daemon") if os.geteuid() == 0 else pwd.getpwuid(os.geteuid())
+    unprivileged = f"setpriv --reuid={user.pw_uid} --regid={user.pw_gid} --clear-groups " * (os.geteuid() == 0)
+    shutil.copy(sshd, folder)
     for name in ("host", "user"):
-        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", tmp_path / name], check=True)
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", folder / name], check=True)
+    os.chown(folder / "host", user.pw_uid, -1)
     host = Listener(cluster.identity("m1"))
     files = {
         "runs": "",
-        "authorized": f"{FORWARD_ONLY.format(host.endpoint)} {(tmp_path / 'user.pub').read_text()}",
-        "known": f"server {(tmp_path / 'host.pub').read_text()}",
-        "sshd_config": f"HostKey {tmp_path}/host\nAuthorizedKeysFile {tmp_path}/authorized\nStrictModes no\n"
-        "UsePAM yes\nPasswordAuthentication no\nKbdInteractiveAuthentication no\nKexAlgorithms curve25519-sha256\n",
-        "ssh_config": f"ProxyCommand {SSHD} -i -f {tmp_path}/sshd_config -E {tmp_path}/log\nUser {getpass.getuser()}\n"
-        f"IdentityFile {tmp_path}/user\nIdentityAgent none\nUserKnownHostsFile {tmp_path}/known\n",
-        "ssh": f'#!/bin/sh\necho $$ "$@" >> {tmp_path}/runs\n'
-        f'exec /usr/bin/ssh -F {tmp_path}/ssh_config -oConnectTimeout={PATIENCE_S:.0f} "$@"\n',
+        "authorized": f"{FORWARD_ONLY.format(host.endpoint)} {(folder / 'user.pub').read_text()}",
+        "known": f"server {(folder / 'host.pub').read_text()}",
+        "sshd_config": f"HostKey {folder}/host\nAuthorizedKeysFile {folder}/authorized\nStrictModes no\n"
+        "UsePAM no\nPasswordAuthentication no\nKbdInteractiveAuthentication no\nKexAlgorithms curve25519-sha256\n",
+        "ssh_config": f"ProxyCommand {unprivileged}{folder}/sshd -i -q -f {folder}/sshd_config\nUser {user.pw_name}\n"
+        f"IdentityFile {folder}/user\nIdentityAgent none\nUserKnownHostsFile {folder}/known\n",
+        "ssh": f'#!/bin/sh\necho $$ "$@" >> {folder}/runs\n'
+        f'exec /usr/bin/ssh -F {folder}/ssh_config -oConnectTimeout={PATIENCE_S:.0f} "$@"\n',
     }
     for name, text in files.items():
-        (tmp_path / name).write_text(text)
-    (tmp_path / "ssh").chmod(0o755)
-    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+        (folder / name).write_text(text)
+    (folder / "ssh").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{folder}:{os.environ['PATH']}")
     with socket.socket() as unused:
         unused.bind((LOOPBACK, 0))
-        yield Server(tmp_path, host, f"{LOOPBACK}:{unused.getsockname()[1]}")
+        yield Server(folder, host, f"{LOOPBACK}:{unused.getsockname()[1]}")
     host.close()
 
 
