@@ -44,8 +44,8 @@ def of_quorum(voters: Voters) -> list[Problem]:
         id="quorum-margin",
         summary="the cluster stops if one more voter fails",
         reason=reason if causes else f"it has only {count} voter{'s' * (count != 1)}",
-        remedy="Add machines until three vote; this prints the command for one",
-        fix=argosy("cluster", "add"),
+        remedy="Add machines until three vote",
+        fix=argosy("machine", "add", "USER@HOST"),
         details=argosy("cluster", "status"),
     )
     if voters.margin < 0:

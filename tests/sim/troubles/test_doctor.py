@@ -67,6 +67,7 @@ def test_without_a_quorum_the_silent_voters_are_named_and_nothing_is_fine(stage:
     stage.wait(lambda: stage.state("m3") == "lost")
     found = report(stage)
     assert ids(found) == ["machine-lost/m3", "quorum-margin"] and found.checks[Check.CLOCKS] is Outcome.UNCHECKED
+    assert found.problems[1].fix == "argosy machine remove m3 && argosy machine add USER@HOST"
     stage.machine("m2").pause(1000)
     stage.world.run(8)
     for is_restarted in (False, True):
