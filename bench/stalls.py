@@ -224,7 +224,7 @@ def _device(stack: ExitStack, image: Path, size: int) -> str:
 @contextmanager
 def _blog(lab: Lab) -> Iterator[_Site]:
     """The demo's machines, each with one device for Argosy's data and another for Ceph's."""
-    folder = lab.folder / "stalls"
+    folder, bases = lab.folder / "stalls", _bases()  # the machines have no route to the packages
     folder.mkdir()
     cluster = machines.Cluster(folder)
     hosts = [cluster.machines[name] for name in machines.NAMES]
@@ -246,7 +246,7 @@ def _blog(lab: Lab) -> Iterator[_Site]:
         stack.enter_context(in_network(cluster.workstation.process))
         stage = Stage(ClientSession(str(cluster.context), cluster.endpoints, STEP_S))
         steps = Steps(stage, cluster)
-        steps.prepare(examples.folder() / "wordpress", _bases())
+        steps.prepare(examples.folder() / "wordpress", bases)
         steps.found_cluster()
         with stage:
             stage.session.call(storage_verbs.ENABLE(devices=devices, within=STEP_S), STEP_S + 10)

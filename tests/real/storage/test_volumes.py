@@ -109,7 +109,6 @@ def test_a_database_outlasts_the_quorum_but_acknowledges_nothing_without_its_sto
     project.mkdir()
     text = COMPOSE.replace("size: 512M", "size: 512M, sync: false")
     (project / "compose.yaml").write_text(text.replace("    volumes:", "    command: -c fsync=off\n    volumes:", 1))
-    site.ok("unit", "destroy", "files@*")  # an exclusive service would cost its machine the lease
     site.ok("app", "deploy", str(project))
     unit = "shop-unsynced-db"
     home, _ = _sql(site, "create table t (n int)")
