@@ -105,12 +105,12 @@ def _inserts(machine: Machine, container: str, address: str, value: int) -> bool
 
 def test_a_database_outlasts_the_quorum_but_acknowledges_nothing_without_its_storage(site: Site) -> None:
     """It syncs nothing, so only the guard keeps it from answering out of the page cache."""
-    project = site.folder / "shop-unsynced"
+    project = site.folder / "eshop"
     project.mkdir()
     text = COMPOSE.replace("size: 512M", "size: 512M, sync: false")
     (project / "compose.yaml").write_text(text.replace("    volumes:", "    command: -c fsync=off\n    volumes:", 1))
     site.ok("app", "deploy", str(project))
-    unit = "shop-unsynced-db"
+    unit = "eshop-db"
     home, _ = _sql(site, "create table t (n int)")
     (machine, container), address = site.container(unit), site.address_of(unit)
     inserts, others = partial(_inserts, machine, container, address), sorted(site.machines.keys() - {home})
@@ -136,7 +136,7 @@ def test_a_database_outlasts_the_quorum_but_acknowledges_nothing_without_its_sto
     assert not inserts(16), "Ceph has fenced it"
     site.start(home)
     wait_until("the old container to end", lambda: container not in machine.ok("docker", "ps", "-q", "--no-trunc"))
-    site.ok("app", "remove", "shop-unsynced")
+    site.ok("app", "remove", "eshop")
     await_storage(site)
 
 
