@@ -10,7 +10,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from brain import commands
-from brain.store import Item
+from brain.store import Item, Store
 from fleet.records import (
     ALIVE,
     MACHINES,
@@ -25,7 +25,7 @@ from fleet.records import (
     key_of,
     name_in,
 )
-from fleet.storage import judgement, membership
+from fleet.storage import judgement, membership, notices, releases
 from fleet.storage.cluster import CLIENT_KEY, CLUSTER, FAILURE, SERVER_SEED, Member, Phase, StorageCluster
 from fleet.storage.daemons import ROLE_KEY, STORAGE_UNITS, unit_file
 from fleet.storage.membership import Applicant
@@ -40,8 +40,10 @@ from transport.router import Router
 from ..leader.inventory import orders
 from ..leader.leader_actor import LeaderActor, Round, Transaction
 from ..ports import Ports
+from ..replica.formats import may_roll_back
+from ..replica.messages import Query
 from ..stored_units import new_record, unit_record
-from .access import cluster_of, read_key, status_of
+from .access import READ_S, cluster_of, read_key, status_of
 from .server_requests import Members
 
 logger = logging.getLogger("argosy.storage")
@@ -50,6 +52,8 @@ logger = logging.getLogger("argosy.storage")
 HEALTHY_S, UNHEALTHY_S = 5.0, 1.0
 #: Seconds between two searches for a machine that can replace a member.
 SEARCH_S = 10.0
+#: Seconds between two comparisons of the monitors' clocks.
+_CLOCKS_S = 20.0
 
 
 class StorageKeeper(LeaderActor):
@@ -71,7 +75,8 @@ class StorageKeeper(LeaderActor):
         self._unsurveyed: StorageStatus | None = None  # of the operator's Ceph, or of one that does not answer
         self._erased: set[Member] = set()
         self._replacement: Applicant | None = None
-        self._observed_at = self._changed_at = self._searched_at = -math.inf
+        self._clocks: dict[str, float] | None = None
+        self._observed_at = self._changed_at = self._searched_at = self._compared_at = -math.inf
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """Only the storage's own units and machines matter."""
@@ -118,6 +123,9 @@ class StorageKeeper(LeaderActor):
         pause = HEALTHY_S if status_of(self._item(STATUS)).survives_a_loss else UNHEALTHY_S
         if cluster is None or not self.is_mirrored:
             return
+        if cluster.members and began > self._compared_at + _CLOCKS_S:
+            self._compared_at = began
+            self.start_task(self._compare_clocks(cluster))
         if self._changed_at < self._observed_at > began - pause and not membership.is_changing(cluster):
             return
         survey, unsurveyed = await self._look(cluster)
@@ -131,13 +139,27 @@ class StorageKeeper(LeaderActor):
         except Exception as error:  # it is repeated
             logger.warning("the members of the storage were not changed: %s", error)
 
+    async def _compare_clocks(self, cluster: StorageCluster) -> None:
+        monitors = [one for one in cluster.members if one.is_monitor and self._item(ALIVE, one.machine)]
+        self._clocks = await self._members.clocks(monitors)
+
+    async def _is_settled(self, cluster: StorageCluster) -> bool:
+        """Whether every member is there, and will keep its system."""
+
+        def has_trial(store: Store) -> bool:
+            return any(may_roll_back(store, one.machine) for one in cluster.members)
+
+        is_complete = all(self._item(ALIVE, one.machine) for one in cluster.members)
+        return is_complete and not await self.ask(self.raft_ref, Query(has_trial), READ_S)
+
     async def _look(self, cluster: StorageCluster) -> tuple[Survey | None, StorageStatus | None]:
         if cluster.phase is Phase.REMOVING:
             return None, StorageStatus(reason="the storage is being removed")
         try:
             if cluster.is_external:
                 return None, await self.outcome(partial(self._servers.survey_external, cluster, await read_key(self)))
-            return await self._members.tend([one for one in cluster.members if self._item(ALIVE, one.machine)]), None
+            alive = [one for one in cluster.members if self._item(ALIVE, one.machine)]
+            return await self._members.tend(alive, await self._is_settled(cluster)), None
         except Exception as error:  # the status names it
             return None, judgement.unanswered(cluster, self._problems(cluster), str(error))
 
@@ -162,8 +184,9 @@ class StorageKeeper(LeaderActor):
             is_free = cluster.member(machine) is None and orders(self._item(ORDERS, machine)).drain is None
             if record.role != AGENT and is_free and self._item(ALIVE, machine):
                 applicant = await self._members.examine(machine, record, "")
-                is_fit = not membership.objections(cluster, applicant, membership.smallest_disk(cluster))
-                if is_fit and cluster == self._cluster:
+                objections = membership.objections(cluster, applicant, membership.smallest_disk(cluster))
+                objections += releases.objections(status_of(self._item(STATUS)), [applicant])
+                if not objections and cluster == self._cluster:
                     self._replacement = applicant
                     self.wake()
                     return
@@ -202,12 +225,20 @@ class StorageKeeper(LeaderActor):
         return (item := self._item(key)) is not None and item.value == value
 
     def _status(self, cluster: StorageCluster) -> StorageStatus:
+        stored = status_of(self._item(STATUS))
+        known = self._survey or stored
+        found = notices.current(cluster, self._survey, self._clocks, stored.notices, self._ports.clock.wall())
+        return replace(self._health(cluster, stored), notices=found, ceph=known.ceph, has_aes256k=known.has_aes256k)
+
+    def _health(self, cluster: StorageCluster, stored: StorageStatus) -> StorageStatus:
         """Bad news counts at once; good news only from a survey that began after the last change."""
-        stored, problems = status_of(self._item(STATUS)), self._problems(cluster)
+        problems = self._problems(cluster)
         if self._survey is None:
-            return self._unsurveyed or judgement.doubted(cluster, stored, problems)
+            return self._unsurveyed or judgement.feared(judgement.doubted(cluster, stored, problems), problems)
         status = judgement.status_of(cluster, self._survey, problems)
-        return stored if status.survives_a_loss and self._observed_at <= self._changed_at else status
+        if self._observed_at > self._changed_at:
+            return status
+        return stored if status.survives_a_loss else judgement.feared(status, problems)
 
     def _next(self, cluster: StorageCluster, status: StorageStatus) -> StorageCluster:
         now = self._ports.clock.wall()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from dataclasses import replace
 from functools import partial
 
 from fleet.cluster.stalls import STALLS
@@ -164,6 +165,7 @@ class StorageServer(StoreClient):
             return fitness.dump()
         setup = await self._setup()
         if command.verb == TEND:
+            setup = replace(setup, is_settled=bool(command.args.get("is_settled")))
             survey: Survey = await self.outcome(partial(self._servers.tend, setup))
             return survey.dump()
         is_meant = command.args == {"fsid": setup.cluster.fsid, "number": setup.member.number}

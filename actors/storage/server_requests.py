@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 from brain.store import Store
@@ -11,7 +12,7 @@ from fleet.network.records import SUBNETS, SubnetRecord
 from fleet.records import MachineRecord, key_of
 from fleet.storage.cluster import Member, Phase, StorageCluster
 from fleet.storage.daemons import Daemon
-from fleet.storage.membership import ROUND_TRIP_S_MAX, Applicant
+from fleet.storage.membership import CLOCK_SKEW_S_MAX, ROUND_TRIP_S_MAX, Applicant
 from fleet.storage.server_port import Fitness, Survey
 from kernel.errors import Failed
 from kernel.ports import Clock
@@ -83,12 +84,22 @@ class Members:
             samples.append((took, there + took / 2 - self.clock.wall()))
         return min(samples)
 
-    async def tend(self, members: Sequence[Member]) -> Survey:
+    async def clocks(self, members: Sequence[Member]) -> dict[str, float]:
+        """How far the clocks of these members are ahead, by name; without those that answer too slowly to tell."""
+        found = {}
+        for member in members:
+            with suppress(Exception):  # the status names a member that does not answer
+                round_trip_s, ahead = await self._distance(member.machine)
+                if round_trip_s <= CLOCK_SKEW_S_MAX:
+                    found[member.name] = ahead
+        return found
+
+    async def tend(self, members: Sequence[Member], is_settled: bool = False) -> Survey:
         """The survey of the first of these members that reaches the monitors; raises :class:`Failed`."""
         failure = "none of their machines is alive"
         for member in sorted(members, key=lambda one: (one.phase is not Phase.READY, one.machine != self.here))[:2]:
             try:
-                return Survey.load(await self._ask(member.machine, TEND))
+                return Survey.load(await self._ask(member.machine, TEND, is_settled=is_settled))
             except Exception as error:  # another member may be better off
                 failure = f"{member.name}: {error}"
         raise Failed(failure)

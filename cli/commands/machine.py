@@ -94,7 +94,8 @@ def machine_drain(session: ClientSession, name: str, deadline: str, reason: str,
         session.timeout + 5,
     )
     state = f"draining; {len(answer['left'])} units are about to leave" if answer["left"] else "drained"
-    return Answer(answer, f"{answer['machine']}: {state}", hint=f"'argosy machine undrain {name}' uses it again")
+    hint = f"'argosy machine undrain {name}' uses it again"
+    return Answer(answer, f"{answer['machine']}: {state}", warnings=answer.get("warnings", []), hint=hint)
 
 
 @machine.command("undrain")

@@ -118,7 +118,7 @@ def _bytes(size: str | None) -> int:
 
 def _shown(report: dict[str, Any]) -> Answer:
     lines = [f"storage: {report['state']}" + (f" ({report['reason']})" if report["reason"] else "")]
-    warnings = [report["failure"]] if report["failure"] else []
+    warnings = [text for text in (report["failure"], *report.get("warnings", ())) if text]
     if report["state"] == "disabled":
         return Answer(report, *lines, warnings=warnings, hint="'argosy storage enable' replicates new volumes")
     if report["state"] != "unknown":

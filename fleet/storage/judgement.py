@@ -8,10 +8,11 @@ from msgspec.structs import replace
 
 from .cluster import COPIES, COPIES_MIN, Member, Phase, StorageCluster
 from .daemons import Daemon
-from .server_port import Disk, Survey
+from .server_port import Disk, Group, Survey
 from .status import Health, MemberStatus, StorageStatus
 
 LOST = "the machine is lost"
+_DAMAGED = "some of its copies are damaged"
 
 
 def not_serving(unit: str) -> str:
@@ -52,6 +53,18 @@ def doubted(cluster: StorageCluster, last: StorageStatus, problems: Mapping[str,
     return last
 
 
+def feared(status: StorageStatus, problems: Mapping[str, str]) -> StorageStatus:
+    """A status that no survey has confirmed since machines were lost.  The next one takes long if they had monitors."""
+    members = [replace(one, problem=problems.get(one.machine, one.problem)) for one in status.members]
+    left = sum(one.is_up and one.problem != LOST for one in members)
+    if status.health in (Health.BLOCKED, Health.UNKNOWN) or not members or left >= COPIES_MIN:
+        return status
+    reason = f"writes wait for {COPIES_MIN} current copies: {_problems(members)}"
+    return replace(
+        status, health=Health.BLOCKED, reason=reason, copies=min(left, status.copies), members=tuple(members)
+    )
+
+
 def status_of(cluster: StorageCluster, survey: Survey, problems: Mapping[str, str]) -> StorageStatus:
     """The status that follows from a survey; ``problems`` as for :func:`unanswered`."""
     staying = [one for one in cluster.members if one.phase is not Phase.REMOVING]
@@ -65,10 +78,14 @@ def status_of(cluster: StorageCluster, survey: Survey, problems: Mapping[str, st
 
 def _member_status(member: Member, survey: Survey, problem: str) -> MemberStatus:
     disk, step = _disk(member, survey), member.size // 100
+    if not problem and disk.is_stuck:
+        problem = "its disk does not answer in time"
     if not problem and (daemon := missing_daemon(member, survey)):
         problem = not_serving(daemon.unit)
     if not problem and disk.is_full:
         problem = "its storage is full; remove volumes or snapshots"
+    if not problem and any(member.number in group.damaged for group in survey.groups):
+        problem = _DAMAGED
     return MemberStatus(member.machine, member.name, disk.is_up, member.size, disk.used // step * step, problem)
 
 
@@ -80,13 +97,15 @@ def _health(
     cluster: StorageCluster, survey: Survey, members: Collection[MemberStatus], is_clean: bool
 ) -> tuple[Health, str]:
     problems = _problems(members)
-    if any(disk.is_full and disk.is_up for disk in survey.disks):
+    if any(disk.is_stuck or (disk.is_full and disk.is_up) for disk in survey.disks):
         return Health.BLOCKED, f"writes wait: {problems}"
     if not survey.groups or not all(group.is_active for group in survey.groups):
         cause = problems or "the machines are comparing their copies"
         return Health.BLOCKED, f"writes wait for {COPIES_MIN} current copies: {cause}"
     if problems:
         return Health.DEGRADED, problems
+    if any(group.is_damaged for group in survey.groups):
+        return Health.DEGRADED, "some copies are damaged"
     if len(members) < COPIES:
         remedy = "machine add --storage" if cluster.vacancies else "storage enable --machine MACHINE"
         return Health.DEGRADED, f"only {len(members)} machines keep copies; 'argosy {remedy}' adds one"
@@ -98,7 +117,13 @@ def _health(
 def current_copies(survey: Survey, numbers: Collection[int]) -> int:
     """The fewest current copies that any data has on those of these disks that serve."""
     serving = {disk.number for disk in survey.disks if disk.is_up and disk.number in numbers}
-    return min((len(serving.intersection(group.current)) for group in survey.groups), default=0)
+    return min((_intact(group, serving) for group in survey.groups), default=0)
+
+
+def _intact(group: Group, disks: set[int]) -> int:
+    """If Ceph does not say which copy is damaged, it may be any of these."""
+    count = len(disks.intersection(group.current).difference(group.damaged))
+    return max(0, count - (group.is_damaged and not group.damaged))
 
 
 def removal_refusal(cluster: StorageCluster, survey: Survey, machine: str) -> str:

@@ -23,6 +23,7 @@ class Setup:
     cluster: StorageCluster
     member: Member
     seed: str = field(repr=False)
+    is_settled: bool = False  # no member can return to an earlier system by itself
 
 
 class Fitness(Record, frozen=True):
@@ -31,6 +32,9 @@ class Fitness(Record, frozen=True):
     problems: tuple[str, ...] = ()  # each with its remedy
     free: int = 0  # bytes of the device, or free in the data directory
     device: str = ""  # a path of the device that outlasts a reboot
+    ceph: int = 0  # the major version of its servers; 0: not known
+    has_aes256k: bool = False  # its programs and its kernel can use keys of that type
+    has_clients: bool = False
 
 
 class Disk(Record, frozen=True):
@@ -40,6 +44,8 @@ class Disk(Record, frozen=True):
     is_up: bool
     is_full: bool = False
     used: int = 0
+    is_stuck: bool = False  # writes wait for it, since it does not answer them
+    read_errors: int = 0  # since it was started; wrong checksums count, too
 
 
 class Group(Record, frozen=True):
@@ -48,6 +54,10 @@ class Group(Record, frozen=True):
     is_active: bool = False  # it takes writes
     is_clean: bool = False
     current: tuple[int, ...] = ()  # the OSDs that lack nothing of it
+    name: str = ""
+    is_scrubbing: bool = False
+    is_damaged: bool = False  # a scrub has found copies that are unreadable or wrong,
+    damaged: tuple[int, ...] = ()  # on these OSDs, if Ceph still knows
 
 
 class Survey(Record, frozen=True):
@@ -59,6 +69,11 @@ class Survey(Record, frozen=True):
     serves_folders: bool = False
     disks: tuple[Disk, ...] = ()
     groups: tuple[Group, ...] = ()
+    ceph: int = 0  # the oldest major version that the monitors admit
+    has_aes256k: bool = False  # the storage's keys are of that type
+    by: str = ""  # the id of the machine that has made the survey, and that does the housekeeping
+    lacks_manager: bool = False
+    failure: str = ""  # of the housekeeping
 
 
 class StorageServers(Protocol):

@@ -16,8 +16,8 @@ class Health(StrEnum):
 
     HEALTHY = "healthy"  # all copies are current
     REPAIRING = "repairing"  # all servers run, and copies are being brought up to date
-    DEGRADED = "degraded"  # a server is missing; writes go on
-    BLOCKED = "blocked"  # writes wait: too few copies, or a full disk
+    DEGRADED = "degraded"  # a server is missing, or has damaged copies; writes go on
+    BLOCKED = "blocked"  # writes wait: too few copies, or a disk that is full or stuck
     UNKNOWN = "unknown"  # the monitors do not answer
 
 
@@ -32,6 +32,16 @@ class MemberStatus(Record, frozen=True):
     problem: str = ""
 
 
+class Notice(Record, frozen=True):
+    """Something about a member that needs attention; ``notices.py`` has the kinds."""
+
+    kind: str
+    member: str  # the name of its daemons
+    name: str  # of its machine
+    since: float
+    detail: str = ""
+
+
 class StorageStatus(Record, frozen=True):
     """Copies, repair and room."""
 
@@ -42,6 +52,9 @@ class StorageStatus(Record, frozen=True):
     size: int = 0  # bytes of the fullest disk
     used: int = 0
     members: tuple[MemberStatus, ...] = ()
+    notices: tuple[Notice, ...] = ()
+    ceph: int = 0  # the oldest major version that a new member may have; 0: not known
+    has_aes256k: bool = False  # the type of its keys
 
     @property
     def survives_a_loss(self) -> bool:

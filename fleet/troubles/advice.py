@@ -165,15 +165,16 @@ def of_context(path: str, name: str, start: float, end: float, now: float, renew
     ]
 
 
-def no_backup(volume: str, machine: str, has_service: bool, app: str = "") -> Problem:
+def no_backup(volume: str, machine: str, has_service: bool, app: str = "", is_replicated: bool = False) -> Problem:
     """No timer backs a volume up; ``has_service``: a backup was made by hand; ``app``: one whose backup has it."""
     command = ("app", "backup", app) if app else ("volume", "backup", volume)
+    risk = "its copies do not protect it from deletion or damage" if is_replicated else f"its data is only on {machine}"
     return Problem(
         check=Check.BACKUPS,
         id=f"no-backup/{volume}",
         machine=machine,
         summary=f"volume {volume} has no {'regular ' * has_service}backup",
-        reason=f"its data is only on {machine}" if not has_service else "no timer that is started repeats it",
+        reason=risk if not has_service else "no timer that is started repeats it",
         remedy="Set a password once (argosy secret set restic-password), and choose a repository off that machine",
         fix=argosy(*command, "REPOSITORY", "--every", "daily"),
     )

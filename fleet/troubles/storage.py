@@ -1,12 +1,13 @@
-"""The troubles of the replicated storage: missing copies, and a lack of room."""
+"""The troubles of the replicated storage: missing or damaged copies, a lack of room, and what its members need."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from ..sizes import format_size
+from ..storage import notices
 from ..storage.ledger import Ledger
-from ..storage.status import Health, StorageStatus
+from ..storage.status import Health, Notice, StorageStatus
 from .machines import NEARLY_FULL
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 
@@ -17,6 +18,33 @@ _OF_HEALTH = {
     Health.DEGRADED: (Severity.WARNING, "is degraded", "Start or replace the member that this names"),
     Health.BLOCKED: (Severity.CRITICAL, "accepts no writes", "Start the members that this names, or make room"),
     Health.UNKNOWN: (Severity.CRITICAL, "does not answer", "Start or reconnect its machines, and check again"),
+}
+#: By the kind of notice: the summary, the reason, the remedy, and a command for the machine.
+_OF_NOTICE = {
+    notices.CLOCK: (
+        "the clock of {name} is wrong",
+        "it is {detail}; from 1 s on, volumes can no longer fail over",
+        "Synchronize the clocks of all members",
+        "timedatectl set-ntp true",
+    ),
+    notices.DAMAGE: (
+        "the disk of {name} has damaged data of the replicated storage",
+        "Ceph repairs it from the other copies, but the disk may be failing",
+        "Check the disk, and replace it if it has errors",
+        "journalctl --dmesg --priority=err",
+    ),
+    notices.NO_MANAGER: (
+        "the replicated storage cannot clean up or repair itself",
+        "{name} lacks Ceph's manager, so each snapshot leaks space, and larger damage stays",
+        "Install it on every member",
+        "apt-get install --no-install-recommends ceph-mgr",
+    ),
+    notices.HOUSEKEEPING: (
+        "the replicated storage has failed to clean up or repair itself",
+        "{detail}",
+        "It is tried again every 10 minutes; the host's log has more",
+        "journalctl --unit=argosy --grep=storage",
+    ),
 }
 
 
@@ -50,7 +78,29 @@ def of_storage(cluster: str, ledger: Ledger, status: StorageStatus) -> Iterator[
             fix=argosy("volume", "snapshots", "VOLUME", "--delete", "NAME"),
             details=argosy("storage", "status"),
         )
+    yield from of_notices(status.notices)
     yield from _full_volumes(ledger)
+
+
+def of_notices(found: Iterable[Notice]) -> Iterator[Trouble]:
+    """The troubles of members; a later version may have more kinds."""
+    for notice in (one for one in found if one.kind in _OF_NOTICE):
+        summary, reason, remedy, fix = _OF_NOTICE[notice.kind]
+        yield Trouble(
+            id=id_of(Kind.STORAGE, notice.kind, notice.name),
+            kind=Kind.STORAGE,
+            severity=Severity.WARNING,
+            subject=Subject.MACHINE,
+            name=notice.name,
+            machine=notice.name,
+            summary=summary.format(name=notice.name),
+            reason=reason.format(name=notice.name, detail=notice.detail),
+            since=notice.since,
+            remedy=remedy,
+            fix=fix,
+            fix_on=notice.name,
+            details=argosy("storage", "status"),
+        )
 
 
 def _full_volumes(ledger: Ledger) -> Iterator[Trouble]:

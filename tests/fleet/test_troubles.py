@@ -32,9 +32,10 @@ from fleet.records import (
     Run,
     StateRecord,
 )
+from fleet.storage import notices
 from fleet.storage.cluster import Phase, StorageCluster
 from fleet.storage.ledger import Ledger
-from fleet.storage.status import StorageStatus
+from fleet.storage.status import Notice, StorageStatus
 from fleet.storage.volumes import ReplicatedVolume, VolumeUsage
 from fleet.troubles import advice, distributions, ingress, links, machines, old_copies, releases, storage, units
 from fleet.troubles.links import Reading
@@ -108,6 +109,8 @@ def everything() -> Iterator[Any]:
     yield units.refused(units.unplaced(Copy("a.service", "")), units.DRAINED)
     ledger = Ledger(StorageCluster("f", Phase.READY), {"db": ReplicatedVolume("v")}, usage={"v": VolumeUsage(10, 9)})
     yield from storage.of_storage("c", ledger, StorageStatus(size=10, used=9))
+    kinds = (notices.CLOCK, notices.DAMAGE, notices.NO_MANAGER, notices.HOUSEKEEPING)
+    yield from storage.of_notices(Notice(kind, "s0", "m1", NOW, "why") for kind in kinds)
     yield distributions.halted("c", RebootRound(failure="m1 has not returned"))
     systems = {name: DistributionState("debian 13", name, True, has_timer=True, problem="apt") for name in "ab"}
     yield from distributions.of_distributions([replace(MACHINE, name=n, distribution=s) for n, s in systems.items()])
@@ -130,14 +133,14 @@ def test_every_command_is_one_of_the_command_line(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     blanks = {"FILE": str(tmp_path / "file"), "PATH": str(tmp_path), "ROLE": "reader"}
     blanks["/etc/argosy/host.toml"] = blanks["FILE"]
-    found = list(everything())
+    found, on_machines = list(everything()), ("systemctl", "timedatectl", "journalctl", "apt-get")
     assert {one.kind for one in found if hasattr(one, "kind")} == set(Kind) == set(CHECK_OF)
     for command in {part for one in found for text in (one.fix, one.details) for part in text.split(" && ") if part}:
         program, *words = shlex.split(command)
-        if program != "systemctl":
+        if program not in on_machines:
             assert program == "argosy"
             parse([blanks.get(word, word) for word in words])
-    assert all(one.fix_on for one in found if one.fix.startswith("systemctl"))
+    assert all(one.fix_on for one in found if one.fix.startswith(on_machines))
 
 
 @pytest.mark.parametrize(

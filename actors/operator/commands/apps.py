@@ -172,7 +172,7 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
         with suppress(ArgosyError):  # the quorum was lost just now
             status.sites = await sites_of(call, units)
     if units:
-        status.survival = await of_units(call, units)
+        status.survival = await of_units(call, units, checks_capacity=not args.since)
     return status
 
 

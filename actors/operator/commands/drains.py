@@ -23,7 +23,7 @@ from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
 from ..verbs.machine import DRAIN_DEADLINE_S, DrainArguments
 from .machines import change_orders
-from .storage_guards import await_copies
+from .storage_guards import await_copies, drain_warnings
 
 #: The longest deadline of a drain, in seconds.
 DRAIN_DEADLINE_S_MAX = 30 * 86400
@@ -39,6 +39,7 @@ class Drained(Struct):
 
     machine: str
     left: list[str]
+    warnings: list[str] = []
 
 
 async def drain(call: Call, args: DrainArguments) -> Drained:
@@ -60,7 +61,7 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
             await _wait_until_empty(call, machine, revision, deadline)
         if blocker := await await_copies(call, machine, deadline):
             raise ReplicaError(TIMED_OUT, f"{fleet.machine_name(machine)} is drained, but must not reboot: {blocker}")
-    return Drained(fleet.machine_name(machine), sorted(_left(fleet, machine)))
+    return Drained(fleet.machine_name(machine), sorted(_left(fleet, machine)), await drain_warnings(call, machine))
 
 
 async def _wait_until_empty(call: Call, machine: str, revision: int, deadline: float) -> None:

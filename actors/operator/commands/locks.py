@@ -39,29 +39,46 @@ async def acquire(call: Call, args: AcquireArguments) -> Any:
         raise BadRequest(f"--wait {args.wait}: seconds from 0 to {WAIT_S_MAX:g}")
     _check_client(call.fleet, args)
     group, by, deadline = args.group or "default", args.by or "operator", call.actor.now() + args.wait
-    if blocker := await await_copies(call, args.machine, deadline):
+    is_unknown = args.by == locks.FLEET_LOCK and args.machine not in _machine_names(call.fleet)
+    if blocker := await await_copies(call, args.machine, deadline, is_unknown):
         raise Reserved(f"{args.machine} must not reboot: {blocker}")
     wait = max(0.0, deadline - call.actor.now())
     answer = await call.ask(_manager(call), Acquire(group, args.machine, args.reason, wait, by), wait + 6.0)
-    blocker = await _await_members(call, args.machine, deadline)
+    blocker = await _await_members(call, args.machine, deadline, is_unknown)
     if wait and not blocker:  # the last holder has just rebooted
-        blocker = await await_copies(call, args.machine, deadline)
+        blocker = await await_copies(call, args.machine, deadline, is_unknown)
     if blocker:
         await call.ask(_manager(call), Release(group, args.machine, answer["token"], False, by))
         raise Reserved(f"{args.machine} must not reboot: {blocker}")
     return answer
 
 
-async def _await_members(call: Call, machine: str, deadline: float) -> str:
-    """Wait until no other member of the storage has held a slot for longer; returns which one still has."""
+def _machine_names(fleet: FleetMirror) -> set[str]:
+    return {name for machine, record in fleet.machines().items() for name in (machine, record.name)}
+
+
+async def _await_members(call: Call, machine: str, deadline: float, is_unknown: bool) -> str:
+    """Wait until no other member of the storage has held a slot for longer; returns which one still has.
+
+    Whoever reboots under a name that is no machine's, as Zincati does, may be a member.
+    """
     while (cluster := await own_storage(call)) is not None:
         members = {name for one in cluster.members for name in (one.machine, one.name)}
-        groups: list[GroupStatus] = await call.ask(_manager(call), LockStatus("")) if machine in members else []
-        holders = [(one.token, one.machine) for group in groups for one in group.holders if one.machine in members]
+        if machine not in members and not is_unknown:
+            break
+        groups: list[GroupStatus] = await call.ask(_manager(call), LockStatus(""))
+        known = _machine_names(call.fleet)
+        holders = [
+            (one.token, one.machine)
+            for group in groups
+            for one in group.holders
+            if one.machine in members or (one.machine not in known and one.reason == "reboot")
+        ]
         if not holders or (first := min(holders)[1]) == machine:
             break
         if call.actor.now() >= deadline:
-            return f"{first}, which also keeps copies of the storage, holds a reboot lock"
+            keeps = "also keeps" if first in members else "may keep"
+            return f"{first}, which {keeps} copies of the storage, holds a reboot lock"
         await call.actor.sleep(POLL_S)
     return ""
 

@@ -13,14 +13,16 @@ from brain.commands import Compare, Operation
 from brain.store import Item, prefix_end
 from fleet.network.records import CONFIG as NETWORK_CONFIG
 from fleet.records import SECRETS, UNITS, key_of, name_in
-from fleet.storage import judgement, membership
+from fleet.storage import judgement, membership, releases
 from fleet.storage.cluster import CLIENT_KEY, CLUSTER, COPIES, FAILURE, MONITOR_PORT, SERVER_SEED, Phase, StorageCluster
 from fleet.storage.daemons import STORAGE_UNITS
-from fleet.storage.server_keys import derive_key
+from fleet.storage.membership import Applicant
+from fleet.storage.server_keys import AES256K, derive_key
 from fleet.storage.server_port import StorageServers
 from fleet.storage.status import STATUS, Health, MemberStatus, StorageStatus
 from fleet.storage.volumes import REPLICATED
-from fleet.version import REPLICATES_STORAGE
+from fleet.troubles.storage import of_notices
+from fleet.version import REPLICATES_STORAGE, TENDS_STORAGE
 from kernel.errors import BadRequest, Failed
 from transport.handshake import AGENT
 
@@ -35,6 +37,8 @@ from .storage_guards import own_storage
 
 #: Seconds between two looks at a change that is under way.
 POLL_S = 0.2
+#: The most machines beside the members that are asked which keys they can use.
+_ASKED_MAX = 20
 _NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}")
 _MONITOR = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,3}){3}|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?")
 
@@ -64,6 +68,7 @@ class StorageReport(Struct):
     used: int = 0
     machines: list[MemberRow] = []
     failure: str = ""  # why the last change was rolled back
+    warnings: list[str] = []
 
 
 async def status(call: Call, args: Arguments) -> StorageReport:
@@ -83,6 +88,7 @@ async def status(call: Call, args: Arguments) -> StorageReport:
         used=known.used,
         machines=_rows(cluster, known),
         failure=cluster.failure,
+        warnings=[f"{one.summary}: {one.reason}" for one in of_notices(known.notices)],
     )
 
 
@@ -106,7 +112,8 @@ async def enable(call: Call, args: EnableArguments) -> StorageReport:
     if item is not None and membership.is_changing(cluster) and (devices or cluster.phase is Phase.REMOVING):
         raise Failed("the storage's machines are being changed; 'argosy storage status' shows how far that is")
     if devices:
-        changed, seed = await _admit(call, cluster, devices, args.size), draw() + draw()
+        changed, applicants = await _admit(call, cluster, devices, args.size)
+        seed = AES256K * (item is None and await _all_have_aes256k(call, applicants)) + draw() + draw()
         keys = {SERVER_SEED: seed, CLIENT_KEY: derive_key(seed, f"client.{cluster.user}")} if item is None else {}
         await _store(call, item, changed, [await _secret(call, name, value) for name, value in keys.items()])
     report = await _settled(call, args.within)
@@ -137,7 +144,9 @@ def _new_members(call: Call, cluster: StorageCluster, args: EnableArguments) -> 
     return new
 
 
-async def _admit(call: Call, cluster: StorageCluster, devices: dict[str, str], size: int) -> StorageCluster:
+async def _admit(
+    call: Call, cluster: StorageCluster, devices: dict[str, str], size: int
+) -> tuple[StorageCluster, list[Applicant]]:
     """The record with these machines; raises :class:`Failed` with all that is wrong with them."""
     fleet, members = call.fleet, _members(call)
     if not await call.read(lambda store: NETWORK_CONFIG in store.live):
@@ -149,9 +158,24 @@ async def _admit(call: Call, cluster: StorageCluster, devices: dict[str, str], s
     records = fleet.machines()
     applicants = [await members.examine(machine, records[machine], device) for machine, device in devices.items()]
     size = size // 1024**2 * 1024**2 if size else membership.default_size(cluster, applicants)
-    if found := [text for one in applicants for text in membership.objections(cluster, one, size)]:
+    found = [text for one in applicants for text in membership.objections(cluster, one, size)]
+    found += releases.objections(status_of(fleet.items(STATUS).get(STATUS)) if cluster.members else None, applicants)
+    if found:
         raise Failed("\n".join(["these machines cannot keep copies; nothing was changed", *found]))
-    return membership.admit(cluster, applicants, size, call.wall())
+    return membership.admit(cluster, applicants, size, call.wall()), applicants
+
+
+async def _all_have_aes256k(call: Call, members: list[Applicant]) -> bool:
+    """Whether the members, and the other machines that have Ceph's clients, can use the safe type of key."""
+    fleet, chosen = call.fleet, {one.machine for one in members}
+    if fleet.lacking(TENDS_STORAGE) or not all(one.fitness.has_aes256k for one in members):
+        return False
+    others = [(one, record) for one, record in fleet.machines().items() if one not in chosen and fleet.is_alive(one)]
+    for machine, record in others[:_ASKED_MAX]:
+        fitness = (await _members(call).examine(machine, record, "")).fitness
+        if fitness.has_clients and not fitness.has_aes256k:
+            return False
+    return True
 
 
 async def connect(call: Call, args: ConnectArguments) -> StorageReport:

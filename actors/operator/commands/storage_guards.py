@@ -30,13 +30,29 @@ async def refuse_storage_units(call: Call, units: Collection[str]) -> None:
         raise BadRequest(f"{named[0]} serves all replicated volumes, and cannot be changed; {remedy}")
 
 
-async def await_copies(call: Call, machine: str, deadline: float) -> str:
-    """Wait until the storage lets a machine reboot, given by id or name; returns why it still does not."""
+async def drain_warnings(call: Call, machine: str) -> list[str]:
+    """What an operator must know who has drained a machine: two members may both look ready for a reboot."""
+    if (cluster := await own_storage(call)) is None or cluster.member(machine) is None:
+        return []
+    others = [one.name for one in cluster.members if one.machine != machine and call.fleet.orders(one.machine).drain]
+    warning = (
+        f"other members of the replicated storage are drained too ({', '.join(others)}); reboot only one at a time, "
+        "and wait until 'argosy storage status' is healthy again, or all volumes stop"
+    )
+    return [warning] if others else []
+
+
+async def await_copies(call: Call, machine: str, deadline: float, is_unknown: bool = False) -> str:
+    """Wait until the storage lets a machine reboot, given by id or name; returns why it still does not.
+
+    ``is_unknown``: the name is not that of a machine, so it may stand for any member.
+    """
     while (cluster := await own_storage(call)) is not None:
         own = next((one.machine for one in cluster.members if machine in (one.machine, one.name)), "")
         status = status_of(await call.read(lambda store: store.live.get(STATUS)))
         alive = [one.machine for one in cluster.members if call.fleet.is_alive(one.machine)]
-        blocker = reboot_blocker(cluster, status, own, alive)
+        meant = [one.machine for one in cluster.members] if is_unknown else [own]
+        blocker = next(filter(None, (reboot_blocker(cluster, status, one, alive) for one in meant)), "")
         if not blocker or call.actor.now() >= deadline:
             return blocker
         await call.actor.sleep(POLL_S)

@@ -29,6 +29,7 @@ from ..call import Call
 from ..commands.app_exports import known_volumes, stored_specs
 from ..commands.edits import is_timer
 from ..commands.storage_guards import own_storage
+from ..commands.volumes import is_replicated
 from ..fleet_mirror import FleetMirror
 from .examiner import app_of
 
@@ -156,7 +157,7 @@ async def without_backup(call: Call, services: Services) -> tuple[list[Problem],
         app = apps[volume] if is_upgraded else ""
         if len(machines) == 1 and tasks.backup_unit(app) not in services.scheduled:
             has_service = any(map(fleet.unit, (f"{backups.unit_stem(volume)}.service", tasks.backup_unit(app))))
-            problems.append(advice.no_backup(volume, machines[0], has_service, app))
+            problems.append(advice.no_backup(volume, machines[0], has_service, app, is_replicated(fleet, volume)))
             await pace.spend(0)
     return problems, [volume for volume, machines in homes.items() if len(machines) > 1]
 

@@ -1,6 +1,6 @@
 """Tells whether an application survives the loss of any one machine.
 
-It judges voters, volumes and pinned units, but not whether the other machines have the capacity.
+It judges voters, volumes and pinned units; and, unless the cluster is large, whether other machines have the capacity.
 """
 
 from __future__ import annotations
@@ -11,7 +11,8 @@ from typing import Literal
 from msgspec import Struct
 
 from fleet.apps.records import APPS, AppRecord
-from fleet.records import name_in
+from fleet.records import UNITS, name_in
+from fleet.scheduling.reserve import stranded
 from fleet.storage.status import STATUS
 from fleet.troubles.report import Check, Problem, some
 from fleet.troubles.trouble import argosy
@@ -23,6 +24,10 @@ from ..call import Call
 from ..commands.app_records import contents
 from ..commands.volumes import is_replicated
 from ..fleet_mirror import FleetMirror
+from ..fleet_view import view_of
+
+#: With more units or machines, the loss of each machine is not played through.
+_UNITS_MAX, _MACHINES_MAX = 1000, 100
 
 
 class Survival(Struct, frozen=True):
@@ -30,6 +35,7 @@ class Survival(Struct, frozen=True):
 
     answer: Literal["yes", "no", "unknown"] = "unknown"
     reasons: tuple[str, ...] = ()
+    is_capacity_checked: bool = False
 
 
 class _Ties:
@@ -73,21 +79,39 @@ async def _ties(call: Call, units: Iterable[str]) -> _Ties:
     return ties
 
 
-async def of_units(call: Call, units: Iterable[str]) -> Survival:
+async def of_units(call: Call, units: Iterable[str], checks_capacity: bool = True) -> Survival:
     """The answer for the units of an application."""
+    units = list(units)
     if call.fleet.is_outdated:
         return Survival("unknown", ("the cluster has no leader",))
     ties, voters = await _ties(call, units), list((await call.status()).voters)
     if reasons := tuple(_obstacles(call.fleet, ties, voters)):
         return Survival("no", reasons)
+    is_small = len(call.fleet.items(UNITS)) <= _UNITS_MAX and len(call.fleet.machines()) <= _MACHINES_MAX
+    if checks_capacity and is_small and (why := await _shortage(call, set(units))):
+        return Survival("no", (why,), True)
     if ties.unjudged:
         return Survival("unknown", (f"check that a second machine meets the constraints of {some(ties.unjudged)}",))
-    return Survival("yes")
+    return Survival("yes", (), checks_capacity and is_small)
+
+
+async def _shortage(call: Call, units: set[str]) -> str:
+    """The first loss after which one of these units would run nowhere; empty if there is none."""
+    async with view_of(call) as view:
+        state, pace = view.state, Pace(call.actor)
+        for machine in sorted({machine for unit in units for machine in state.where.get(unit, ())}):
+            await pace.count(len(state.on[machine]) * len(state.machines))
+            for unit, why in stranded(machine, units, state).items():
+                return f"without {state.machines[machine].name}, no machine takes {unit}: {why}"
+    return ""
 
 
 def _obstacles(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[str]:
     if 2 * (sum(map(fleet.is_alive, voters)) - 1) <= len(voters):
         yield "the cluster cannot spare a voter"
+    usable = {machine for machine in fleet.machines() if fleet.is_alive(machine) and not fleet.orders(machine).drain}
+    if len(usable) < 2 <= sum(map(fleet.is_alive, fleet.machines())):
+        yield "no second machine takes units, because the others are drained"
     if ties.local:
         yield f"not replicated: {some(ties.local)}"
     if ties.pinned:

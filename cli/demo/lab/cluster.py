@@ -48,7 +48,7 @@ def missing() -> str:
 
 def missing_for_storage() -> str:
     """The same for their replicated storage."""
-    if all(map(shutil.which, ("ceph-mon", "ceph-osd", "ceph-mds", "ceph-fuse", "qemu-storage-daemon"))):
+    if all(map(shutil.which, ("ceph-mon", "ceph-osd", "ceph-mds", "ceph-mgr", "ceph-fuse", "qemu-storage-daemon"))):
         return ""
     return f"missing Debian packages; as root: apt-get install --no-install-recommends {' '.join(PACKAGES)}"
 

@@ -59,8 +59,9 @@ function resources({ app: name, instances }) {
   ];
 }
 
-function survival({ answer, reasons }) {
-  return `Survives the loss of any one machine: ${answer} (${reasons.join("; ") || "spare capacity is not checked"})`;
+function survival({ answer, reasons, is_capacity_checked }) {
+  const capacity = is_capacity_checked ? "the others have room" : "spare capacity is not checked";
+  return `Survives the loss of any one machine: ${answer} (${reasons.join("; ") || capacity})`;
 }
 
 function summary(status) {

@@ -11,11 +11,13 @@ from pathlib import Path
 
 from kernel.replicated import Kind, StorageError
 
+from .. import releases
 from ..helper import BINDINGS, SYSTEM_PYTHON
 from .programs import ENVIRONMENT, Programs
 
 #: The first kernel that speaks Ceph's protocol 2.
 _KERNEL_MIN = (5, 11)
+_KERNEL_WITH_AES256K = (7, 0)
 #: The inode of the first PID namespace.
 _INITIAL_NAMESPACE = 0xEFFFFFFC
 _FIND_BINDINGS = "import importlib.util as u, sys; sys.exit(not all(map(u.find_spec, ('rados', 'rbd', 'cephfs'))))"
@@ -24,13 +26,23 @@ _FIND_BINDINGS = "import importlib.util as u, sys; sys.exit(not all(map(u.find_s
 @cache
 def has_kernel_client(kind: Kind) -> bool:
     """Whether to use the kernel's client.  Never in a container, which it would outlive without a network."""
-    version = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
-    if version < _KERNEL_MIN or os.stat("/proc/self/ns/pid").st_ino != _INITIAL_NAMESPACE:
+    if _kernel() < _KERNEL_MIN or os.stat("/proc/self/ns/pid").st_ino != _INITIAL_NAMESPACE:
         return False
     module = "rbd" if kind == "block" else "ceph"
     with suppress(StorageError):
         Programs().run("modprobe", module)
     return Path("/sys/module", module).exists()
+
+
+def _kernel() -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
+
+
+def has_aes256k() -> bool:
+    """Whether all clients that this machine would use can have keys of that type."""
+    if not releases.knows_aes256k():
+        return False
+    return _kernel() >= _KERNEL_WITH_AES256K or not (has_kernel_client("block") or has_kernel_client("shared"))
 
 
 def missing() -> str:

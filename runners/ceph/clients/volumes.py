@@ -11,6 +11,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TypeVar
 
+from fleet.storage.releases import LACKS_AES256K
+from fleet.storage.server_keys import is_aes256k
 from kernel.ports import VolumeError
 from kernel.replicated import (
     NAME_PATTERN,
@@ -62,7 +64,7 @@ class CephVolumes(Replicated):
         self._fences = Fences(self._helper)
         self._places: dict[str, Place] = {}
         self._sources: set[Stored] = set()  # snapshots that a rollback reads; unlisted, lest they be detached as unused
-        self._lacks_nothing = False
+        self._lacks_nothing = self._needs_aes256k = False
 
     def close(self) -> None:
         """End the helper process; volumes stay mounted."""
@@ -75,6 +77,9 @@ class CephVolumes(Replicated):
 
     def configure(self, connection: Connection | None) -> None:
         self._helper.configure(connection)
+        needs_aes256k = connection is not None and is_aes256k(connection.key)
+        if needs_aes256k != self._needs_aes256k:
+            self._needs_aes256k, self._lacks_nothing = needs_aes256k, False
 
     def path(self, volume: Stored) -> str:
         place = self._place(volume)
@@ -84,8 +89,12 @@ class CephVolumes(Replicated):
         return str(place.data)
 
     def missing(self) -> str:
-        missing = "" if self._lacks_nothing else requirements.missing()
-        self._lacks_nothing = not missing
+        if self._lacks_nothing:
+            return ""
+        missing, needs_aes256k = requirements.missing(), self._needs_aes256k
+        if not missing and needs_aes256k and not requirements.has_aes256k():
+            missing = LACKS_AES256K
+        self._lacks_nothing = not missing and needs_aes256k == self._needs_aes256k
         return missing
 
     def create(self, volume: Stored, size: int) -> None:

@@ -14,6 +14,9 @@ RUN_DIRECTORY = Path("/run/argosy-storage-servers")
 #: The TCP ports of OSDs and metadata servers.
 FIRST_PORT, LAST_PORT = 6800, 6831
 ADMINISTRATOR = "admin"
+#: Otherwise the monitors commit a line of their log for each question.  It must apply to all of their channels:
+#: Ceph 16 aborts if one is on and another off.
+QUIET_MONITORS = ("clog_to_monitors", "false")
 
 #: A client leaves a silent monitor before the lease of that machine ends.
 CLIENT_TIMERS = {
@@ -114,6 +117,7 @@ crash_dir = ""
 [mon]
 mon_data = "{folder}/mon"
 public_addr = v2:{member.monitor}
+{" = ".join(QUIET_MONITORS)}
 
 [osd]
 osd_data = "{folder}/osd"

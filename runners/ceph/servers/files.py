@@ -9,15 +9,19 @@ import uuid
 from pathlib import Path
 
 from fleet.storage.cluster import Member, Phase
-from fleet.storage.server_keys import derive_key
+from fleet.storage.server_keys import AES256K, derive_key
 from fleet.storage.server_port import Setup
 from kernel.atomic_file import sync_directory, write_atomically
 from kernel.errors import Failed
 
 from ...network.programs import run_program
+from .. import releases
 from . import devices
 from .config import METADATA_SERVER, RUN_DIRECTORY, config_text, first_users, keyring_text
 from .connection import Ceph
+
+#: For a storage with the older type of key, which a Ceph that has both would refuse.
+_WITH_AES = ("--auth-allowed-ciphers=aes,aes256k", "--auth-service-cipher=aes", "--auth-preferred-cipher=aes")
 
 
 class MemberFiles:
@@ -59,8 +63,9 @@ class MemberFiles:
             known = [one for one in known if one.phase is Phase.READY and one != self._member]
         entries = [word for one in known for word in ("--addv", one.daemon, f"[v2:{one.monitor}]")]
         options = ("--create", "--clobber", "--enable-all-features", "--fsid", cluster.fsid)
+        ciphers = _WITH_AES if not setup.seed.startswith(AES256K) and releases.knows_aes256k() else ()
         self._empty("mon")
-        self._run("monmaptool", *options, *entries, str(monitor_map))
+        self._run("monmaptool", *options, *ciphers, *entries, str(monitor_map))
         write_atomically(keys, keyring_text(setup.seed, first_users(cluster)).encode(), mode=0o600)
         self._run("ceph-mon", "--mkfs", "-i", self._member.daemon, f"--monmap={monitor_map}", f"--keyring={keys}")
         keys.unlink()

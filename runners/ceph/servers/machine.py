@@ -11,28 +11,33 @@ import threading
 from contextlib import closing, suppress
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from fleet.sizes import format_size
 from fleet.storage.cluster import MONITOR_PORT, Member, Phase, StorageCluster
 from fleet.storage.daemons import CONFIG_VARIABLE, NAME_VARIABLE, Daemon
 from fleet.storage.judgement import removal_refusal
 from fleet.storage.membership import AVAILABLE_MIN
 from fleet.storage.packages import PACKAGES
-from fleet.storage.server_keys import derive_key
+from fleet.storage.server_keys import AES256K, derive_key
 from fleet.storage.server_port import Fitness, Setup, Survey
 from fleet.storage.status import StorageStatus
 from kernel.errors import Failed
 
-from ...network.programs import find_program, run_program
+from ...network.programs import find_program
+from .. import releases
+from ..clients import requirements
 from . import devices, external, memory
 from .config import ADMINISTRATOR
 from .connection import Ceph
 from .files import MemberFiles
 from .firewall import Firewall
+from .housekeeping import Housekeeper
 from .survey import Surveyor
 
 logger = logging.getLogger("argosy.storage")
 
-_PROGRAMS = ("ceph-mon", "ceph-osd", "ceph-mds", "monmaptool", "ceph")
+_PROGRAMS = ("ceph-mon", "ceph-osd", "ceph-mds", "ceph-mgr", "monmaptool", "ceph")
 OLDEST_CEPH = 16
 #: Placement groups of a pool with data, and of one with metadata.  Each costs memory, and time at a failover.
 DATA_GROUPS, METADATA_GROUPS = 8, 4
@@ -45,13 +50,22 @@ class Servers:
         self._root = folder.resolve() / "storage-servers"
         self._firewall = Firewall()
         self._surveyor = Surveyor()
+        self._housekeeper = Housekeeper()
         self._ceph = Ceph()
         self._code = memory.LockedCode()
         self._erased: set[tuple[str, int]] = set()
         self._writing = threading.Lock()
 
     def examine(self, device: str) -> Fitness:
-        """Find all obstacles."""
+        """Find all obstacles, and what its Ceph can do."""
+        return replace(
+            self._fitness(device),
+            ceph=releases.installed(),
+            has_aes256k=requirements.has_aes256k(),
+            has_clients=bool(find_program("ceph-authtool")),
+        )
+
+    def _fitness(self, device: str) -> Fitness:
         if os.geteuid() != 0:
             return Fitness(("its host does not run as root",))
         problems = [problem for problem in (_program_problem(), _bind_problem("", MONITOR_PORT)) if problem]
@@ -125,7 +139,10 @@ class Servers:
                     _forget(ceph, member)
                 except Failed as error:  # its daemons are still stopping
                     logger.info("%s has not left the storage yet: %s", member.name, error)
-        return survey
+        if cluster.is_ready:
+            config = MemberFiles(self._root, cluster.fsid, setup.member).config
+            survey = self._housekeeper.tend(setup, ceph, config, survey)
+        return replace(survey, by=setup.member.machine, has_aes256k=setup.seed.startswith(AES256K))
 
     def erase(self, fsid: str, member: Member) -> None:
         """Work that is still queued must not bring the files back."""
@@ -167,8 +184,8 @@ class Servers:
 def _program_problem() -> str:
     if not all(map(find_program, _PROGRAMS)):
         return f"Ceph is not installed; run: apt-get install --no-install-recommends {' '.join(PACKAGES)}"
-    version = re.search(r"version (\d+)", run_program(["ceph-mon", "--version"]))
-    return f"it has Ceph {version[1]}, and needs {OLDEST_CEPH}" if version and int(version[1]) < OLDEST_CEPH else ""
+    version = releases.installed()
+    return f"it has Ceph {version}, and needs {OLDEST_CEPH}" if 0 < version < OLDEST_CEPH else ""
 
 
 def _bind_problem(address: str, port: int) -> str:

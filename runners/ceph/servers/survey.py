@@ -1,4 +1,4 @@
-"""Reads the state of Argosy's own Ceph.  It has no manager, so the OSDs are asked themselves.  The methods block."""
+"""Reads the state of Argosy's own Ceph.  Without a manager, the OSDs are asked themselves.  The methods block."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import time
 from contextlib import suppress
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from fleet.storage.server_port import Disk, Group, Survey
 from kernel.errors import Failed
@@ -23,6 +24,7 @@ class _Daemon(Struct):
 
 class _MonitorMap(Struct):
     mons: list[_Daemon]
+    min_mon_release: int = 0
 
 
 class _Quorum(Struct):
@@ -67,6 +69,15 @@ class _Usage(Struct):
     stat_bytes_used: int
 
 
+class _Errors(Struct):
+    read_eio: int = 0
+    bluestore_read_eio: int = 0  # its name in Ceph 16
+
+
+class _Blocked(Struct):
+    num_blocked_ops: int  # requests that have waited for 30 s
+
+
 class _GroupStats(Struct):
     avail_no_missing: list[int | str] = []
 
@@ -100,7 +111,8 @@ class Surveyor:
             metadata_servers=tuple(daemon.name for daemon in (*ranked, *folders.standbys)),
             serves_folders=any(daemon.state == "up:active" for daemon in ranked),
             disks=disks,
-            groups=self._groups(ceph, osd_map),
+            groups=tuple(_with_culprits(group, disks) for group in self._groups(ceph, osd_map)),
+            ceph=quorum.monmap.min_mon_release,
         )
 
     def _groups(self, ceph: Ceph, osd_map: OsdMap) -> tuple[Group, ...]:
@@ -109,7 +121,7 @@ class Surveyor:
         names = [f"{pool.pool}.{number:x}" for pool in osd_map.pools for number in range(pool.pg_num)]
         with suppress(Failed):  # one that does not answer takes no writes; each further one would take as long
             for name in names:
-                found[name] = found.get(name) or _group(ceph.read(_GroupQuery, "query", to=name))
+                found[name] = found.get(name) or _group(name, ceph.read(_GroupQuery, "query", to=name))
         self._clean, self._clean_in = {name: group for name, group in found.items() if group.is_clean}, period
         return tuple(found.get(name, Group()) for name in names)
 
@@ -118,14 +130,25 @@ def _disk(ceph: Ceph, osd: _Osd) -> Disk:
     if osd.up:
         with suppress(Failed):
             usage = ceph.read(dict[str, _Usage], "perf dump", to=osd.osd, logger="osd", counter="stat_bytes_used")
-            return Disk(osd.osd, True, "full" in osd.state, usage["osd"].stat_bytes_used)
-    return Disk(osd.osd, False)
+            is_full, blocked = "full" in osd.state, ceph.read(_Blocked, "dump_blocked_ops", to=osd.osd)
+            counters = ceph.read(dict[str, _Errors], "perf dump", to=osd.osd, logger="bluestore")["bluestore"]
+            errors = counters.read_eio + counters.bluestore_read_eio
+            is_stuck = blocked.num_blocked_ops > 0 and not is_full
+            return Disk(osd.osd, True, is_full, usage["osd"].stat_bytes_used, is_stuck, errors)
+    return Disk(osd.osd, False, is_stuck=bool(osd.up))
 
 
-def _group(query: _GroupQuery) -> Group:
+def _with_culprits(group: Group, disks: tuple[Disk, ...]) -> Group:
+    """A scrub that may repair keeps no list of its findings, but an OSD counts the reads that have failed."""
+    failing = tuple(disk.number for disk in disks if disk.read_errors and disk.number in group.current)
+    return replace(group, damaged=failing) if group.is_damaged else group
+
+
+def _group(name: str, query: _GroupQuery) -> Group:
     states = set(query.state.split("+"))
     current = query.info.stats.avail_no_missing if "degraded" in states else query.acting
     is_known = bool(states & {"active", "peered"})
     is_active = "active" in states and "laggy" not in states
     is_clean = is_active and "clean" in states and "inconsistent" not in states
-    return Group(is_active, is_clean, tuple(map(int, current)) if is_known else ())
+    copies = tuple(map(int, current)) if is_known else ()
+    return Group(is_active, is_clean, copies, name, "scrubbing" in states, "inconsistent" in states)

@@ -131,10 +131,13 @@ def test_another_cluster_connects_to_it(site: Site, tmp_path: Path) -> None:
 
 
 def test_an_osd_that_exits_is_declared_dead(site: Site) -> None:
-    rows = site.json("unit", "list")
+    def dead_since() -> int:
+        return ceph(site, 2, "osd", "dump")["osd_xinfo"][0]["dead_epoch"]
+
+    rows, before = site.json("unit", "list"), dead_since()
     (pid,) = (row["pid_or_container"] for row in rows if row["machine"] == "h1" and "osd" in row["unit"])
     site[1].ok("kill", "-KILL", str(pid))
-    wait_until("the report", lambda: "definitely_dead" in str(ceph(site, 2, "log", "last", "100", "info", "audit")))
+    wait_until("the report", lambda: dead_since() > before)
     await_storage(site)
 
 

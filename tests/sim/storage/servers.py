@@ -29,6 +29,9 @@ class SimCeph:
         self.reports: list[str] = []  # to the monitors
         self.repair_s = 2.0
         self.used = 0
+        self.is_slow = False  # surveys get no answer
+        self.alter: Callable[[Survey], Survey] = lambda survey: survey
+        self.setup: Setup | None = None  # of the last survey
         self.external = StorageStatus(Health.HEALTHY, "", COPIES, 100)
         self.current_from: dict[int, float] = {}  # by the number of the disk
         self._fleet = fleet
@@ -62,7 +65,7 @@ class SimCeph:
         )
         leaving = [one for one in known if one.phase is Phase.REMOVING and one not in disks]
         self._forgotten |= {one.number for one in leaving if not removal_refusal(cluster, survey, one.machine)}
-        return survey
+        return self.alter(survey)
 
 
 class _Port(StorageServers):
@@ -96,7 +99,9 @@ class _Port(StorageServers):
         self._later(lambda: member.name not in self._ceph.frozen, done)
 
     def tend(self, setup: Setup, done: Done[Survey]) -> None:
-        self._later(lambda: self._ceph.tend(setup.cluster), done)
+        self._ceph.setup = setup
+        if not self._ceph.is_slow:
+            self._later(lambda: self._ceph.tend(setup.cluster), done)
 
     def erase(self, fsid: str, member: Member, done: Done[None]) -> None:
         def work() -> None:

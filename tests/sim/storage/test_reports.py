@@ -87,3 +87,35 @@ def test_only_the_leader_has_metrics_of_the_storage() -> None:
         site.reach("healthy")
         assert measured().count(("argosy_storage_copies", (), 3)) == 1
         assert ("argosy_storage_state", ("healthy",), 1) in measured()
+
+
+@pytest.mark.parametrize("kind", ["block", "shared"])
+def test_an_application_survives_only_if_other_machines_can_take_it(monkeypatch: pytest.MonkeyPatch, kind: str) -> None:
+    def reasons() -> str:
+        survival = shop.status()["survival"]
+        assert survival["answer"] == ("no" if survival["reasons"] else "yes")
+        return "".join(survival["reasons"])
+
+    with World(1, Faults()) as world:
+        site = VolumeSite(world)
+        shop = Shop(site, monkeypatch)
+        site.store(STATUS, HEALTHY)
+        shop.release({"db": keeping("data", kind) + "\n[X-Argosy]\nPort=sql:5432\n"})
+        assert not shop.ended()["reason"]
+        assert not reasons() and shop.status()["survival"]["is_capacity_checked"]
+        first, second = (one.name for one in site.fleet.machines if one.name != site.where("shop-db"))
+        site.fleet.do("machine.drain", machine=first)
+        assert not reasons()
+        site.run(rival="[X-Argosy]\nPort=sql:5432")
+        assert f"without {site.where('shop-db')}, no machine takes shop-db.service" in reasons()
+        site.do("unit.destroy", "rival")
+        site.wait(lambda: not reasons())
+        site.fleet.do("machine.drain", machine=second)
+        assert "drained" in reasons()
+
+
+def test_the_data_of_a_replicated_volume_is_not_said_to_be_on_one_machine(site: VolumeSite) -> None:
+    site.enable()
+    site.run(db=unit())
+    (problem,) = (one for one in report(site).problems if one.id == f"no-backup/{DATA}")
+    assert problem.reason.startswith("its copies do not protect")

@@ -1,0 +1,164 @@
+"""What Argosy's own Ceph needs as it ages (docs/decisions/86-ceph-housekeeping.md).
+
+Any member may do it.  Each step begins with what the monitors say, and may be repeated or interrupted.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import threading
+import time
+from pathlib import Path
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from fleet.network.port import NetworkError
+from fleet.storage.server_port import Group, Setup, Survey
+from kernel.errors import Failed
+
+from ...network.programs import find_program, run_program
+from .. import releases
+from . import manager
+from .config import QUIET_MONITORS
+from .connection import Ceph
+
+logger = logging.getLogger("argosy.storage")
+
+#: A manager runs when the monitors keep more maps than this, or when each map lists more deleted snapshots.
+MAPS_MAX, DELETED_MAX = 1500, 100
+#: Seconds between two checks, that a manager runs at most, between two of its runs, and between two looks during one.
+CHECK_S, RUN_S, REST_S, STEP_S = 60.0, 180.0, 600.0, 3.0
+
+
+class _Deleted(Struct):
+    snaps: list[object]
+
+
+class _OsdMap(Struct):
+    require_osd_release: str
+    removed_snaps_queue: list[_Deleted]
+
+
+class _Item(Struct):
+    id: int  # negative for a bucket
+    weight: int  # in 65,536ths
+
+
+class _Bucket(Struct):
+    items: list[_Item]
+
+
+class _CrushMap(Struct):
+    buckets: list[_Bucket]
+
+
+class _OsdMetadata(Struct):
+    ceph_release: str = ""  # empty until it has booted
+
+
+class _Report(Struct):
+    osdmap: _OsdMap
+    osdmap_first_committed: int
+    osdmap_last_committed: int
+    osd_metadata: list[_OsdMetadata]
+    crushmap: _CrushMap
+
+    @property
+    def has_backlog(self) -> bool:
+        deleted = sum(len(pool.snaps) for pool in self.osdmap.removed_snaps_queue)
+        return self.osdmap_last_committed - self.osdmap_first_committed > MAPS_MAX or deleted > DELETED_MAX
+
+
+class _Setting(Struct):
+    section: str
+    name: str
+    value: str
+
+
+class Housekeeper:
+    """Follows each survey.  Only one thread calls it."""
+
+    def __init__(self) -> None:
+        self._checked_at = self._ran_at = -math.inf
+        self._checked: object = None  # what the storage looked like then
+        self._run: threading.Thread | None = None
+        self._failure = ""
+
+    def tend(self, setup: Setup, ceph: Ceph, config: Path, survey: Survey) -> Survey:
+        """Do what is due.  Returns the survey, with what keeps the housekeeping from working."""
+        damaged = [group.name for group in survey.groups if group.is_damaged]
+        looks = [(disk.number, disk.is_up) for disk in survey.disks], damaged, survey.ceph, setup.is_settled
+        if looks != self._checked or time.monotonic() > self._checked_at + CHECK_S:
+            self._checked, self._checked_at = looks, time.monotonic()
+            try:
+                self._check(setup, ceph, config, survey)
+            except Failed as error:  # the survey is still valid
+                logger.warning("the storage's housekeeping is put off: %s", error)
+        return replace(survey, lacks_manager=not find_program(manager.PROGRAM), failure=self._failure)
+
+    def _check(self, setup: Setup, ceph: Ceph, config: Path, survey: Survey) -> None:
+        report = ceph.read(_Report, "report")
+        _quieten(ceph)
+        _even_out(ceph, report.crushmap)
+        if setup.is_settled:
+            _raise_release(ceph, report, survey.ceph)
+        repairable = [group for group in survey.groups if group.is_damaged and not group.is_scrubbing]
+        is_due = repairable or (report.has_backlog and all(group.is_clean for group in survey.groups))
+        is_resting = time.monotonic() < self._ran_at + REST_S or (self._run is not None and self._run.is_alive())
+        if is_due and not is_resting and find_program(manager.PROGRAM):
+            self._ran_at = time.monotonic()
+            work = setup, ceph, config, survey, repairable
+            self._run = threading.Thread(target=self._run_manager, args=work, name="storage-manager", daemon=True)
+            self._run.start()
+
+    def _run_manager(self, setup: Setup, ceph: Ceph, config: Path, survey: Survey, damaged: list[Group]) -> None:
+        try:
+            with manager.running(setup, ceph, config):
+                deadline, waiting = time.monotonic() + RUN_S, [group.name for group in damaged]
+                while time.monotonic() < deadline:
+                    time.sleep(STEP_S)
+                    waiting = [group for group in waiting if not _begin_repair(config, group)]
+                    for disk in (one for one in survey.disks if one.is_up):
+                        ceph.run("send_beacon", to=disk.number)  # it says which maps the OSD no longer needs
+                    if not waiting and not ceph.read(_Report, "report").has_backlog:
+                        break
+        except (Failed, OSError) as error:
+            logger.warning("the storage's manager has failed: %s", error)
+            self._failure = str(error)
+        else:
+            self._failure = ""
+
+
+def _quieten(ceph: Ceph) -> None:
+    """For monitors that were started before their configuration file had this setting."""
+    name, value = QUIET_MONITORS
+    if _Setting("mon", name, value) not in ceph.read(list[_Setting], "config dump"):
+        ceph.run("config set", who="mon", name=name, value=value)
+
+
+def _even_out(ceph: Ceph, crush: _CrushMap) -> None:
+    """Ceph weighs disks by size, and beside a much heavier one it gives up before it has found three."""
+    weights = {item.id: item.weight for bucket in crush.buckets for item in bucket.items if item.id >= 0 < item.weight}
+    least = min(weights.values(), default=0)
+    for number, weight in weights.items():
+        if weight > least + 1:  # the command rounds
+            ceph.run("osd crush reweight", name=f"osd.{number}", weight=(least + 0.5) / 0x10000)
+
+
+def _raise_release(ceph: Ceph, report: _Report, monitors: int) -> None:
+    """An OSD does not start if it is more than two releases ahead of the one that the storage requires."""
+    oldest = min((one.ceph_release for one in report.osd_metadata), default="")
+    if report.osdmap.require_osd_release < oldest and releases.number_of(oldest) <= monitors:
+        ceph.run("osd require-osd-release", release=oldest, yes_i_really_mean_it=True)
+        logger.info("all members have Ceph %s, so the storage now requires it", oldest)
+
+
+def _begin_repair(config: Path, group: str) -> bool:
+    try:
+        run_program(["ceph", "-c", str(config), "pg", "repair", group])
+    except NetworkError as error:  # its OSD has not found the manager yet
+        logger.info("the repair of the placement group %s has not begun: %s", group, error)
+        return False
+    return True
