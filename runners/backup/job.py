@@ -138,15 +138,19 @@ class BackupRun:
             yield
             for volume in volumes:
                 with self._reporting(volume):
-                    self._save_snapshot(volume, self._snapshots.mount(volume), apart.get(volume), began)
+                    self._save_snapshot(
+                        volume, self._snapshots.mount(volume), apart.get(volume), began, self._snapshots.check_room
+                    )
         finally:
             with suppress(VolumeError):  # the host deletes them later
                 self._snapshots.release(volumes)
 
-    def _save_snapshot(self, volume: str, folder: str, why: NotCaptured | None, taken: float) -> None:
+    def _save_snapshot(
+        self, volume: str, folder: str, why: NotCaptured | None, taken: float, check: Callable[[], None]
+    ) -> None:
         if os.path.islink(folder):  # the guard below a mount
             raise VolumeError("this service does not see new mounts; run 'mount --make-rshared /', as systemd does")
-        if not self._upload(volume, folder, UNSAFE_TAG + why.cause.name if why else SAFE_TAG, True, taken):
+        if not self._upload(volume, folder, UNSAFE_TAG + why.cause.name if why else SAFE_TAG, True, taken, check):
             return
         logger.info("%s: saved a snapshot", volume)
         if why:

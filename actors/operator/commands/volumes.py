@@ -167,6 +167,8 @@ def _add_storage(fleet: FleetMirror, rows: list[VolumeRow]) -> None:
             continue
         usage = fleet.find(VolumeUsage, USAGE, record.name)
         row.kind, row.size, row.used = record.kind, record.size, usage.used if usage is not None else None
+        if usage is not None and usage.refusal_of(record.size):
+            row.size = usage.size
         if not row.machine and (clients := fleet.find(Clients, CLIENTS, record.name)) is not None:
             shared[row.volume] = row
             machines.update(one.machine for one in clients.entries if one.machine)

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -165,6 +166,17 @@ def test_a_volume_that_a_driver_has_mounted_is_backed_up(machine: Machine, monke
     job = BackupJob(("disk",), machine.repository.address, max_pause=600)
     assert BackupRun(job, machine.folder, VolumeLocator(Engine("unix:///nowhere"), "/"), machine).run() == 0
     assert sorted(os.listdir(machine.restored(*repository.snapshots()))) == ["a", "b"]
+
+
+def test_a_backup_returns_its_snapshot_when_the_storage_is_about_to_fill_up(machine: Machine) -> None:
+    (machine.lib / "a/table").write_bytes(os.urandom(MIB))
+    snapshots = Mock(sizes=lambda volumes: dict.fromkeys(volumes, MIB), mount=lambda _: str(machine.lib / "a"))
+    snapshots.check_room.side_effect = VolumeError("no room")
+    assert (
+        BackupRun(BackupJob(("db",), machine.repository.address), machine.folder, None, machine, snapshots).run() == 1
+    )
+    snapshots.release.assert_called_once_with(["db"])
+    assert saved() == []
 
 
 def test_a_file_that_cannot_be_read_fails_the_backup(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
