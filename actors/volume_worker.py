@@ -31,7 +31,7 @@ from .blobs.pieces import Piece, Position
 from .blobs.remote import RemoteStore
 from .blobs.transfer import Transfer
 from .operator.command import Command
-from .storage.messages import HOLD_S, MOUNTER, Connect, Hold, Release, Settle
+from .storage.messages import HOLD_S, MOUNTER, REPAIR_S, Connect, Hold, Release, Repair, Settle
 from .volume_pauses import Quiesce, Resume
 
 T = TypeVar("T")
@@ -165,7 +165,7 @@ class Inspection(Struct, frozen=True):
     keeps: bool
 
 
-Request = TakeTicket | Step | StreamPiece | ListBackups | ChangeSnapshots | Inspect | Quiesce | Resume
+Request = TakeTicket | Step | StreamPiece | ListBackups | ChangeSnapshots | Inspect | Quiesce | Resume | Repair
 
 
 class Progress(Struct, frozen=True):
@@ -314,6 +314,8 @@ class VolumeWorker(Actor):
             return await self._on_storage(lambda port: _change_snapshots(port, request))
         if isinstance(request, Quiesce | Resume):
             return await volume_pauses.answer(self, self._replicated, self._pauses, request)
+        if isinstance(request, Repair):
+            return str(await self.ask(self.system.find(MOUNTER), request, REPAIR_S))
         if isinstance(request, Inspect):
             return await self._call(lambda: _inspect(self._volumes, request))
         if request.machine:

@@ -151,6 +151,16 @@ class Replicated(Protocol):
         The folder of a new volume is empty and belongs to root.  A snapshot is read-only.
         """
 
+    def keep_writing_back(self, volume: Stored) -> None:
+        """A block volume without ``sync`` begins to store its writes within 2 s; restore that if it has ended."""
+
+    def repair(self, volume: Stored) -> str:
+        """Repair the file system of a block volume that is attached and not mounted; returns the end of the report.
+
+        It may discard damaged files.  ``mount`` fails with ``EUCLEAN`` if a volume needs this.
+        """
+        raise StorageError("this storage cannot repair volumes")
+
     def relax(self, volume: Stored) -> None:
         """Let writes to a mounted volume return before they are stored, until the next ``mount``; for bulk copies."""
 

@@ -8,6 +8,7 @@ from brain import commands
 from brain.commands import Compare
 from brain.store import prefix_end
 from fleet.records import key_of
+from fleet.storage import choices
 from fleet.storage.cluster import CLUSTER, StorageCluster
 from fleet.storage.snapshots import SNAPSHOTS, Snapshots
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume, creation_refusal, new_volume
@@ -43,15 +44,16 @@ def plan(asked: list[VolumeStorage], items: Items, unique: str = "") -> Creation
     for one in asked:
         if key_of(REPLICATED, one.volume) in items(REPLICATED):
             return Creation({}, f"an earlier volume {one.volume} is still being filled or deleted")
+    item = items(CLUSTER).get(CLUSTER)
+    cluster = StorageCluster.load(item.value) if item is not None else None
     new = {
         one.volume: new_volume(
-            one.volume, unique, "shared" if one.kind == "shared" else "block", one.size, one.sync is not False
+            one.volume, unique, "shared" if one.kind == "shared" else "block", one.size, choices.syncs(one, cluster)
         )
         for one in asked
     }
-    cluster = items(CLUSTER).get(CLUSTER)
     why = creation_refusal(
-        StorageCluster.load(cluster.value) if cluster is not None else None,
+        cluster,
         [ReplicatedVolume.load(item.value) for item in items(REPLICATED).values()],
         [Snapshots.load(item.value) for item in items(SNAPSHOTS).values()],
         new.values(),

@@ -267,6 +267,7 @@ _ROWS = (
     _define(volume.REPLICATE, ADMINISTER, volume_storage.replicate),
     _define(volume.LOCALIZE, ADMINISTER, volume_storage.localize),
     _define(volume.RESIZE, ADMINISTER, volume_storage.resize),
+    _define(volume.REPAIR, ADMINISTER, volume_storage.repair),
     _define(volume.DELETE, ADMINISTER, volume_storage.delete),
     _define(volume.SNAPSHOTS, LOOK, volume_storage.list_snapshots),
     _define(volume.DELETE_SNAPSHOT, ADMINISTER, volume_storage.delete_snapshot),
@@ -370,6 +371,7 @@ _ROWS = (
     _define(notify_verbs.TEST, ADMINISTER, notify.send_tests),
     # replicated storage
     _define(storage_verbs.ENABLE, ADMINISTER, storage.enable),
+    _define(storage_verbs.CONFIGURE, ADMINISTER, storage.configure),
     _define(storage_verbs.CONNECT, ADMINISTER, storage.connect),
     _define(storage_verbs.DISABLE, ADMINISTER, storage.disable),
     _define(storage_verbs.STATUS, LOOK, storage.status),

@@ -61,6 +61,7 @@ class SnapshotLender(StoreClient):
         if request.action == "mount":
             return str(await self.ask(self.system.find(MOUNTER), Hold(volume, LENDER, name), HOLD_S))
         if request.action == "take":
+            await self._link.call(self._port.flush, record.stored)
             await self._link.call(self._port.take_snapshot, record.stored, name)
             self.start_task(self._announce(record.stored))
             return ""

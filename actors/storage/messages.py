@@ -5,12 +5,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from msgspec import Struct
+
 from kernel.replicated import Stored
 
 #: The actor's path.
 MOUNTER = "mounter"
 #: Seconds to wait for its answer.
 HOLD_S = 120.0
+#: Seconds to wait for a repair, which goes on after that.
+REPAIR_S = 3600.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +45,14 @@ class Settle:
 
     volume: str
     stored: Stored
+
+
+class Repair(Struct, frozen=True, tag=True):
+    """Ask: take this snapshot of a block volume, repair its file system, and mount it.  Answer: a report."""
+
+    volume: str
+    stored: Stored
+    snapshot: str
 
 
 @dataclass(frozen=True, slots=True)

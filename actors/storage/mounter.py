@@ -23,7 +23,7 @@ from ..store_client import Mirror, StoreClient
 from . import chores, takeover
 from .access import follow_cluster, read_key, status_of
 from .link import POLL_S, Link
-from .messages import Connect, Hold, MountAbility, MountBroke, Release, Settle, UsersOf, VolumeUsers, WriteOut
+from .messages import Connect, Hold, MountAbility, MountBroke, Release, Repair, Settle, UsersOf, VolumeUsers, WriteOut
 
 logger = logging.getLogger("argosy.storage")
 
@@ -168,6 +168,18 @@ class Mounter(StoreClient):
         await self._connect()
         await self._settle(message.volume, message.stored)
         return await self._link.attachment(message.stored) is None
+
+    @handles(Repair)
+    async def _on_repair(self, message: Repair) -> str:
+        await self._connect()
+        async with self._link.lock(message.stored):
+            try:
+                found = await self._working(message.volume, message.stored)
+                if found is not None and found.is_mounted:
+                    raise StorageError(f"{message.volume} is mounted and works; to check it anyway, stop its units")
+                return await takeover.repair(self._link, message.volume, message.stored, message.snapshot)
+            finally:
+                self._attached = None
 
     @handles(UsersOf)
     def _on_users_of(self, message: UsersOf) -> list[str] | None:
@@ -326,6 +338,7 @@ class Mounter(StoreClient):
             if self._sizes.get(stored) != record.size:
                 self._begin("grow", stored, partial(self._grow, record))
             self._begin("measure", stored, partial(self._measure, stored), MEASURE_S)
+            self._begin("write back", stored, partial(link.call, self._port.keep_writing_back, stored), MEASURE_S)
             if lineage(stored.name)[1]:
                 self._begin("consolidate", stored, partial(link.call, self._port.consolidate, stored), CONSOLIDATE_S)
             if self.now() > self._began + TRIM_S:

@@ -7,6 +7,7 @@ clients that were fenced for it.  No step relies on a clock: a machine may freez
 
 from __future__ import annotations
 
+import errno
 import logging
 
 from brain import commands
@@ -25,6 +26,34 @@ HANDOVER_S = 30.0
 
 async def take_over(link: Link, volume: str, stored: Stored) -> str:
     """Mount a volume whose lock the caller holds, and return its path."""
+    began = link.actor.now()
+    record = await _become_writer(link, volume, stored)
+    attached = link.actor.now()
+    try:
+        path = await link.call(link.port.mount, stored, record.sync)
+    except StorageError as error:
+        if error.errno != errno.EUCLEAN:
+            raise
+        remedy = f"'argosy volume repair {volume}' takes a snapshot and repairs it"
+        raise StorageError(f"its file system is damaged; {remedy} ({error})", error.errno) from None
+    taken = attached - began, link.actor.now() - attached
+    logger.info(
+        "the volume %s is mounted: %.1f s to fence and attach it, and %.1f s for its file system", volume, *taken
+    )
+    return path
+
+
+async def repair(link: Link, volume: str, stored: Stored, snapshot: str) -> str:
+    """As :func:`take_over`, after a snapshot and a repair; returns the report.  A fence stops the repair, too."""
+    record = await _become_writer(link, volume, stored)
+    await link.call(link.port.take_snapshot, stored, snapshot)
+    report = await link.call(link.port.repair, stored)
+    logger.warning("the volume %s is repaired, and %s has its former state:\n%s", volume, snapshot, report)
+    path = await link.call(link.port.mount, stored, record.sync)
+    return f"{report}\nfiles that have lost their names are in {path.rpartition('/')[0]}/lost+found while it is mounted"
+
+
+async def _become_writer(link: Link, volume: str, stored: Stored) -> ReplicatedVolume:
     deadline = link.actor.now() + HANDOVER_S
     while True:
         record, guards = await _entitlement(link, volume, stored)
@@ -38,9 +67,7 @@ async def take_over(link: Link, volume: str, stored: Stored) -> str:
         await _fence(link, volume, earlier)
         own = Client(link.machine, await link.call(link.port.attach, stored))
         if await _record(link, stored, own, earlier, revision, guards):
-            path = await link.call(link.port.mount, stored, record.sync)
-            logger.info("the volume %s is mounted", volume)
-            return path
+            return record
 
 
 async def _entitlement(link: Link, volume: str, stored: Stored) -> tuple[ReplicatedVolume, list[Compare]]:

@@ -19,7 +19,7 @@ from .writers import PROGRESS_S
 VOLUME = "/run/argosy-mounts/*/ledger?$0*/mount/data"
 #: Patterns of command lines: Ceph's servers, and all that runs only because of the storage.
 SERVERS = r"(\S*/)?ceph-(mon|osd|mds) "
-STORAGE = rf"{SERVERS}|ceph-fuse |qemu-storage-daemon |.*run_module\('bindings'"
+STORAGE = rf"{SERVERS}|ceph-fuse |qemu-storage-daemon |.*syscalls\.py write_back |.*run_module\('bindings'"
 _FILL = """for size in 1073741824 33554432 1048576 32768 4096; do
     while fallocate --offset=$(stat --format=%s filler) --length=$size filler; do :; done
 done"""

@@ -84,6 +84,25 @@ def storage_connect(
     return _shown(session.call(command, CHECKS_S))
 
 
+@storage.command("configure")
+@click.option(
+    "--sync/--no-sync",
+    default=None,
+    help="Whether every write to a new block volume waits for its copies, or only the synced ones.",
+)
+@answers
+@pass_session
+def storage_configure(session: ClientSession, sync: bool | None) -> Answer:
+    """Change the default for new volumes; those that exist keep their setting.
+
+    With --no-sync, a volume behaves like a local disk: a power cut can lose the last seconds of writes that were not
+    synced. With --sync it loses none, and small writes are far slower.
+    """
+    if sync is None:
+        die("choose --sync or --no-sync", USAGE)
+    return _shown(session.call(storage_verbs.CONFIGURE(sync=sync)))
+
+
 @storage.command("status")
 @lists
 @pass_session
@@ -124,6 +143,8 @@ def _shown(report: dict[str, Any]) -> Answer:
     if report["state"] != "unknown":
         lines.append(f"copies:  {report['copies']} current; {report['repaired_percent']} % of the data has all")
     lines.append(f"room:    {format_size(report['room'])} for volumes and snapshots")
+    waiting = "every write waits" if report.get("sync", True) else "only synced writes wait"
+    lines.append(f"default: {waiting} for the copies")
     rows = [
         row
         | {"disk": row["device"] or "file", "monitor": "yes" if row["monitor"] else "no"}

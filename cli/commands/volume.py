@@ -18,6 +18,7 @@ from actors.operator.verbs import backup as backup_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs import volume as volume_verbs
 from actors.operator.verbs.volume import RestoreArguments
+from actors.storage.messages import REPAIR_S
 from fleet.sizes import format_size
 from fleet.storage.snapshots import KEPT_S, is_name
 from fleet.unitfile import syntax
@@ -187,6 +188,20 @@ def volume_resize(session: ClientSession, name: str, size: str) -> Answer:
     answer = session.call(volume_verbs.RESIZE(name, _bytes(size)))
     text = f"{name} grows to {format_size(answer['size'])}; the storage has {format_size(answer['free'])} left"
     return Answer(answer, text)
+
+
+@volume.command("repair")
+@click.argument("name", shell_complete=complete.volumes)
+@answers
+@pass_session
+def volume_repair(session: ClientSession, name: str) -> Answer:
+    """Repair the file system of a replicated block volume that does not mount.
+
+    This runs 'e2fsck -fy', which may discard damaged files, after taking a snapshot. The volume's units then start.
+    """
+    answer = session.call(volume_verbs.REPAIR(name), max(session.timeout, REPAIR_S))
+    done = f"{name} is repaired on {answer['machine']}; the snapshot {answer['snapshot']} has its former state"
+    return Answer(answer, *answer["report"].splitlines(), done)
 
 
 @volume.command("snapshots")

@@ -22,8 +22,12 @@ from .project import scoped
 #: The most replicated volumes that one release creates.
 NEW_MAX = 50
 _SLOWER = (
-    "replicated volumes survive the loss of a machine, and commits on them are about five times slower; "
+    "replicated volumes survive the loss of a machine, and synced writes to them are several times slower; "
     "'x-argosy: {storage: local}' in a new volume (VolumeStorage=NAME local) keeps it on one machine"
+)
+_UNSYNCED = (
+    "as on a local disk, a power cut can lose the last seconds of writes that a program has not synced, such as "
+    "uploads or SQLite's commits; 'x-argosy: {sync: true}' in a volume loses none, and makes small writes far slower"
 )
 
 
@@ -93,7 +97,11 @@ class Replicator:
         if choice.size > record.size:
             how = f"'argosy volume resize {volume} {format_size(choice.size)}' grows it"
             result.warnings.append(f"{volume} keeps its size of {format_size(record.size)}; {how}")
-        if choice.sync != record.sync:
+        # Once an administrator has chosen a default, that applies only to new volumes.
+        is_meant = any(line.sync is not None for line in choices.asked(volume, users))
+        if choice.sync != record.sync and (
+            is_meant or (cluster := self._ledger.cluster) is None or cluster.default_sync is None
+        ):
             record = result.records[volume] = replace(record, sync=choice.sync)
             result.warnings.append(f"{volume} changes 'sync' when it is next mounted, after all its units have stopped")
         self._describe(volume, record, "is")
@@ -111,7 +119,7 @@ class Replicator:
         elif volume in self._ledger.volumes and not is_expected:
             result.refusals.append(f"an earlier volume {volume} is still being deleted; try again")
         elif not is_expected:
-            self._new[volume] = choices.choose(volume, self._users[volume])
+            self._new[volume] = choices.choose(volume, self._users[volume], self._ledger.cluster)
 
     def _create(self, unique: str) -> None:
         result, sizes = self._result, [choice.size for choice in self._new.values()]
@@ -127,6 +135,8 @@ class Replicator:
             self._describe(volume, record, "becomes")
         result.records |= new
         result.notes.append(_SLOWER)
+        if any(not one.sync and not choices.holds_database(name, self._users[name]) for name, one in new.items()):
+            result.notes.append(_UNSYNCED)
 
     def _describe(self, volume: str, record: ReplicatedVolume, verb: str) -> None:
         result, users = self._result, self._users[volume]

@@ -13,6 +13,7 @@ from ..records import StorageChoice
 from ..unitfile.spec import UnitSpec
 from ..unitfile.volume_storage import VolumeStorage
 from ..volumes.usage import contains, mounted
+from .cluster import StorageCluster
 from .volumes import ReplicatedVolume, new_volume
 
 #: The folders of servers that sync each commit themselves.  MongoDB, Redis and SQLite do not, or not always.
@@ -67,16 +68,29 @@ def why_local(volume: str, users: Users) -> str:
     return "" if volume in users else "no unit mounts it"
 
 
-def choose(volume: str, users: Sequence[UnitSpec]) -> StorageChoice:
+def syncs(line: VolumeStorage, cluster: StorageCluster | None) -> bool:
+    """Whether every write to a new volume waits for its copies.  The dirty data of a shared one cannot be limited."""
+    if line.sync is not None:
+        return line.sync
+    return line.kind == "shared" or cluster is None or cluster.default_sync is not False
+
+
+def choose(volume: str, users: Sequence[UnitSpec], cluster: StorageCluster | None = None) -> StorageChoice:
     """The settings of a volume that is to be replicated."""
     line = next(iter(asked(volume, users)), VolumeStorage(volume))
-    sync = not holds_database(volume, users) if line.sync is None else line.sync
+    sync = syncs(line, cluster) and (line.sync is not None or not holds_database(volume, users))
     return StorageChoice("shared" if line.kind == "shared" else "block", line.size, sync)
 
 
-def for_new(volume: str, users: Users) -> StorageChoice | None:
+def for_new(volume: str, users: Users, cluster: StorageCluster | None = None) -> StorageChoice | None:
     """As :func:`choose`; None for a volume that stays local."""
-    return None if why_local(volume, users) else choose(volume, users[volume])
+    return None if why_local(volume, users) else choose(volume, users[volume], cluster)
+
+
+def for_restored(volume: str, users: Users, sync: bool | None) -> StorageChoice | None:
+    """As :func:`for_new`, with the ``sync`` that a backup has recorded; one that has none is of the earlier default."""
+    choice = for_new(volume, users)
+    return choice if choice is None or sync is None else replace(choice, sync=sync)
 
 
 def record_of(volume: str, unique: str, choice: StorageChoice, size: int) -> ReplicatedVolume:

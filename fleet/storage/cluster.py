@@ -68,6 +68,8 @@ class StorageCluster(Record, frozen=True):
     vacancies: int = 0  # members that were removed, and that the next suitable machines replace
     since: float = 0.0  # when the last change of its members began, in seconds since 1970
     failure: str = ""  # why that change was rolled back
+    #: whether new block volumes are mounted with ``sync``; None: nobody has chosen, so they are, as in 0.4.0
+    default_sync: bool | None = None
 
     @property
     def is_ready(self) -> bool:

@@ -96,6 +96,11 @@ def restore_name(operation: str, source: str, time: float) -> str:
     return name_for(RESTORE, operation.lower() + _RETURNS * is_name(source), time)
 
 
+def repair_name(time: float) -> str:
+    """The name of the snapshot before a repair.  It is kept like those before restores, also by version 0.4.0."""
+    return name_for(RESTORE, "repair", time)
+
+
 def of_storage(found: Iterable[StoredSnapshot]) -> Snapshots:
     """The record of what the storage has.  Snapshots that others have made are left alone."""
     entries = []

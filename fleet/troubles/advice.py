@@ -180,6 +180,21 @@ def no_backup(volume: str, machine: str, has_service: bool, app: str = "", is_re
     )
 
 
+def slow_default() -> Problem:
+    """The storage still has the default of version 0.4.0, and nobody has chosen that."""
+    return Problem(
+        check=Check.DISKS,
+        id="storage/default",
+        summary="new replicated volumes are slow for ordinary files",
+        reason="every write waits for its copies, even if the program has not asked for that",
+        remedy=(
+            "Keep that with --sync; or let them behave like a local disk, where a power cut can lose the last "
+            "seconds of writes that were not synced. Existing volumes change with 'x-argosy: {sync: false}'"
+        ),
+        fix=argosy("storage", "configure", "--no-sync"),
+    )
+
+
 def no_health_check(unit: str, app: str) -> Problem:
     """A service counts as well for as long as its process exists."""
     return Problem(

@@ -37,6 +37,7 @@ class SimVolume:
     data: bytes = b""
     snapshots: dict[str, bytes] = field(default_factory=dict)
     writers: set[str] = field(default_factory=set)  # clients that mounted it, and did not detach cleanly
+    is_damaged: bool = False
 
 
 @dataclass(slots=True)
@@ -138,7 +139,14 @@ class SimReplicated(Replicated):
             client = self._clients[volume] = SimClient(address, frozenset(self._storage.fenced))
         return client.address
 
+    def repair(self, volume: Stored) -> str:
+        self._working(volume)
+        self._find(volume).is_damaged = False
+        return "FILE SYSTEM WAS MODIFIED"
+
     def mount(self, volume: Stored, sync: bool = True) -> str:
+        if self._find(volume).is_damaged:
+            raise StorageError("e2fsck failed", errno.EUCLEAN)
         found, client = self._find(volume), self._working(volume)
         if not volume.snapshot:
             others = found.writers - client.known_fences - {client.address}

@@ -114,6 +114,7 @@ def everything() -> Iterator[Any]:
     yield distributions.halted("c", RebootRound(failure="m1 has not returned"))
     systems = {name: DistributionState("debian 13", name, True, has_timer=True, problem="apt") for name in "ab"}
     yield from distributions.of_distributions([replace(MACHINE, name=n, distribution=s) for n, s in systems.items()])
+    yield advice.slow_default()
     yield advice.failing_target("mail", "refused")
     yield advice.no_memory_limit(["a.service"], "shop")
     yield from (advice.no_backup("/var/lib/db", "m1", False), advice.no_health_check("a.service", "shop"))

@@ -125,6 +125,7 @@ network status
 network check
 storage enable
 storage status
+storage configure --sync
 unit start db
 volume replicate /var/lib/db
 volume resize /var/lib/db 10G
@@ -192,6 +193,7 @@ NOT_RUN = {
     "os build": "needs Debian packages and some minutes",
     "os install": "needs a disk",
     "unit logs": "simulated units print nothing; its keys are the fields of a line",
+    "volume repair": "needs a damaged file system",
 }
 #: Keys that come from the script, not from Argosy: they are recorded as ``*``.
 _DATA = ("m1", "m2", "m3", "zone", "http", "db.service", "blog-db.service", "restic-password", "registry/localhost")

@@ -79,6 +79,7 @@ async def live_inventory(call: Call, name: str) -> Inventory:
         await pace.spend(len(text))
     pushed = {image_names.pushed_digest(image): image for image in sorted(images) if image_names.pushed_digest(image)}
     pulled = sorted({spec.container.image for spec in specs if spec.container is not None})
+    ledger, _ = await call.read(storage_ledger.read)
     return Inventory(
         number,
         live,
@@ -88,6 +89,7 @@ async def live_inventory(call: Call, name: str) -> Inventory:
         await call.read(lambda store: _secrets(store, name, needed)),
         covered.omitted,
         list(_notes(fleet, name, live, pulled, len(created))),
+        {volume: record.sync for own in created.values() for volume in own if (record := ledger.active(volume))},
     )
 
 

@@ -155,7 +155,9 @@ async def check(call: Call, args: CheckArguments) -> Checked:
     kept = sorted(used - restored.keys() - storage.path_volumes(present))
     warnings = [f"the volume {volume} is not in the backup, and stays as it is" for volume in kept]
     users = choices.users_of(specs or present) if CLUSTER in fleet.items(CLUSTER) else {}
-    chosen = {volume: choice for volume in homes if (choice := choices.for_new(volume, users))}
+    chosen = {
+        volume: choice for volume in homes if (choice := choices.for_restored(volume, users, saved.sync.get(volume)))
+    }
     if request.data_only:
         return Checked(homes, {}, warnings, chosen)
     for volume, machine in (restored | _homes_of_paths(fleet, specs, request)).items():

@@ -18,8 +18,10 @@ from fleet.troubles import advice
 from fleet.troubles.distributions import of_distributions, of_programs
 from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, Report, as_problem, some
 from fleet.troubles.trouble import Kind, Troubles
+from fleet.version import TENDS_STORAGE
 from kernel.errors import ArgosyError
 
+from ...storage.access import cluster_of
 from ..arguments import Arguments
 from ..call import Call
 from ..troubles import losses, precautions, survival
@@ -124,6 +126,9 @@ async def _check_units(call: Call, findings: Findings) -> None:
     findings.made(Check.UNITS, await stopped_services(call))
     if call.fleet.items(CLUSTER):
         findings.made(Check.UNITS, await survival.unreplicated(call))
+    storage = cluster_of(call.fleet.items(CLUSTER).get(CLUSTER))
+    if storage is not None and storage.default_sync is None and not call.fleet.lacking(TENDS_STORAGE):
+        findings.add([advice.slow_default()])
     findings.made(Check.CERTIFICATES, await losses.void_grants(call))
     services = await precautions.survey(call)
     findings.add(await precautions.without_memory_limit(call, services))

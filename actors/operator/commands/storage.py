@@ -32,7 +32,7 @@ from ...storage.access import cluster_of, status_of
 from ...storage.server_requests import Members
 from ..arguments import Arguments
 from ..call import Call
-from ..verbs.storage import ConnectArguments, DisableArguments, EnableArguments
+from ..verbs.storage import ConfigureArguments, ConnectArguments, DisableArguments, EnableArguments
 from .storage_guards import own_storage
 
 #: Seconds between two looks at a change that is under way.
@@ -69,6 +69,7 @@ class StorageReport(Struct):
     machines: list[MemberRow] = []
     failure: str = ""  # why the last change was rolled back
     warnings: list[str] = []
+    sync: bool = True  # the default of new block volumes
 
 
 async def status(call: Call, args: Arguments) -> StorageReport:
@@ -88,6 +89,7 @@ async def status(call: Call, args: Arguments) -> StorageReport:
         used=known.used,
         machines=_rows(cluster, known),
         failure=cluster.failure,
+        sync=cluster.default_sync is not False,
         warnings=[f"{one.summary}: {one.reason}" for one in of_notices(known.notices)],
     )
 
@@ -105,7 +107,7 @@ def _rows(cluster: StorageCluster, known: StorageStatus) -> list[MemberRow]:
 async def enable(call: Call, args: EnableArguments) -> StorageReport:
     """Make a new storage or add machines to it, and wait until their servers run."""
     item, draw = await _begin(call), call.host.ports.rng.token
-    cluster = cluster_of(item) or StorageCluster(_fsid(draw()))
+    cluster = cluster_of(item) or StorageCluster(_fsid(draw()), default_sync=_first_sync(call))
     if cluster.is_external:
         raise Failed("this cluster uses a Ceph of yours; 'argosy storage disable' ends that")
     devices = _new_members(call, cluster, args)
@@ -182,7 +184,9 @@ async def connect(call: Call, args: ConnectArguments) -> StorageReport:
     """Keep volumes in a Ceph that the operator runs; given again, it changes the monitors and the room."""
     item, (cluster, key) = await _begin(call), _external(args)
     cluster = replace(cluster, fsid=await call.actor.outcome(partial(_servers(call).check_external, cluster, key)))
-    if (old := cluster_of(item)) is not None:
+    old = cluster_of(item)
+    cluster = replace(cluster, default_sync=_first_sync(call) if old is None else old.default_sync)
+    if old is not None:
         if replace(old, external_monitors=cluster.external_monitors, external_room=args.size) != cluster:
             raise Failed("this cluster has another storage, user or pool; run 'argosy storage disable' first")
     seen: StorageStatus = await call.actor.outcome(partial(_servers(call).survey_external, cluster, key))
@@ -204,6 +208,22 @@ def _external(args: ConnectArguments) -> tuple[StorageCluster, str]:
     monitors = tuple(match[1] + (match[2] or f":{MONITOR_PORT}") for match in found if match)
     cluster = StorageCluster(_fsid("0" * 32), Phase.READY, user, args.pool, args.file_system)
     return replace(cluster, external_monitors=monitors, external_room=args.size), args.value.strip().decode()
+
+
+def _first_sync(call: Call) -> bool | None:
+    """The default of a new storage.  An earlier version would leave writes in memory for 30 s."""
+    return None if call.fleet.lacking(TENDS_STORAGE) else False
+
+
+async def configure(call: Call, args: ConfigureArguments) -> StorageReport:
+    """Change the default for new volumes."""
+    await call.fleet.wait_until_ready()
+    call.fleet.require(TENDS_STORAGE)
+    item = await _stored(call)
+    if (cluster := cluster_of(item)) is None:
+        raise Failed("replicated storage is not enabled; see 'argosy storage enable'")
+    await _store(call, item, replace(cluster, default_sync=args.sync), [])
+    return await status(call, args)
 
 
 async def disable(call: Call, args: DisableArguments) -> StorageReport:

@@ -55,7 +55,7 @@ async def begin(call: Call, args: ImportArguments) -> OperationRow:
     draft = draft_operation(call, "import", args.volume, "", target)
     draft = replace(draft, total_bytes=max(args.size, 0), copy_of=args.copy_of, stamp=args.stamp)
     ledger, _ = await call.read(storage_ledger.read)
-    if ledger.cluster is not None and (choice := choices.for_new(args.volume, choices.users_of(specs))):
+    if ledger.cluster is not None and (choice := choices.for_new(args.volume, choices.users_of(specs), ledger.cluster)):
         require_mounter(call.fleet, target)
         draft = conversions.creating(draft, choice)
     return await begin_operation(call, draft)

@@ -1,4 +1,4 @@
-"""Commands that convert, grow and delete replicated volumes, and that list and delete their snapshots."""
+"""Commands that convert, grow, repair and delete replicated volumes, and that list and delete their snapshots."""
 
 from __future__ import annotations
 
@@ -8,17 +8,21 @@ from msgspec.structs import replace
 from brain import commands
 from fleet.records import VOLUMES, key_of
 from fleet.sizes import format_size
-from fleet.storage import choices, conversions
+from fleet.storage import choices, conversions, pressure, snapshots
 from fleet.storage.ledger import Ledger
+from fleet.storage.snapshots import Snapshots
+from fleet.storage.status import STATUS
 from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, Clients, ReplicatedVolume, VolumeState, VolumeUsage
 from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.volume_storage import SIZE_MAX, SIZE_MIN
-from fleet.version import REPLICATES_STORAGE
+from fleet.version import REPLICATES_STORAGE, TENDS_STORAGE
 from fleet.volumes import old_copies, usage, writers
 from fleet.volumes.kept import Kept
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader import kept_data, storage_ledger
+from ...storage.access import status_of
+from ...storage.messages import REPAIR_S, Repair
 from ...volume_worker import Workers
 from ..call import Call
 from ..fleet_view import view_of
@@ -37,6 +41,15 @@ class Resized(Struct):
     volume: str
     size: int
     free: int
+
+
+class Repaired(Struct):
+    """A volume, the snapshot with its state before the repair, and the end of e2fsck's report."""
+
+    volume: str
+    machine: str
+    snapshot: str
+    report: str
 
 
 class SnapshotRow(Struct):
@@ -76,7 +89,7 @@ async def replicate(call: Call, args: ReplicateArguments) -> OperationRow:
         raise Failed(f"{volume} cannot be replicated: {why}")
     if volume not in users:
         raise Failed(f"no unit mounts {volume}; submit its unit first")
-    choice = choices.choose(volume, users[volume])
+    choice = choices.choose(volume, users[volume], None if args.shared else ledger.cluster)
     choice = replace(choice, kind="shared" if args.shared else choice.kind, size=args.size or choice.size)
     if args.shared and choices.holds_database(volume, users[volume]):
         raise BadRequest(f"{volume} holds a database, which two servers could then open; leave out --shared")
@@ -122,6 +135,27 @@ async def _growth_refusal(call: Call, record: ReplicatedVolume, before: VolumeUs
 
     found = await call.until(outcome, _GROW_S) if record.kind == "block" else None
     return found[0] if found else ""
+
+
+async def repair(call: Call, args: VolumeArguments) -> Repaired:
+    """Have the home of a block volume repair its file system, after a snapshot."""
+    fleet, volume = call.fleet, args.volume
+    fleet.require(TENDS_STORAGE)
+    ledger, _ = await call.read(storage_ledger.read)
+    record = _record(ledger, volume)
+    if record.kind != "block" or record.name not in ledger.created:
+        raise BadRequest(f"{volume} has no file system of its own: it is shared, or has never been mounted")
+    refuse_busy(running_on(fleet, volume))
+    if why := ledger.snapshot_shortage([record]) and pressure.backup_shortage(
+        status_of(fleet.items(STATUS).get(STATUS))
+    ):
+        raise Failed(f"{volume} was not repaired, because {why}")
+    home, name = require_mounter(fleet, find_copy(fleet, volume, "")[0]), snapshots.repair_name(call.wall())
+    workers = Workers(call.actor, call.host.router, call.host.machine)
+    report = await workers.ask(home, Repair(volume, record.stored, name), str, REPAIR_S)
+    known = Snapshots((await call.read(storage_ledger.read)).ledger.snapshots_of(record))
+    await commit_change(call, volume, *storage_ledger.put_snapshots(record, known.with_new(name, ledger.used(record))))
+    return Repaired(volume, fleet.machine_name(home), name, report)
 
 
 async def delete(call: Call, args: VolumeArguments) -> None:

@@ -33,6 +33,13 @@ class ConnectArguments(Arguments, frozen=True):
     file_system: str = ""
 
 
+class ConfigureArguments(Arguments, frozen=True):
+    """``sync``: whether every write to a new block volume waits for its copies."""
+
+    sync: bool
+
+
+CONFIGURE = Verb("storage.configure", ConfigureArguments)
 ENABLE = Verb("storage.enable", EnableArguments)
 CONNECT = Verb("storage.connect", ConnectArguments)
 DISABLE = Verb("storage.disable", DisableArguments)

@@ -47,5 +47,5 @@ volumes:
   postgres: {x-argosy: {size: 1G}}
   peer: {x-argosy: {storage: local}}
   mariadb: {x-argosy: {size: 256M}}
-  sqlite: {x-argosy: {size: 64M}}
+  sqlite: {x-argosy: {size: 64M, sync: true}}  # its writer does not sync its commits
   uploads: {x-argosy: {storage: shared, size: 256M}}

@@ -36,6 +36,7 @@ class Inventory(Struct, frozen=True):
     secrets: list[str]  # as they are stored: also versions, and logins of registries
     omitted: list[str]  # data that no backup can hold, in words
     notes: list[str]
+    sync: dict[str, bool] = {}  # that setting of its replicated volumes
 
 
 class _Header(Struct, frozen=True):

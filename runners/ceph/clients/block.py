@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import errno
 import json
+import re
 import signal
 import struct
 from abc import abstractmethod
@@ -28,6 +30,9 @@ _BLOCK = 4096
 #: From the first block of ext4: the low half of its number of blocks, its state, its features, and the high half.
 _SUPERBLOCK = struct.Struct("<1028xI50xH36xI236xI")
 _HAS_ERRORS, _NEEDS_RECOVERY = 2, 4
+#: How e2fsck and mount say that a file system needs more than the routine repairs.
+_DAMAGED = re.compile("RUN fsck MANUALLY|Structure needs cleaning|bad superblock|Bad magic number")
+_REPORT_LINES = 40
 _IN_USE = "it is still in use: its device was not released"
 #: How kernels show that ext4 has stopped writing.
 _STOPPED = frozenset({"ro", "emergency_ro", "shutdown"})
@@ -51,12 +56,23 @@ class BlockClient(Client):
             if mode != "ro" and sync != ("sync" in mounted.options):
                 self.programs.run(*command, f"remount,{options}", mounted.source, self.place.mount)
             return
-        with self._device() as device:
-            size = self._prepare(device)
-            self.programs.run(*command, options, device, self.place.mount)
+        try:
+            with self._device() as device:
+                size = self._prepare(device)
+                self.programs.run(*command, options, device, self.place.mount)
+        except StorageError as error:
+            if _DAMAGED.search(str(error)):
+                raise StorageError(str(error), errno.EUCLEAN) from None
+            raise
         with suppress(StorageError):  # the volume is usable at its old size, and ``grow`` tells the reason
             if mode != "ro" and 0 < size < self._size():
                 self.grow()
+
+    def repair(self) -> str:
+        """Let e2fsck do whatever it proposes, and return its last lines."""
+        with self._device() as device:
+            said = self.programs.run("e2fsck", "-f", "-y", device, timeout_s=LONG_S, accept=(0, 1))
+        return "\n".join([line for line in said.decode(errors="replace").splitlines() if line][-_REPORT_LINES:])
 
     def grow(self) -> None:
         """Let the mounted file system fill its image."""

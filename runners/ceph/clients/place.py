@@ -29,6 +29,7 @@ class ClientRecord(msgspec.Struct):
     was_mounted: bool = False
     sync: bool = True
     is_relaxed: bool = False
+    flusher: tuple[int, str] | None = None  # the id and the start time of the process of ``writeback.py``
 
 
 @cache

@@ -3,10 +3,13 @@
 import ctypes
 import os
 import sys
+import time
 from contextlib import suppress
 
 _MS_SYNCHRONOUS, _MS_REMOUNT, _MS_NOATIME = 16, 32, 1024
 _PR_SET_IO_FLUSHER = 57
+#: Seconds from the beginning of one writeback to the next, and the least pause after one.
+_WRITEBACK_S, _PAUSE_S = 1.5, 0.1
 
 
 def mount_ceph(source: str, folder: str) -> None:
@@ -29,6 +32,21 @@ def flusher(*argv: str) -> None:
     with suppress(OSError), open("/proc/self/oom_score_adj", "w", encoding="ascii") as file:
         file.write("-1000")
     os.execvp(argv[0], argv)
+
+
+def write_back(folder: str, device: str) -> None:
+    """Keep writing out the dirty data of a file system, for as long as the device ``MAJOR:MINOR`` is mounted there."""
+    libc, mounted, due = ctypes.CDLL(None), os.makedev(*map(int, device.split(":"))), time.monotonic() + 1
+    while True:
+        time.sleep(max(_PAUSE_S, due - time.monotonic()))
+        due = time.monotonic() + _WRITEBACK_S
+        descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            if os.fstat(descriptor).st_dev != mounted:
+                return
+            libc.syncfs(descriptor)  # a failure is reported to each file's own fsync
+        finally:
+            os.close(descriptor)
 
 
 def _mount(source: str, folder: str, flags: int, options: str) -> None:

@@ -28,7 +28,7 @@ from kernel.replicated import (
 from ...machine.threads import call_in_thread
 from ...volumes.mounted import mirror
 from ..helper import Helper
-from . import requirements
+from . import requirements, writeback
 from .block import BlockClient, FuseBlock, KernelBlock
 from .client import Client
 from .fences import Fences
@@ -149,7 +149,23 @@ class CephVolumes(Replicated):
             client.mount(sync)
             client.record.was_mounted, client.record.sync, client.record.is_relaxed = True, sync, False
             place.save(client.record)
+            _pace(client)
             return str(place.data)
+
+    def keep_writing_back(self, volume: Stored) -> None:
+        with self._about(volume, "written out") as place:
+            if place.lock.acquire(blocking=False):  # whatever holds it ends with ``mount`` or ``detach``
+                try:
+                    if (client := self._client(place)) and not client.record.sync:
+                        _pace(client)
+                finally:
+                    place.lock.release()
+
+    def repair(self, volume: Stored) -> str:
+        with self._changing(volume, "repaired") as place:
+            if not isinstance(client := self._working(place), BlockClient) or mount_at(place.mount):
+                raise StorageError("only a block volume that is not mounted can be", errno.EINVAL)
+            return client.repair()
 
     def relax(self, volume: Stored) -> None:
         with self._changing(volume, "remounted") as place:
@@ -268,7 +284,8 @@ class CephVolumes(Replicated):
     def _detach(self, place: Place, force: bool) -> None:
         if force:
             place.programs = Programs()
-        client = self._client(place)
+        if client := self._client(place):
+            writeback.end(place, client.record, force)
         if client and force:
             client.abort()
         elif not force and mount_at(place.mount):  # umount would not report lost writes
@@ -331,6 +348,12 @@ class CephVolumes(Replicated):
                 yield place
             finally:
                 place.lock.release()
+
+
+def _pace(client: Client) -> None:
+    record = client.record
+    if record.volume.kind == "block" and not record.volume.snapshot:
+        (writeback.end if record.sync else writeback.begin)(client.place, record)
 
 
 def _problem(client: Client, mounts: dict[str, Mount], fenced: frozenset[str]) -> str:

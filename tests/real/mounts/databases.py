@@ -14,6 +14,8 @@ from runners.ceph.clients.volumes import CephVolumes
 
 MIB, COMMITS = 1 << 20, 20
 POSTGRES, SQLITE, CONTROL, UPLOADS = Stored("pg"), Stored("sqlite"), Stored("control"), Stored("uploads", "shared")
+#: SQLite on the default mount.  ``CONTROL`` has neither ``sync`` nor Argosy's writeback.
+DEFAULT = Stored("default")
 
 
 def mounted(port: CephVolumes, volume: Stored, sync: bool, size: int = 256 * MIB) -> Path:

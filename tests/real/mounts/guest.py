@@ -21,11 +21,13 @@ from runners.ceph.servers.memory import LockedCode
 
 from ...waiting import wait_until
 from ..standalone_ceph import StandaloneCeph
-from .databases import COMMITS, CONTROL, MIB, POSTGRES, SQLITE, UPLOADS, mounted, postgres
+from .databases import COMMITS, CONTROL, DEFAULT, MIB, POSTGRES, SQLITE, UPLOADS, mounted, postgres
 from .user_mode import CUT_POWER
 
 #: What the units of a machine of 2 GB may use, and more for the engine and the system.
 TAKEN_MIB = 1024 + 300
+#: Seconds in which even a slow guest writes back a few pages.  Its kernel's own writeback is off meanwhile.
+UNSYNCED_S = 10
 #: A unit without a limit.  It fills a file in memory, since User-Mode Linux cannot map so much into one process.
 LEAK = """import itertools, os
 file = os.memfd_create("leak")
@@ -59,7 +61,8 @@ def test_volumes_grow_while_they_are_used(port, volume) -> None:
 def test_before_the_power_cut(port) -> None:
     uploads, inserts = mounted(port, UPLOADS, sync=True), "insert into t values (1);\n" * COMMITS
     assert "wsync" in mount_at(uploads.parent).options
-    files = [sqlite3.connect(mounted(port, one, sync=one == SQLITE) / "db") for one in (SQLITE, CONTROL)]
+    files = [sqlite3.connect(mounted(port, one, sync=one != DEFAULT) / "db") for one in (SQLITE, CONTROL, DEFAULT)]
+    port.relax(CONTROL)
     for file in files:
         file.executescript("pragma journal_mode=wal; pragma synchronous=normal; create table t(n)")
     with postgres(port) as run:
@@ -74,6 +77,8 @@ def test_before_the_power_cut(port) -> None:
             (uploads / "part").rename(uploads / str(number))
         for file in files:
             file.executescript(inserts)
+        time.sleep(UNSYNCED_S)
+        files[-1].executescript(inserts)
         print(CUT_POWER)
         signal.pause()
 

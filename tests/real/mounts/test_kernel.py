@@ -14,7 +14,7 @@ import pytest
 from kernel.replicated import Stored
 
 from ..standalone_ceph import install
-from .databases import COMMITS, CONTROL, SQLITE, UPLOADS, mounted, postgres
+from .databases import COMMITS, CONTROL, DEFAULT, SQLITE, UPLOADS, mounted, postgres
 from .user_mode import CUT_POWER, UserModeMachine
 
 pytestmark = pytest.mark.thorough
@@ -41,6 +41,7 @@ def test_the_port_works_with_the_kernels_clients(guest: UserModeMachine, ceph) -
 def test_nothing_that_was_acknowledged_is_lost_with_the_page_cache(guest: UserModeMachine, ceph, machine) -> None:
     def rows(volume: Stored) -> int:
         with closing(sqlite3.connect(mounted(port, volume, sync=True) / "db")) as file:
+            assert file.execute("pragma integrity_check").fetchall() == [("ok",)]
             return file.execute("select count(*) from t").fetchone()[0]
 
     port = machine("successor")
@@ -52,6 +53,7 @@ def test_nothing_that_was_acknowledged_is_lost_with_the_page_cache(guest: UserMo
     with postgres(port) as run:
         assert f'count = "{COMMITS}"' in run("postgres", "--single", "postgres", stdin="select count(*) from t\n")
     assert rows(SQLITE) == COMMITS
+    assert rows(DEFAULT) >= COMMITS, "only the last seconds may be lost"
     assert rows(CONTROL) < COMMITS, "the page cache survived, so this test proves nothing"
     uploads = {file.name: file.read_text() for file in mounted(port, UPLOADS, sync=True).iterdir()}
     assert uploads == {str(number): str(number) for number in range(COMMITS)}

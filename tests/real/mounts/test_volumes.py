@@ -15,8 +15,9 @@ import pytest
 from host import removal
 from kernel.replicated import Attachment, StorageError, StorageTimeout, Stored, successor
 from runners.ceph import helper
-from runners.ceph.clients import block, shared
+from runners.ceph.clients import block, shared, writeback
 from runners.ceph.clients.mount_table import mount_at
+from runners.ceph.clients.place import Place
 from runners.ceph.clients.volumes import CephVolumes
 
 from ...waiting import wait_until
@@ -273,6 +274,104 @@ def test_a_damaged_volume_is_never_formatted(machine, volume) -> None:
     with pytest.raises(StorageError, match="bad superblock"):
         mounted(port, volume)
     assert_guarded(Path(port.path(volume)))
+
+
+@only_block
+def test_a_file_system_that_needs_a_manual_check_is_repaired(machine, volume) -> None:
+    port = machine("a")
+    path = mounted(port, volume)
+    (path / "folder").mkdir()
+    for name in ("folder/file", "other"):
+        (path / name).write_text(name)
+    device = mount_at(path.parent).source
+    with pytest.raises(StorageError, match="not mounted"):
+        port.repair(volume)
+    with open(device, "rb"):  # keeps a loop device
+        subprocess.run(["umount", device], check=True)
+        for damage in ("unlink /data/folder", "ssv state 2"):
+            subprocess.run(["debugfs", "-w", "-R", damage, device], check=True)
+    with pytest.raises(StorageError) as refusal:
+        mounted(port, volume)
+    assert refusal.value.errno == errno.EUCLEAN
+    assert "WAS MODIFIED" in port.repair(volume)
+    assert Path(port.mount(volume), "other").read_text() == "other"
+    assert [one.read_text() for one in path.parent.glob("lost+found/*/file")] == ["folder/file"]
+
+
+@only_block
+def test_unsynced_writes_are_stored_soon_even_without_a_host(machine, volume, tmp_path) -> None:
+    """Linux itself would wait for 30 s."""
+
+    def is_stored(content: bytes) -> bool:
+        image = subprocess.check_output(["dd", f"if={mount.source}", "bs=1M", "iflag=direct", "status=none"])
+        return content in image
+
+    def flusher() -> int:
+        return Place(path.parents[1]).load().flusher[0]
+
+    port = machine("a")
+    path, first, second = mounted(port, volume, sync=False), os.urandom(64), os.urandom(64)
+    mount = mount_at(path.parent)
+    limits = Path("/sys/class/bdi", mount.device)
+    port.close()
+    (path / "file").write_bytes(first)
+    wait_until("the writeback", lambda: is_stored(first), 20)
+    assert int((limits / "max_ratio").read_text()) < 100
+    os.kill(killed := flusher(), signal.SIGKILL)
+    (path / "file").write_bytes(second)
+    port = machine("a")
+    wait_until("another process", lambda: port.keep_writing_back(volume) or flusher() != killed)
+    wait_until("the writeback", lambda: is_stored(second), 20)
+    last = flusher()
+    port.detach(volume)
+    wait_until("its end", lambda: not Path(f"/proc/{last}").exists())
+    assert not limits.exists() or (limits / "max_ratio").read_text() == "100\n"
+
+
+@only_block
+@pytest.mark.skipif(not any(Path("/sys/class/bdi").glob("*/strict_limit")), reason="it needs Linux 6.2")
+def test_a_writer_is_held_back_when_too_much_is_dirty(machine, volume, ceph, monkeypatch) -> None:
+    def written() -> int:
+        return (path / "big").stat().st_size
+
+    monkeypatch.setattr(writeback, "DIRTY_BYTES_MAX", 8 * MIB)
+    port = machine("a")
+    port.create(volume, 256 * MIB)
+    path = mounted(port, volume, sync=False)
+    with (path / "big").open("wb") as file:
+        file.write(bytes(MIB))
+        port.flush(volume)
+        with ceph.frozen("osd"):
+            writer = subprocess.Popen(["dd", "if=/dev/zero", "bs=64K", "count=768", "status=none"], stdout=file)
+            with pytest.raises(subprocess.TimeoutExpired):
+                writer.wait(3)
+            assert written() < 32 * MIB
+        assert writer.wait() == 0
+
+
+@only_block
+def test_a_snapshot_has_unsynced_writes_only_after_a_flush(machine, volume) -> None:
+    def content(name: str) -> list[str]:
+        port.attach(snapshot := volume._replace(snapshot=name))
+        return [one.read_text() for one in Path(port.mount(snapshot)).iterdir()]
+
+    port = machine("a")
+    path = mounted(port, volume)
+    port.relax(volume)  # without the periodic writeback
+    (path / "upload").write_text("unsynced")
+    port.take_snapshot(volume, "early")
+    port.flush(volume)
+    port.take_snapshot(volume, "flushed")
+    assert content("flushed") == ["unsynced"] != content("early")
+
+
+@only_block
+def test_inodes_are_counted(machine, volume) -> None:
+    port = machine("a")
+    path, before = mounted(port, volume, sync=False), port.usage(volume)
+    for number in range(100):
+        (path / str(number)).touch()
+    assert port.usage(volume).inodes_used == before.inodes_used + 100 < before.inodes
 
 
 def test_a_mount_that_hangs_is_forced_off(machine, volume, ceph) -> None:

@@ -1,4 +1,4 @@
-"""Volumes that run out of inodes or fail to grow, and backups that could fill the storage."""
+"""Volumes that run out of inodes or fail to grow or to mount, and backups that could fill the storage."""
 
 from __future__ import annotations
 
@@ -55,6 +55,7 @@ def test_a_resize_that_fails_is_reported_until_it_succeeds(site: Site, monkeypat
         assert "has not grown" in site.refused("resize", size=2 * GIB)
         assert "Permission denied" in site.refused("resize", size=2 * GIB)
         assert summaries(site) == [f"volume {DATA} has failed to grow to 2G"]
+        assert [row["size"] for row in site.fleet.do("volume.list")] == [GIB]
     site.wait(lambda: not summaries(site))
     assert site.begin("resize", size=3 * GIB)["size"] == 3 * GIB
     assert site.storage.volumes[site.record().name].size == 3 * GIB
@@ -77,3 +78,16 @@ def test_a_backup_neither_begins_nor_goes_on_without_room(site: Site, monkeypatc
     assert loan("take", 60) == "" and snapshots
     assert loan("keep", 85) == ""
     assert "no room for a snapshot" in loan("keep", 91)
+
+
+def test_a_damaged_file_system_is_named_and_repaired_after_a_snapshot(site: Site) -> None:
+    stored = site.storage.volumes[site.record().name]
+    assert "is mounted and works" in site.refused("repair") and not stored.snapshots
+    stored.is_damaged = True
+    site.storage.clients[site.where("db")][site.record().stored].problem = "its file system became read-only"
+    site.wait(lambda: f"'argosy volume repair {DATA}'" in site.why("db"), 30)
+    answer = site.begin("repair")
+    assert list(stored.snapshots) == [answer["snapshot"]] and "WAS MODIFIED" in answer["report"]
+    assert [row["snapshot"] for row in site.begin("snapshots")] == ["before-restore-repair"]
+    site.wait(lambda: site.where("db") and site.writers() == [site.where("db")], 30)
+    assert not site.storage.violations

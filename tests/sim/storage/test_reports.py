@@ -40,7 +40,7 @@ def test_troubles_follow_the_status(site: VolumeSite) -> None:
         (HEALTHY, {}),
     ):
         site.store(STATUS, status)
-        assert troubles(site) == expected and set(ids(report(site))) == set(expected)
+        assert troubles(site) == expected and set(ids(report(site))) == {*expected, "storage/default"}
 
 
 @pytest.mark.parametrize("kind", ["block", "shared"])
