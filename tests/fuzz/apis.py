@@ -114,7 +114,7 @@ class Peer(Address):
     """The Raft peer of a single-member cluster; it answers at once."""
 
     def __init__(self) -> None:
-        ports: Any = SimpleNamespace(disk=None, clock=SimpleNamespace(wall=lambda: NOW_MS / 1000))
+        ports: Any = SimpleNamespace(disk=None, net=None, clock=SimpleNamespace(wall=lambda: NOW_MS / 1000))
         mailbox = Mailbox(Actor, 0)
         mailbox.view = Replica("m1", PeerSettings(), ports, lambda: 0.0)
         super().__init__(mailbox)

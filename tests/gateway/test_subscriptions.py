@@ -25,7 +25,7 @@ class FakeBackend:
     def __init__(self) -> None:
         self.actions: deque[Callable[[], None]] = deque()
         self.turns = Turns(lambda seconds, action: self.actions.append(action), lambda: 0.0)
-        ports: Any = SimpleNamespace(disk=None)
+        ports: Any = SimpleNamespace(disk=None, net=None)
         self.replica = Replica("m1", PeerSettings(), ports, lambda: 0.0)
         self.watches = Watches(self.replica, 0)
         self.mailbox: deque[tuple[Any, Callable[[Any, BaseException | None], None]]] = deque()

@@ -28,6 +28,7 @@ THOROUGH_CLUSTERS = (
 #: Tests that hold the whole source to a rule: every change must pass them, whatever they cost.
 RULES = (
     "tests/interface/",
+    "tests/sim/security/test_authorized_writes.py",
     "tests/suite/",
     "tests/test_tidy.py",
     "tests/test_manual.py",

@@ -209,6 +209,7 @@ def test_what_has_grown_too_large_is_named_and_kept_while_the_code_arrives(tmp_p
     assert content(pair.volume) == files | {"src/main": "2"}
 
 
-def test_files_of_variables_are_not_shipped_in_silence(tmp_path: Path) -> None:
+def test_files_of_variables_are_private(tmp_path: Path) -> None:
     write(tmp_path, dict.fromkeys((".env", ".env.example", ".env.production", "db.env", "env.py"), "A=1"))
-    assert SyncedFolder(tmp_path).warnings()[0].startswith(".env, .env.production, db.env may be private")
+    tmp_path.chmod(0o755)
+    assert str(SyncedFolder(tmp_path).private) == ".env, .env.production, db.env"

@@ -57,6 +57,7 @@ WRITERS = {
     "app.deploy": web(2),
     "app.rollback": SHOP,
     "app.restart": SHOP | NOW,
+    "app.restart-services": SHOP | NOW | {"services": ["web"]},
     "app.stop": SHOP | NOW,
     "app.start": SHOP | NOW,
     "app.scale": SHOP | NOW | {"replicas": {"web": 2}},
