@@ -119,6 +119,7 @@ def test_a_power_cut_repeats_no_backup_and_no_restore(site, keep):
     before = site.json("app", "backups", "keep")
     site.cut_power(1)
     site.power_on(1)
+    wait_until("the host", lambda: not site.argosy("app", "status", "keep").returncode, look_s=1)
     wait_until("the application", lambda: keep.status()["state"] == "running", RELEASE_S, look_s=1)
     assert site.json("cluster", "operations")["total"] == 0
     assert site.json("app", "backups", "keep") == before
