@@ -18,7 +18,7 @@ from brain.store import Item, prefix_end
 from fleet.cluster import stalls
 from fleet.cluster.leases import LEASE_S
 from fleet.cluster.stalls import STALL_S_MAX, STALLS, StallRecord
-from fleet.records import ALIVE, PLACES, STATES, AliveRecord, PlaceRecord, StateRecord, key_of, name_in
+from fleet.records import AGENTS, ALIVE, PLACES, STATES, AliveRecord, PlaceRecord, StateRecord, key_of, name_in
 from fleet.version import OUTLASTS_STALLS, lacking
 from kernel.ports import KNOCK_S, Net
 
@@ -163,6 +163,11 @@ class Presence:
         alive = self._replica.store.live.get(key_of(ALIVE, machine.id))
         return alive is not None and alive.lease == machine.lease
 
+    def _is_member(self, machine: _Machine) -> bool:
+        """A machine that was removed answers, too, and must lose the rights that come with its lease."""
+        replica = self._replica
+        return machine.id in replica.raft.config.everyone or key_of(AGENTS, machine.id) in replica.store.live
+
     def _may_stall(self, machine: _Machine) -> bool:
         stalled_s = self._now - self._leases.deadline(machine.lease)
         if (record := self._record_of(machine)) is not None:  # another leader may have seen the beginning
@@ -170,6 +175,8 @@ class Presence:
                 stalled_s, (self._replica.log_time_ms() - StallRecord.load(record.value).since_ms) / 1000 - _NOTICE_S
             )
         if stalled_s >= STALL_S_MAX or not self._is_holder(machine) or not self._is_enabled():
+            return False
+        if not self._is_member(machine):
             return False
         if self._now - machine.units_read_at >= _KNOWN_S:
             machine.units_read_at, machine.may_stall = self._now, not stalls.awaits_replacement(self._places(machine))
