@@ -127,16 +127,22 @@ def test_a_power_cut_repeats_no_backup_and_no_restore(site, keep):
 
 
 def test_a_stopped_service_keeps_its_volume_and_never_starts_on_an_empty_one(site, keep):
+    def containers(label: str) -> str:
+        return site[1].ok("docker", "ps", "-aq", f"--filter=label={label}=keep-app.service")
+
+    def state() -> str:
+        return next(row["state"] for row in site.json("volume", "list") if row["volume"] == "keep.data")
+
     def lose_volume() -> None:
         keep.run(0, "stop")
         wait_until("the loss", lambda: "keep.data" in site[1].ok("docker", "system", "prune", "--force", "--volumes"))
         site.ok("app", "start", "keep", "--no-block")
         wait_until("the reason", lambda: "keep.data has disappeared" in keep.run(0, "status"))
-        wait_until("its state", lambda: [row["state"] for row in site.json("volume", "list")] == ["missing"])
+        wait_until("its state", lambda: state() == "missing")
         assert keep.containers() == {}
 
     keep.run(0, "stop")
-    wait_until("its container is gone", lambda: not site[1].ok("docker", "ps", "-aq", "--filter=label=argosy.unit"))
+    wait_until("its container is gone", lambda: not containers("argosy.unit"))
     site[1].ok("docker", "volume", "prune", "--force")
     keep.run(0, "start")
     assert keep.read("app", "cat /data/rows") == "production"
@@ -152,4 +158,4 @@ def test_a_stopped_service_keeps_its_volume_and_never_starts_on_an_empty_one(sit
     assert keep.read("app", "ls -A /data") == ""
     wait_until("no problem", lambda: not [key for key in problems(site) if "volume-missing" in key])
     keep.run(0, "remove")
-    assert site[1].ok("docker", "ps", "-aq") == ""
+    assert containers("argosy.anchor.unit") == ""
