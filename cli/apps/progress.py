@@ -77,6 +77,8 @@ def _follow(session: ClientSession, name: str, number: int, is_quiet: bool, goes
             canaries = [row["unit"] for row in status["services"] if row["state"] == "canary"]
             is_moving = any(row["state"] in ("starting", "updating") for row in status["services"])
             if release["ended"] or (canaries and not is_moving):
+                for job in release.get("interrupted", ()):
+                    warn(f"warning: release {number} has stopped a run of {job}, which did not end within its deadline")
                 return release | {
                     "canaries": canaries,
                     "live": status["release"],

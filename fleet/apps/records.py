@@ -120,6 +120,7 @@ class Release(Record, frozen=True, omit_defaults=True):
     undoes: int = 0  # of a rollback with data: the release from before which it has the data
     relapse: str = ""  # it has failed, and this is how the live release fails, until that recovers
     reading: Reading | None = None  # hosts before 0.5.0 drop it
+    interrupted: tuple[str, ...] = ()  # the jobs whose runs it has ended, because they outlasted its deadline
 
     @property
     def is_proven(self) -> bool:

@@ -402,6 +402,9 @@ class _Turn:
             edits = _puts(name, part, seen, self._skips(name), retries=not has_rolled)
             reached = Stage.UP if has_rolled and not edits else Stage.STARTED
             self._change(name, edits, Stage.ROLLING if has_rolled else Stage.BEGUN, reached)
+            if is_at_work(part, seen) and name in self._edited and name not in self._release.interrupted:
+                self._release = replace(self._release, interrupted=(*self._release.interrupted, name))
+                self._record = replace(self._record, releases=(*self._record.releases[:-1], self._release))
 
     def _watch(self, name: str) -> None:
         """Follow a part that was started until it is done, and after that for failures.

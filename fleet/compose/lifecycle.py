@@ -10,7 +10,7 @@ from ..records import RolloutPolicy
 from ..scheduling.dependencies import RESTART_WITH, START_AFTER, START_REQUIRES
 from ..unitfile import syntax
 from .context import COMPLETED, HEALTHY, Context, Unit
-from .model import Health, RestartPolicy
+from .model import EXTENSION, Health, RestartPolicy
 from .process import Hider
 
 #: The engine's defaults for a health check: its interval and timeout in seconds, and its retries.
@@ -30,6 +30,7 @@ def translate(context: Context, unit: Unit, hider: Hider, awaited: Collection[st
     if unit.is_job and not service.extension.schedule:
         text.add_switch("", "Service.RemainAfterExit", True)
         text.note("", "is a job: it runs to its end before the services that depend on it are changed")
+    _time_limit(unit)
     _health(unit, hider)
     if is_awaited and not unit.is_job:
         _await_health(unit)
@@ -39,6 +40,14 @@ def translate(context: Context, unit: Unit, hider: Hider, awaited: Collection[st
         seconds = _seconds(unit, "stop_grace_period", service.stop_grace_period)
         text.add("stop_grace_period", "StopTimeout", str(math.ceil(seconds)))
     _updates(unit, is_awaited)
+
+
+def _time_limit(unit: Unit) -> None:
+    origin, span = f"{EXTENSION}.timeout", str(unit.service.extension.timeout)
+    if span and not unit.is_job:
+        unit.text.refuse(origin, "is for jobs, and this is a service that keeps running")
+    elif 0 < (seconds := _seconds(unit, origin, span)) < math.inf:
+        unit.text.add(origin, "Service.TimeoutStartSec", _span(seconds))
 
 
 def _seconds(unit: Unit, origin: str, span: str) -> float:

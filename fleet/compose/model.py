@@ -19,6 +19,7 @@ class Extension(Struct):
     schedule: str = ""
     on_partition: str = ""
     lost_after: str | int = ""
+    timeout: str | int = ""  # of a job's run
 
 
 class Grant(Struct):

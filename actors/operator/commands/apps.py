@@ -106,6 +106,7 @@ class ReleaseRow(Struct):
     undoes: int | None = None  # of a rollback with data: the release from before which it has the data
     warning: str = ""  # about the snapshots that it was to take
     relapse: str = ""  # how the live release has failed after this one was rolled back
+    interrupted: tuple[str, ...] = ()  # the jobs whose runs it has ended
 
 
 class AppStatus(AppRow):
@@ -232,6 +233,7 @@ def _releases(record: AppRecord) -> list[ReleaseRow]:
             one.undoes or None,
             _about_snapshots(one),
             one.relapse,
+            one.interrupted,
         )
         for one in record.releases
     ]
@@ -317,6 +319,8 @@ def _about_stage(unit: str, stage: str, deployment: Deployment, seen: Seen, part
         if first := [other for other in deployment.waits.get(unit, ()) if not _has_passed(deployment, other)]:
             return f"for {', '.join(first[:5])}"
         return "for the end of its present run" if is_at_work(part, seen) else ""
+    if stage == "starting" and is_at_work(part, seen):
+        return f"its present run may take {part.policy.deadline:g} s more at most; then it is stopped"
     if stage == "rolling-back" and part.is_job and any(run.is_starting for run in seen.runs.values()):
         return "the job is not interrupted; 'argosy app rollback' stops it"
     for name, run in seen.runs.items() if stage in ("starting", "updating") else ():

@@ -28,11 +28,12 @@ from fleet.records import (
     names_in,
 )
 from fleet.scheduling.members import Members, keep
-from fleet.troubles import app_backups, machines, releases, units, unsafe_backups
+from fleet.troubles import app_backups, hung_jobs, machines, releases, units, unsafe_backups
 from fleet.troubles.old_copies import left_behind
 from fleet.troubles.trouble import Trouble
 from fleet.troubles.units import Copy
 from fleet.unitfile import names, parser
+from fleet.unitfile.timer import TimerSpec
 from fleet.volumes import backups, old_copies
 
 from ..commands.edits import is_timer
@@ -65,6 +66,7 @@ class Examiner:
         self._routes: dict[str, list[str]] = {}  # by unit
         self._targets: dict[str, str] = {}  # the service that each timer starts
         self._timed = Counter[str]()
+        self._started_timers: dict[str, dict[str, TimerSpec]] = {}  # by service, then by name
         self._completion = Completion(fleet, self._timed)
 
     def examine(self, key: bytes, now: float) -> Verdict:
@@ -115,7 +117,12 @@ class Examiner:
             found = None if self._completion.is_completed(unit, record, state) else units.exited(copy, state)
         else:
             found = units.of_state(copy, state, now)
-        return Verdict([found] if found is not None else [], units.changes_at(state, now))
+        until = units.changes_at(state, now)
+        if found is None and state.active == "activating" and state.sub == "start" and unit in self._timed:
+            overdue = hung_jobs.overdue_at(self._started_timers.get(unit, {}).values(), state.since)
+            found = hung_jobs.hung(copy, state) if overdue is not None and overdue <= now else None
+            until = until or (overdue if found is None else None)
+        return Verdict([found] if found is not None else [], until)
 
     def _of_unit(self, unit: str) -> Verdict:
         fleet, record = self._fleet, self._fleet.unit(unit)
@@ -149,17 +156,21 @@ class Examiner:
         """Note which service a timer starts; returns the services that may be judged differently now."""
         before, record = self._targets.pop(timer, ""), self._fleet.unit(timer)
         try:
-            now = parser.load_timer(timer, record.content).unit if record is not None else ""
+            spec = parser.load_timer(timer, record.content) if record is not None else None
         except ValueError:  # another version has accepted it
-            now = ""
-        if now:
+            spec = None
+        if (others := self._started_timers.get(before, {})).pop(timer, None) and not others:
+            del self._started_timers[before]
+        if now := spec.unit if spec is not None else "":
             now = self._targets[timer] = now if self._fleet.unit(now) else self._fleet.stored_units().canonical(now)
             self._timed[now] += 1
+            if spec is not None and record is not None and record.desired is Desired.LAUNCHED:
+                self._started_timers.setdefault(now, {})[timer] = spec
         if before:
             self._timed[before] -= 1
             if not self._timed[before]:
                 del self._timed[before]
-        return {before, now} - {""} if before != now else set()
+        return {before, now} - {""}
 
     def _of_volume(self, key: bytes) -> Verdict:
         copy = self._fleet.find(VolumeCopy, VOLUMES, name_in(VOLUMES, key))

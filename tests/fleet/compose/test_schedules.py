@@ -63,3 +63,10 @@ def test_a_schedule_that_would_be_lost_is_refused(keys: dict[str, object], reaso
 def test_other_misplaced_settings_are_named_but_anchors_are_not() -> None:
     assert "is not read" in notes(project({"web": {"deploy": {"x-argosy": {"route": "a.test"}}}}))
     assert "is not read" not in notes(project({"web": {}}, **{"x-job": {"x-argosy": {"schedule": "daily"}}}))
+
+
+def test_a_job_can_have_a_time_limit() -> None:
+    for timeout, line in (("1h30m", "TimeoutStartSec=5400s"), (90, "TimeoutStartSec=90s")):
+        assert line in lines(project({"web": {"x-argosy": {"schedule": "daily", "timeout": timeout}}}))
+    assert "timeout" in refusal({"web": {"x-argosy": {"schedule": "daily", "timeout": "soon"}}})
+    assert "is for jobs" in refusal({"web": {"x-argosy": {"timeout": "1h"}}})

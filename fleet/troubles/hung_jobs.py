@@ -1,0 +1,46 @@
+"""The trouble of a scheduled job that runs for so long that it skips its turns."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from ..records import StateRecord
+from ..unitfile.timer import TimerSpec
+from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
+from .units import Copy
+
+#: A run is a trouble once it has skipped so many turns, and has lasted so many seconds.
+SKIPPED_TURNS, RUN_S_MIN = 3, 60.0
+
+
+def overdue_at(timers: Iterable[TimerSpec], since: float) -> float | None:
+    """When a run that began at that time becomes a trouble; None if no turn falls due while it runs."""
+    turns: set[float] = set()
+    for timer in timers:
+        turns.update(since + seconds * turn for seconds in timer.on_unit_active for turn in range(1, SKIPPED_TURNS + 1))
+        for calendar in timer.calendars:
+            moment: float | None = since
+            for _ in range(SKIPPED_TURNS):
+                if moment is not None and (moment := calendar.next_tick(moment)) is not None:
+                    turns.add(moment)
+    return max(sorted(turns)[SKIPPED_TURNS - 1], since + RUN_S_MIN) if len(turns) >= SKIPPED_TURNS else None
+
+
+def hung(copy: Copy, state: StateRecord) -> Trouble:
+    """A run has lasted beyond :func:`overdue_at`."""
+    return Trouble(
+        id=id_of(Kind.UNIT_FAILED, copy.unit, "hung"),
+        kind=Kind.UNIT_FAILED,
+        severity=Severity.WARNING,
+        subject=Subject.UNIT,
+        name=copy.unit,
+        app=copy.app,
+        unit=copy.unit,
+        machine=copy.machine,
+        summary=f"{copy.unit} skips its turns",
+        reason=f"its present run has not ended, so at least {SKIPPED_TURNS} later ones have not taken place",
+        since=state.since,
+        remedy="Limit its runs with timeout in x-argosy or TimeoutStartSec=, or schedule it less often; to end it",
+        fix=argosy("unit", "stop", copy.unit),
+        details=argosy("unit", "logs", copy.unit),
+    )
