@@ -225,7 +225,7 @@ def _planned(fleet: FleetMirror, view: FleetView, draft: VolumeOperation) -> Vol
         )
     refuse_busy([one for one in running if not set(plan.volumes).isdisjoint(one.volumes)])
     for one in stored:
-        if not set(plan.volumes).isdisjoint(one.volumes) and any(map(fleet.is_alive, one.leftovers)):
+        if not set(plan.volumes).isdisjoint(one.volumes) and _is_cleaning(fleet, one):
             raise Failed(
                 f"files of the last {operations.title(one)} of {one.volume} are still being deleted; try again"
             )
@@ -250,6 +250,12 @@ def _planned(fleet: FleetMirror, view: FleetView, draft: VolumeOperation) -> Vol
         began=began,
         sets_aside=draft.source not in ("", draft.target) and movable.issuperset(plan.copied),
     )
+
+
+def _is_cleaning(fleet: FleetMirror, operation: VolumeOperation) -> bool:
+    """Whether files are being deleted that are in the way.  What was staged for a replicated volume is not."""
+    has_filled = bool(operation.stored) and not operation.conversion and operation.phase is VolumePhase.DONE
+    return not has_filled and any(map(fleet.is_alive, operation.leftovers))
 
 
 def _dependents(view: FleetView, volume: str, units: tuple[str, ...]) -> list[str]:
@@ -322,8 +328,6 @@ async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
     }
     starting, failing = _not_running(fleet, [unit for unit in units if unit not in lost])
     waiting = [f"{unit} waits for {lost[unit]}, which is on a lost machine" for unit in units if unit in lost]
-    # A deployment must not wait while the local copy is deleted: its application is down.
-    is_imported = operation.kind == "import" and bool(operation.stored) and operation.phase is VolumePhase.DONE
     return OperationRow(
         id=operation.id,
         volume=operation.volume,
@@ -338,7 +342,7 @@ async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
         total_bytes=operation.total_bytes,
         notes=(*operation.notes, *waiting[:_EXPLAINED_MAX]),
         canceled=operation.canceled,
-        cleaning=any(map(fleet.is_alive, operation.leftovers)) and not is_imported,
+        cleaning=_is_cleaning(fleet, operation),
         starting=tuple(await in_short(call, starting[:_EXPLAINED_MAX])),
         warnings=_second_copies(fleet, operation) + _ended_copies(fleet, operation),
         failing=tuple(await in_short(call, failing[:_EXPLAINED_MAX])),

@@ -194,6 +194,18 @@ def test_with_an_older_machine_a_volume_returns_to_a_snapshot_in_place(site: Sit
     assert site.outcome() == ("done", "block", ROWS) and site.record().name == name
 
 
+def test_a_restore_can_be_undone_while_its_staged_copy_is_being_deleted(site: Site, monkeypatch) -> None:
+    site.start("block")
+    begun = site.begin("restore")
+    assert site.world.run_until(lambda: site.last().phase == "done", 60)
+    with monkeypatch.context() as patch:
+        patch.setattr("runners.sim.volumes.STEP_S", 10.0)
+        assert not site.fleet.do("volume.operation", id=begun["id"])["cleaning"] and site.last().leftovers
+        site.begin("restore", snapshot=begun["kept_as"])
+        site.world.run(15)
+    assert site.outcome() == ("done", "block", ROWS)
+
+
 def test_a_move_copies_nothing_and_only_an_unused_volume_is_deleted(site: Site) -> None:
     home = site.start("block")
     other = next(one.name for one in site.fleet.machines if one.name != home)
