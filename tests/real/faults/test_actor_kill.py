@@ -45,6 +45,7 @@ MORE_ACTORS = (
     "subnets",
     "volume-operations",
     "volume-upkeep",
+    "volume-watch",
     "standby-images",
     "volumes",
 )
