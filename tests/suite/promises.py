@@ -47,6 +47,9 @@ GUARANTEES = {
     ),
     "acknowledged writes survive a crash of all hosts": "real/faults/test_faults.py::test_all_are_killed_at_once_under_load",
     "a snapshot restores the cluster": "real/membership/test_repair.py::test_a_snapshot_is_saved_and_restored_elsewhere",
+    "a release is undone with its data": (
+        "sim/storage/test_way_back.py::test_one_command_undoes_a_release_that_migrates_and_fails_and_another_undoes_that"
+    ),
     "a backup restores a volume": "real/units/test_volumes.py::test_a_volume_is_backed_up_and_restored",
     "secrets are encrypted on disk": "real/security/test_secrets.py::test_no_file_of_a_machine_holds_a_secret_in_plain_text",
     "etcd can keep the log": "real/external_store/test_external_store.py::test_units_outlive_a_loss_of_etcd",
