@@ -85,7 +85,7 @@ def test_a_restore_brings_back_data_release_file_and_secret(site: Site, tally: P
     tally.run(0, "deploy", EDITION="2", API_KEY="second-key")
     write(tally, "later")
     output = tally.run(0, "restore")
-    assert "deletes all that was written since then" in output
+    assert "replaces all that was written since then" in output and "undoes the whole restore" in output
     assert values(tally) == {"saved"}
     assert tally.read("cache", "echo $EDITION $API_KEY $(cat /motto)") == f"1 {API_KEY} first"
     assert tally.read("store", "cat /data/seeds") == "seeded", "the job's work is in the data"

@@ -12,6 +12,7 @@ import pytest
 
 from fleet.container import companions
 from fleet.workloads import Ended, Failed
+from runners.containers import anchors
 from runners.units.labels import kill_marked
 
 from ...waiting import wait_until
@@ -96,8 +97,14 @@ def test_volumes_are_created_as_their_files_say(host: Host, engine: EngineHere, 
     assert output(host, "b stat -c %%u /a; b cat /b/note", *lines) == ["70", "from the device"]
     with engine.client() as client:
         assert client.inspect_volume("systemd-own")["Labels"] == {"a": "1"}
+
+        def only_anchor() -> list[str]:
+            found = client.containers(all=True)
+            return [one["Id"] for one in found] if all(anchors.UNIT in one["Labels"] for one in found) else []
+
+        for anchor in wait_until("only the anchor of the volumes to be left", only_anchor):
+            client.remove_container(anchor)
         for name in ("systemd-own", "systemd-device"):
-            wait_until("the volume to be unused", lambda: not all_containers(engine))
             client.remove_volume(name)
 
 
