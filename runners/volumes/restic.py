@@ -64,7 +64,7 @@ def snapshots(repository: Repository, create: bool, cluster: str = "") -> list[S
 def read_listing(output: bytes, cluster: str = "") -> list[Snapshot]:
     """The snapshots in the output of ``restic snapshots --json``, the newest last; ``cluster``: this one's id."""
     found = (_snapshot(one, cluster) for one in msgspec.json.decode(output, type=list[_Snapshot] | None) or [])
-    return backup_notes.applied(sorted(found, key=lambda snapshot: snapshot.time))
+    return backup_notes.applied(sorted(found, key=lambda snapshot: (snapshot.time, snapshot.volume)))
 
 
 def size(repository: Repository, snapshot: str) -> int:
