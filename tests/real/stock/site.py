@@ -106,18 +106,16 @@ def stock_site(
     docker: bool = False,
     available: Sequence[str] = (),
     guests: Sequence[str] = (),
-    installed: Sequence[str] = (),
 ) -> Iterator[StockSite]:
-    """Booted machines from 10.0.0.1 on; ``suites`` has ``bookworm``, ``trixie`` or ``forky`` for each name.
+    """Booted machines from 10.0.0.1 on; ``suites`` has ``bookworm`` or ``trixie`` for each name.
 
     With ``docker`` they have an engine already.  ``available`` names further packages for their repositories, and
-    ``guests`` the machines that run in QEMU.  They have the packages ``installed``.
+    ``guests`` the machines that run in QEMU.
     """
     download()
     site = StockSite(folder, Network([*suites, WORKSTATION], "10.0.0"))
     for name, suite in suites.items():
-        engine = trees.ENGINE[suite] if docker else ()
-        tree = trees.tree(suite, *engine, *(GUEST_PACKAGES if name in guests else ()), *installed)
+        tree = trees.tree(suite, *(trees.ENGINE[suite] if docker else ()), *(GUEST_PACKAGES if name in guests else ()))
         kind = partial(Guest, site.command) if name in guests else StockMachine
         site.machines[name] = kind(folder, site.network, name, tree, trees.repository(suite, *available))
     with ExitStack() as stack:
