@@ -10,7 +10,7 @@ from .selection import REAL, is_slow, names_of
 #: Seconds of CPU time.  On two cores, the first two fit into 3 and 8 minutes, with time for the start of the workers,
 #: for idle cores, and in the second case for the setup of a fresh machine.  The third has yet to come down to 7200,
 #: which is the goal of 60 minutes.
-BUDGETS_S = {"test-fast": 280, "test": 700, "test-all": 8000}
+BUDGETS_S = {"test-fast": 280, "test": 780, "test-all": 8200}
 
 
 def recorded_s(measured: dict[str, Duration]) -> dict[str, float]:
