@@ -1,0 +1,1 @@
+"""Sealed, expiring copies of applications (docs/decisions/97-clones.md)."""

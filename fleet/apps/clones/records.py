@@ -1,0 +1,57 @@
+"""What the store keeps of a clone, in addition to its records as an application.  Times are in seconds since 1970."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from ...records import Record
+
+#: :class:`CloneRecord` by the name of the clone.
+CLONES = b"/_argosy/app-clones/"
+
+#: The default, shortest and longest lifetime of a clone, in seconds.
+TTL_S, TTL_S_MIN, TTL_S_MAX = 2 * 3600.0, 10.0, 7 * 24 * 3600.0
+#: The maximum number of clones in a cluster, and of one application.
+CLONES_MAX, OF_SOURCE_MAX = 50, 5
+#: The maximum number of volumes and of secrets in one clone.
+OWNED_MAX = 500
+#: How many records of ended clones are kept, and for how many seconds.
+ENDED_MAX, ENDED_S = 100, 7 * 24 * 3600.0
+
+
+class ClonePhase(StrEnum):
+    """The stages of a clone's life."""
+
+    COPYING = "copying"
+    READY = "ready"  # it has its data, and its first release has begun
+    REMOVING = "removing"
+    ENDED = "ended"  # only the record is left, so that a late deployment cannot create an unsealed application
+
+
+class CloneRecord(Record, frozen=True, omit_defaults=True):
+    """A clone.  Its volumes and secrets are recorded before they are created, and only those are deleted with it."""
+
+    source: str
+    id: str  # differs from that of every earlier clone with the same name
+    who: str
+    created: float
+    expires: float
+    phase: ClonePhase = ClonePhase.COPYING
+    release: int = 0  # of the source
+    backup: str = ""  # the id of the backup that it is made from
+    #: whether it has anything that the source's operators cannot read, so that they have no access to it
+    is_restricted: bool = False
+    #: by the name of each volume: the volume that it is a copy of, or "" if it began empty
+    volumes: dict[str, str] = {}
+    #: by the name of each volume that is copied: the id of the machine that makes the copy
+    machines: dict[str, str] = {}
+    secrets: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()  # what was left out
+    reason: str = ""  # why the cluster has removed it; empty if a command has
+    problem: str = ""  # why its removal is not complete
+    ended: float = 0.0
+
+    @property
+    def is_live(self) -> bool:
+        """Whether its removal has not begun."""
+        return self.phase in (ClonePhase.COPYING, ClonePhase.READY)
