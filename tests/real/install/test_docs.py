@@ -5,6 +5,8 @@ A block of commands is marked ``console``.  The prompt says where a command runs
 so does ``argosy start``, which ``systemctl`` ends and starts again.  ``ID.SECRET.DIGEST`` stands for the join token that
 was printed last.  All machines see the same home directory: what a reader copies is there, and so is each
 ``ini`` block that begins with its path in a comment.
+
+A block that follows the line ``<!-- tested by PATH -->`` is left to that test.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ from pathlib import Path
 
 import pytest
 
-from ...manual import PAGES, ROOT
+from ...manual import PAGES, READER, ROOT, Command, commands
 from ...waiting import wait_until
 from .. import engine
 from ..cluster import argosy_command, environment
@@ -86,48 +88,15 @@ os.symlink(engine.url.removeprefix("unix://"), "/run/docker.sock")
 print("the engine is up", flush=True)
 signal.pause()
 """
-READER = "reader"
 HOSTS = ("alpha", "bravo", "charlie", "delta", "echo")
 TOKEN = re.compile(r"[\w-]+\.[\w-]+\.[0-9a-f]{64}")
 #: Seconds that one command may take.
 COMMAND_S = 150.0
 
 
-@dataclass(frozen=True)
-class Command:
-    """One command of a page."""
-
-    line: int
-    machine: str
-    text: str
-
-    @property
-    def stays_open(self) -> bool:
-        """Whether the command runs until it is interrupted."""
-        return "until Ctrl-C" in self.text or "in another terminal" in self.text or self.text.startswith("argosy start")
-
-
-def commands(page: Path) -> list[Command]:
-    """The commands of a page, in order; what they print is left out."""
-    found: list[Command] = []
-    kind, lines = "", enumerate(page.read_text().splitlines(), 1)
-    for number, line in lines:
-        if line.strip().startswith("```"):
-            kind = "" if kind else line.strip()[3:] or "text"
-            continue
-        prompt = re.match(r"([a-z]*)[$#] (.*)", line) if kind == "console" else None
-        if kind != "sh" and prompt is None:
-            continue
-        machine, text = (prompt[1], prompt[2]) if prompt is not None else ("", line)
-        while text.endswith("\\"):
-            text = text[:-1] + next(lines)[1].strip()
-        found.append(Command(number, machine or READER, text))
-    return found
-
-
 def elsewhere(command: Command) -> str:
     """Why a command is not run here; empty if it is."""
-    return next((why for start, why in ELSEWHERE.items() if command.text.startswith(start)), "")
+    return next((why for start, why in ELSEWHERE.items() if command.text.startswith(start)), command.tested_by)
 
 
 @dataclass
@@ -234,7 +203,7 @@ class Machines:
             os.killpg(process.pid, signal.SIGKILL)
             status = -1
         said = log.read_text(errors="replace")
-        assert status == 0, f"line {command.line}: {command.text}: exit status {status}: {said}"
+        assert status == command.status, f"line {command.line}: {command.text}: exit status {status}: {said}"
         if (token := TOKEN.search(said)) is not None:
             self.token = token[0]
 
@@ -306,7 +275,7 @@ def test_every_command_of_a_page_works(machines: Machines, page: Path) -> None:
 def test_no_exception_outlives_its_command() -> None:
     """Each entry must match a command on some page."""
     reasons = {elsewhere(command) for page in PAGES for command in commands(page)}
-    assert reasons - {""} == set(ELSEWHERE.values())
+    assert not set(ELSEWHERE.values()) - reasons
 
 
 def test_the_unit_file_in_the_tour_is_the_example() -> None:
