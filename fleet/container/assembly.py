@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from ..unitfile.spec import UnitSpec
-from . import keys, networks, pods, section, service
+from . import keys, networks, pods, seal, section, service
 from .section import ContainerSpec
 from .variables import Replacer
 
@@ -15,6 +15,7 @@ COMMANDS = ("Exec", "ReloadCmd")
 KNOWN_EARLY: dict[str, Callable[[ContainerSpec], object]] = {
     "Network": lambda spec: spec.networks,
     "NetworkAlias": lambda spec: spec.aliases,
+    "Sealed": lambda spec: spec.is_sealed,
     "Secret": lambda spec: spec.secrets,
     "HealthOnFailure": lambda spec: spec.health_on_failure,
     "ReloadSignal": lambda spec: spec.reload_signal,
@@ -69,7 +70,7 @@ def at_start(known: ContainerSpec, spec: UnitSpec, environment: Mapping[str, str
     inner.dns = inner.dns or known.dns  # of its networks
     complete(inner, spec)
     inner.stop_timeout = known.stop_timeout
-    found = problems(inner)
+    found = problems(inner) + seal.problems(inner, spec)
     found += [(key, NEEDED_EARLY) for key, setting in KNOWN_EARLY.items() if setting(inner) != setting(known)]
     if section.named_volumes(inner) != section.named_volumes(known):
         found.append(("Volume", f"the name of a volume {NEEDED_EARLY}"))

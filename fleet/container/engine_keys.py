@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from kernel._aliases import keep_old_names
 
+from ..unitfile.since import since
 from . import values
 from .section import ContainerSpec
 from .writer import Writer
@@ -53,6 +54,7 @@ ROWS: dict[str, Row] = {
 KEYS: dict[str, Callable[[ContainerSpec, str], None]] = {
     **{key: _parsed(row.attribute, row.parse) for key, row in ROWS.items()},
     "Privileged": _parsed("is_privileged", values.boolean),
+    since("0.5.0", "Sealed"): _parsed("is_sealed", values.boolean),
     "HostNamespace": _host_namespace,
     "DeviceRule": lambda spec, value: spec.device_rules.append(_RULE(value)),
 }

@@ -6,6 +6,7 @@ ports and address.  The containers that name the pod are bound to that unit, and
 
 from __future__ import annotations
 
+from ..unitfile.since import since
 from ..unitfile.spec import UnitSpec
 from . import keys, mounts
 from .section import ContainerSpec
@@ -13,11 +14,12 @@ from .section import ContainerSpec
 #: The image of a pod's own container.  Each machine makes it, and it has no files but links to the machine's /usr.
 IMAGE = "localhost/argosy-pod:1"
 #: The keys of [Pod] that have an effect: that of the same key of [Container], but for PodName= and Volume=.
-KEYS = tuple(
-    """
+KEYS: tuple[str, ...] = (
+    *"""
     PodName Network NetworkAlias PublishPort HostName AddHost DNS DNSOption DNSSearch Label ShmSize UserNS Volume
     PodmanArgs ServiceName
-    """.split()
+    """.split(),
+    since("0.5.0", "Sealed"),
 )
 IGNORED = {
     "ExitPolicy": "a pod runs until its unit is stopped, as with ExitPolicy=continue",

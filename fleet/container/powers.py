@@ -56,7 +56,7 @@ def _overlaps(path: str, tree: str) -> bool:
     return all(map(fnmatchcase, path.rstrip("/").split("/"), tree.split("/")))
 
 
-def _machine_paths(spec: ContainerSpec) -> Iterator[tuple[str, bool]]:
+def machine_paths(spec: ContainerSpec) -> Iterator[tuple[str, bool]]:
     """Each path of the machine that is mounted, and whether the container may change it."""
     for source, target, options, *_ in ((*bind.split(":", 2), "") for bind in spec.binds if bind.startswith("/")):
         yield source, "ro" not in options.split(",") or target in spec.chowned
@@ -73,7 +73,7 @@ def _machine_paths(spec: ContainerSpec) -> Iterator[tuple[str, bool]]:
 
 def _mounts_system(spec: ContainerSpec) -> bool:
     own = tuple(f"{path}/" for path, _ in spec.directories)
-    for written, is_written in _machine_paths(spec):
+    for written, is_written in machine_paths(spec):
         path = _normal(written)
         if f"{path}/".startswith(own) or (_USERS_DEVICES.fullmatch(path) and not is_written):
             continue
@@ -105,7 +105,7 @@ KEYS: dict[str, Power] = {
         ContainerName Label RunInit ReadOnly ReadOnlyTmpfs Tmpfs ShmSize Memory PidsLimit
         DropCapability NoNewPrivileges NetworkAlias ExposeHostPort PublishPort AddHost Secret HealthCmd HealthInterval
         HealthTimeout HealthRetries HealthStartPeriod HealthOnFailure Notify StopSignal StopTimeout ReloadCmd
-        ReloadSignal
+        ReloadSignal Sealed
         """,
     ),
     **_all(Writer.KEPT, "DNS DNSSearch DNSOption Ulimit Timezone LogDriver LogOpt"),

@@ -168,6 +168,8 @@ class ContainerSpec:
     log_options: dict[str, str] = field(default_factory=dict)
     #: the file of its pod has Network=host, or a variable that may say so
     pod_may_use_host_network: bool = False
+    #: it reaches only the members of its networks; see ``seal.py``
+    is_sealed: bool = False
 
     @property
     def has_health(self) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
-from ..container import assembly, service
+from ..container import assembly, seal, service
 from ..container.section import ContainerSpec, mounted_at, volumes_by_target
 from ..scheduling import placement
 from ..volumes import of_images, usage, writers
@@ -108,7 +108,7 @@ def _finish_container(
     if spec.type != "oneshot":
         spec.type = "notify" if inner.notify_healthy else "exec"
     if is_readable and not problems:
-        problems += assembly.problems(inner)
+        problems += assembly.problems(inner) + seal.problems(inner, spec)
     ports = {"PORT", *(name for name, _ in spec.ports)}
     problems += [
         ("PublishPort", f"names {name}, but the unit has no such Port=")
