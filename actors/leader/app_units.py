@@ -11,7 +11,7 @@ from brain import commands
 from brain.store import Item
 from fleet.apps.parts import Seen
 from fleet.apps.records import owner_of, set_of
-from fleet.apps.release import Delete, Edit, Halt, Put, Revert, Roll
+from fleet.apps.release_edits import Delete, Edit, Halt, Put, Revert, Roll
 from fleet.deploy import health, rollout
 from fleet.deploy.health import Run
 from fleet.records import (

@@ -1,32 +1,25 @@
-"""The scheduler's view of the fleet: derived from the store, kept up to date key by key.
+"""The scheduler's view of the fleet: what is stored, and what the current pass has decided.
 
 Nothing here outlives the store's content, so the next leader decides as this one would.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from dataclasses import replace
-from itertools import chain, islice
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item
 from fleet.apps.backups.tasks import is_backup
-from fleet.cluster.stalls import STALLS
 from fleet.ingress.floating import INGRESS_UNITS
 from fleet.records import (
-    ALIVE,
     DONE,
     MACHINES,
     MOVES,
     ORDERS,
-    PLACES,
     REACTED,
     STATES,
     UNITS,
-    VOLUME_OPERATIONS,
     VOLUMES,
     Desired,
     JobEnd,
@@ -38,59 +31,33 @@ from fleet.records import (
     dump_list,
     key_of,
     name_in,
-    names_in,
 )
 from fleet.scheduling.availability import Availability
-from fleet.scheduling.dependencies import Graph, started_after
-from fleet.scheduling.host_ports import fixed_ports
-from fleet.scheduling.members import Members, keep
-from fleet.scheduling.placement import Candidate
-from fleet.scheduling.specs import Specs
-from fleet.scheduling.start_order import Instance
+from fleet.scheduling.members import keep
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.daemons import STORAGE_UNITS
-from fleet.storage.volumes import REPLICATED, ReplicatedVolume
+from fleet.storage.volumes import REPLICATED
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import UNNAMED, version_of
-from fleet.volumes.usage import UNIT_VOLUMES_MAX, asked_for
+from fleet.volumes.usage import UNIT_VOLUMES_MAX
 from fleet.volumes.writes import writes_to_memory
 from kernel._aliases import keep_old_names
 
 from ..replica.window import scan
-from ..stored_units import StoredUnits, template_of, unit_record
-from .handovers import Handovers
-from .inventory import FAILED_THERE, Items, Setbacks, candidate, moves_of, orders, placements, volume_operations
+from ..stored_units import template_of
+from .inventory import FAILED_THERE, moves_of, orders
 from .new_volumes import none_written
+from .view_index import ViewIndex
 
 #: Prefixes of the further records of a unit.
 BESIDE_UNITS = (REACTED, MOVES, DONE)
 #: The number of moves that are stored for a unit.
 MOVES_KEPT = 10
-#: Seconds between two searches for machines to avoid: those that were lost repeatedly, or on which a unit failed.
-AVOIDED_POLL_S = 1.0
 #: Units whose states are kept decoded, beside those with dependencies.
 STATES_MAX = 10_000
-#: Instances that one pass checks for MaxUnavailable=, and the seconds for which unused results are kept up to date.
-CHECKS_MAX, CHECKS_KEPT_S = 500, 600.0
-#: What a large view reads gradually, in this order.
-_GRADUAL = (UNITS, PLACES, STATES, MOVES)
 #: Where the names of all units are found, including destroyed ones.
 _NAMING = (REACTED, MOVES, DONE, UNITS)
-
-
-def _mark(units: set[str], unit: str, belongs: bool) -> None:
-    if belongs:
-        units.add(unit)
-    else:
-        units.discard(unit)
-
-
-def _may_displace(before: UnitSpec, spec: UnitSpec) -> bool:
-    """Whether a unit's new file may force others off its machine."""
-    if before.conflicts != spec.conflicts or before.replaces != spec.replaces or before.volumes != spec.volumes:
-        return True
-    return fixed_ports(before) != fixed_ports(spec)
 
 
 def spec_of(unit: str, wanted: UnitRecord) -> UnitSpec | None:
@@ -103,373 +70,12 @@ def spec_of(unit: str, wanted: UnitRecord) -> UnitSpec | None:
         return None
 
 
-class Places:
-    """The placements by machine and unit, without those that the current pass has removed."""
-
-    def __init__(self, items: Items, placed: Members) -> None:
-        self._items = items
-        self._placed = placed
-
-    def __contains__(self, pair: tuple[str, str]) -> bool:
-        return pair[0] in self._placed.get(pair[1], ())
-
-    def __getitem__(self, pair: tuple[str, str]) -> Item:
-        return self._items(PLACES)[key_of(PLACES, pair[0], pair[1])]
-
-    def get(self, pair: tuple[str, str]) -> Item | None:
-        """The placement of a unit on a machine, if it has one."""
-        return self._items(PLACES).get(key_of(PLACES, pair[0], pair[1])) if pair in self else None
-
-
-class View:
-    """The stored records, decoded and indexed for decisions.
+class View(ViewIndex):
+    """Answers the scheduler's questions, and tracks the decisions of a pass.
 
     A decision changes the view before it is written (:meth:`assume`, :meth:`unplace`); :meth:`begin`
-    reverts to what is stored.  Every voter keeps a view, so its indexes hold only names and shared objects.
+    reverts to what is stored.
     """
-
-    def __init__(
-        self, items: Items, spec_of: Callable[[str, UnitRecord], UnitSpec | None], now: float, gradually: bool = False
-    ) -> None:
-        """``gradually``: the records of units are left to :meth:`read_more`."""
-        self._items = items
-        self._spec_of = spec_of
-        self.now = now  # seconds since 1970
-        self.stored = StoredUnits(items(UNITS))
-        self._unread: Iterator[bytes] | None = None
-        self._knows_aliases = not gradually
-        if gradually:
-            self._unread = chain.from_iterable([scan(items(prefix)) for prefix in _GRADUAL])
-            items = self._items_of_machines
-        self.units: dict[str, UnitRecord] = {} if gradually else {u: one.record for u, one in self.stored.items()}
-        self.specs = Specs()
-        for unit, wanted in self.units.items():
-            if (spec := self._parse(unit, wanted)) is not None:
-                self.specs[unit] = spec
-        #: the machines that each unit is placed on
-        self.placed: Members = {}
-        self.places = Places(self._items, self.placed)
-        #: machines with a state of a unit that is not placed there: its old copy is still ending
-        self.holders: Members = {}
-        #: units that are placed on a machine, or still ending there, whether it is alive or not
-        self.by_machine: Members = {}
-        #: placed units that were changed or destroyed after their placements were written
-        self.outdated: set[str] = set()
-        self._states: dict[str, dict[str, StateRecord]] = {}  # by unit and machine, decoded when asked for
-        self.handovers = Handovers(self._items)
-        #: the units that this pass has found waiting for the storage of another
-        self.successors: set[str] = set()
-        self._index_places(items)
-        self._moves: dict[str, tuple[list[Move], Operation]] = {}  # of this pass, with the steps that store them
-        #: (machine, unit) of placements and states that changed, or were assumed to, since they were last applied
-        self._stale: dict[tuple[str, str], None] = {}
-        self._assumed_data: dict[tuple[str, str], VolumeCopy] = {}  # by machine and volume
-        self.placements = placements(items, {}, now)
-        self.placements.units = self.specs
-        self.placements.prepare(self.placements.machines)
-        self.alive = {m: items(ALIVE)[key_of(ALIVE, m)] for m in self.placements.machines}
-        #: machines of the cluster that have no lease, and live ones that are drained
-        self.lost = {name_in(MACHINES, key) for key in items(MACHINES)} - self.alive.keys()
-        self.draining = {m for m, known in self.placements.machines.items() if known.draining}
-        self.shutting_down = {m for m, known in self.placements.machines.items() if known.shuts_down}
-        #: by live machine, when this view learned of its lease; and the machines that the next pass adds
-        self._seen_since: dict[str, float] = {}
-        self._arrived = set(self.alive)
-        #: by template (empty: none), units that are wanted and on no live machine
-        self.missing: Members = {}
-        self._setbacks = Setbacks(items(MOVES))
-        self._flapping = self._setbacks.flapping(now)
-        self._availability: dict[str, Availability] = {}  # by template, of those whose instances are to move
-        self._checks_left = CHECKS_MAX
-        #: whether a decision of this pass waits for :meth:`unavailable`
-        self.is_checking = False
-        #: units with rules about others, that follow others, that run everywhere, and whose ends matter
-        self.related: set[str] = set()
-        self.followers: set[str] = set()
-        self.globals: set[str] = set()
-        self.watched: set[str] = set()
-        self._targets: dict[str, str] = {}  # the service that each timer starts
-        self.timers_of = Counter[str]()  # the number of timers that start a service
-        #: the units of each volume, and those with VolumeStorage=
-        self.volume_users: Members = {}
-        self.asking: set[str] = set()
-        for unit in self.units:
-            self._classify(unit, self.specs.shared.get(unit))
-            self._note_volumes(unit, self.specs.shared.get(unit), True)
-            self._note_target(unit)
-            self._note_missing(unit)
-        #: computed on first use, and again after a change that concerns it; the two sets belong to it
-        self._graph: Graph | None = None
-        self._named: set[str] = set()
-        self._involved: set[str] = set()
-        #: found once in a pass, by service: the instance that its clients wait for, and whether one of them is stopping
-        self.awaited: dict[str, Instance | None] = {}
-        self.has_stopping_client: dict[str, bool] = {}
-        self._avoided_polled_at = now
-
-    def _items_of_machines(self, prefix: bytes) -> Mapping[bytes, Item]:
-        return {} if prefix in _GRADUAL else self._items(prefix)
-
-    def _parse(self, unit: str, wanted: UnitRecord) -> UnitSpec | None:
-        spec: UnitSpec | None = self._spec_of(unit, wanted)
-        return spec if spec is None else self.stored.by_own_names(spec)
-
-    def read_more(self, keys: int) -> bool:
-        """Read some of the remaining keys; returns whether the view is complete."""
-        if not self._knows_aliases:  # the meaning of any file may depend on them
-            self._knows_aliases = self.stored.read_more(keys)
-        if self._knows_aliases and self._unread is not None:
-            some = list(islice(self._unread, keys))
-            for key in some:
-                self.update(key)
-            self._settle_stale()
-            if len(some) < keys:
-                self._unread = None
-        return self._unread is None
-
-    def _index_places(self, items: Items) -> None:
-        for key in items(PLACES):
-            machine, unit = names_in(PLACES, key)
-            self.handovers.update(key)
-            keep(self.placed, unit, machine, True)
-            keep(self.by_machine, machine, unit, True)
-        for key in items(STATES):
-            machine, unit = names_in(STATES, key)
-            self.handovers.update(key)
-            keep(self.by_machine, machine, unit, True)
-            if (machine, unit) not in self.places:
-                keep(self.holders, unit, machine, True)
-
-    # -- upkeep -------------------------------------------------------------------------------
-
-    def begin(self, now: float) -> None:
-        """Start another pass: drop what was assumed in the last one and is not stored."""
-        self.now = self.placements.now = now
-        while self._arrived:
-            self._seen_since[self._arrived.pop()] = now
-        self._settle_stale()
-        assumed_data, self._assumed_data = self._assumed_data, {}
-        for machine, volume in assumed_data:
-            self._update_volume(machine, volume)
-        self._moves, self.awaited, self.has_stopping_client = {}, {}, {}
-        self.successors = set()
-        self._checks_left, self.is_checking = CHECKS_MAX, False
-        if abs(now - self._avoided_polled_at) >= AVOIDED_POLL_S:
-            self._avoided_polled_at = now
-            self._availability = {
-                of: one for of, one in self._availability.items() if now - one.used_at < CHECKS_KEPT_S
-            }
-            self.placements.failed_on = self._setbacks.failed_on(now)
-            before, self._flapping = self._flapping, self._setbacks.flapping(now)
-            for machine in before ^ self._flapping:
-                if (known := self.placements.machines.get(machine)) is not None:
-                    self.placements.set_machine(replace(known, flapping=machine in self._flapping))
-
-    def update(self, key: bytes) -> set[str]:
-        """Apply a change of a key.  Returns the units to examine again."""
-        self.handovers.update(key)
-        if key.startswith(STATES):
-            pair = names_in(STATES, key)
-            if pair in self.places:  # no index depends on the state of a unit where it is placed
-                self._states.pop(pair[1], None)
-                self._check_again(pair[1])
-            else:
-                self._stale[pair] = None
-            return {pair[1]}
-        if key.startswith(PLACES):
-            pair = names_in(PLACES, key)
-            self._stale[pair] = None
-            self.outdated.discard(pair[1])
-            return {pair[1]}
-        if key.startswith(UNITS):
-            return self._update_unit(name_in(UNITS, key), self._items(UNITS).get(key))
-        if key.startswith(VOLUMES):
-            return self._update_volume(*names_in(VOLUMES, key))
-        if key.startswith(REPLICATED):
-            return self._update_replicated(name_in(REPLICATED, key), self._items(REPLICATED).get(key))
-        if key.startswith(VOLUME_OPERATIONS):
-            self.placements.volumes.set_operations(volume_operations(self._items))
-            return set()
-        if key.startswith((MACHINES, ALIVE, ORDERS, STALLS)):
-            return self._update_machine(key.rpartition(b"/")[2].decode())
-        if key.startswith(MOVES):
-            self._setbacks.update(key, self._items(MOVES).get(key))
-            self._avoided_polled_at = 0.0
-        elif key.startswith(DONE):
-            self._check_again(name_in(DONE, key))
-        return {key.rpartition(b"/")[2].decode()} if key.startswith((MOVES, DONE, REACTED)) else set()
-
-    def _update_unit(self, unit: str, item: Item | None) -> set[str]:
-        has_same_names = self.stored.update(unit, item)
-        if not self._knows_aliases:
-            return set()  # no unit has been read yet
-        known, record = self.units.get(unit), unit_record(item.value) if item is not None else None
-        if known is not None and known != record and unit in self.placed:
-            self.outdated.add(unit)
-        if record is None:
-            self.units.pop(unit, None)
-            self._states.pop(unit, None)
-            spec = None
-        else:
-            self.units[unit] = record
-            is_parsed = has_same_names and known is not None and known.hash == record.hash
-            spec = self.specs.shared.get(unit) if is_parsed else self._parse(unit, record)
-        self._check_again(unit)
-        touched = self._set_spec(unit, spec) | self._note_target(unit)
-        if not has_same_names:  # the rules of any unit may name others now
-            for other in sorted(self.related):
-                touched |= self._set_spec(other, self._parse(other, self.units[other]))
-            for timer in sorted(self._targets):
-                touched |= self._note_target(timer)
-        return touched
-
-    def _set_spec(self, unit: str, spec: UnitSpec | None) -> set[str]:
-        """Returns the units to examine again."""
-        before, touched = self.specs.shared.get(unit), {unit}
-        if before is not spec:
-            if before is not None:
-                self._settle_stale()
-                keep(self.missing, before.name.template, unit, False)
-            self.placements.set_spec(unit, spec)
-            self._classify(unit, spec)
-            self._note_volumes(unit, before, False)
-            self._note_volumes(unit, spec, True)
-            is_named = bool(self._named) and (unit in self._named or template_of(unit) in self._named)
-            if is_named or unit in self.related or (before is not None and before.related):
-                self._graph = None
-            if spec is not None and before is not None and _may_displace(before, spec):
-                for machine in self.placements.where.get(unit, ()):
-                    touched |= self.by_machine.get(machine, set())
-        self._note_missing(unit)
-        return touched
-
-    def _classify(self, unit: str, spec: UnitSpec | None) -> None:
-        _mark(self.related, unit, spec is not None and bool(spec.related))
-        _mark(self.followers, unit, spec is not None and bool(spec.machine_of))
-        _mark(self.globals, unit, spec is not None and spec.is_global)
-        _mark(self.watched, unit, spec is not None and bool(spec.reschedule or spec.is_job))
-
-    def _note_volumes(self, unit: str, spec: UnitSpec | None, is_user: bool) -> None:
-        if spec is not None and (spec.volumes or spec.volume_storage):
-            _mark(self.asking, unit, is_user and bool(spec.volume_storage))
-            for volume in {*spec.volumes, *asked_for(spec)}:
-                keep(self.volume_users, volume, unit, is_user)
-
-    def _note_missing(self, unit: str) -> None:
-        spec, record = self.specs.shared.get(unit), self.units.get(unit)
-        if spec is not None and record is not None:
-            is_missing = unit not in self.placements.where and record.desired is not Desired.INACTIVE
-            keep(self.missing, spec.name.template, unit, is_missing)
-
-    def _note_target(self, unit: str) -> set[str]:
-        """Note which service a timer starts; returns the services whose number of timers changed."""
-        if not unit.endswith(".timer"):
-            return set()
-        before, now = self._targets.pop(unit, ""), ""
-        if unit in self.units:
-            try:
-                now = self.stored.canonical(parser.load_timer(unit, self.units[unit].content).unit)
-            except ValueError:  # checked at submit; another version may have accepted it
-                pass
-        if now:
-            self._targets[unit] = now
-            self.timers_of[now] += 1
-        if before:
-            self.timers_of[before] -= 1
-            if not self.timers_of[before]:
-                del self.timers_of[before]
-        return {before, now} - {""}
-
-    @property
-    def graph(self) -> Graph:
-        """The dependencies of the units that have rules about others, and of those that these name."""
-        return self._graph or self._build_graph()
-
-    @property
-    def involved(self) -> set[str]:
-        """Units that depend on others, or that others depend on."""
-        if self._graph is None:
-            self._build_graph()
-        return self._involved
-
-    def _build_graph(self) -> Graph:
-        related = {unit: spec for unit in self.related if (spec := self.specs.get(unit)) is not None}
-        self._named = {other for spec in related.values() for others in spec.related.values() for other in others}
-        for service in {service for spec in related.values() for service in started_after(spec) if "@." in service}:
-            self._named.update(self.stored.all_instances(service))
-        named = {other: spec for other in self._named if (spec := self.specs.get(other)) is not None}
-        graph = self._graph = Graph(dict(sorted({**related, **named}.items())))
-        self._involved = graph.involved
-        return graph
-
-    def _update_machine(self, machine: str) -> set[str]:
-        self._settle_stale()
-        item = self._items(ALIVE).get(key_of(ALIVE, machine))
-        was_alive = machine in self.alive
-        self.lost.discard(machine)
-        self.draining.discard(machine)
-        self.shutting_down.discard(machine)
-        if item is not None and key_of(MACHINES, machine) in self._items(MACHINES):
-            if not was_alive or self.alive[machine].lease != item.lease:
-                self._arrived.add(machine)
-            self.alive[machine] = item
-            self.placements.set_machine(self.candidate(machine))
-            if self.placements.machines[machine].draining:
-                self.draining.add(machine)
-            if self.placements.machines[machine].shuts_down:
-                self.shutting_down.add(machine)
-            if not was_alive:
-                self.placements.prepare([machine])
-        else:
-            self.alive.pop(machine, None)
-            self._seen_since.pop(machine, None)
-            self._arrived.discard(machine)
-            self.placements.drop_machine(machine)
-            if self.is_known(machine):
-                self.lost.add(machine)
-        units = set(self.by_machine.get(machine, ()))
-        if was_alive != (machine in self.alive):
-            for unit in units:
-                self._settle(machine, unit)
-            if was_alive:
-                self.placements.forget(machine)
-        return units | self.globals
-
-    def _settle_stale(self) -> None:
-        stale, self._stale = self._stale, {}
-        for machine, unit in stale:
-            self._settle(machine, unit)
-
-    def _settle(self, machine: str, unit: str) -> None:
-        """Apply the stored placement and state of a unit on a machine."""
-        name = f"{machine}/{unit}".encode()
-        is_placed = PLACES + name in self._items(PLACES)
-        is_ending = not is_placed and STATES + name in self._items(STATES)
-        is_alive = machine in self.alive
-        self._states.pop(unit, None)
-        self._check_again(unit)
-        keep(self.by_machine, machine, unit, is_placed or is_ending)
-        keep(self.placed, unit, machine, is_placed)
-        keep(self.holders, unit, machine, is_ending)
-        keep(self.placements.leaving, machine, unit, is_ending and is_alive)
-        if is_placed and is_alive:
-            self.placements.place(unit, machine)
-        else:
-            self.placements.remove(unit, machine)
-        if unit not in self.placed:
-            self.outdated.discard(unit)
-        elif unit not in self.units:
-            self.outdated.add(unit)
-        self._note_missing(unit)
-
-    def _update_volume(self, machine: str, volume: str) -> set[str]:
-        item = self._items(VOLUMES).get(key_of(VOLUMES, machine, volume))
-        units = self.placements.volumes.set(volume, machine, VolumeCopy.load(item.value) if item is not None else None)
-        return units | self.placements.pods_of(units)
-
-    def _update_replicated(self, volume: str, item: Item | None) -> set[str]:
-        self.placements.volumes.set_replicated(volume, ReplicatedVolume.load(item.value) if item is not None else None)
-        return set(self.volume_users.get(volume, ()))
 
     # -- decisions that are not written yet ---------------------------------------------------------
 
@@ -561,14 +167,6 @@ class View:
         """The orders for a machine."""
         return orders(self._items(ORDERS).get(key_of(ORDERS, machine)))
 
-    def candidate(self, machine: str) -> Candidate:
-        """What the rules of placement need to know about a machine of the cluster, alive or not."""
-        return candidate(self._items, machine, machine in self._flapping)
-
-    def is_known(self, machine: str) -> bool:
-        """Whether a machine belongs to the cluster, alive or not."""
-        return key_of(MACHINES, machine) in self._items(MACHINES)
-
     def have_all_returned(self, revision: int, seconds: float) -> bool:
         """Whether each live machine has taken its lease after a revision, and within the last seconds."""
         return all(
@@ -641,12 +239,6 @@ class View:
         record = self.units.get(unit)
         is_launched = record is not None and record.desired is Desired.LAUNCHED and unit in self.specs.shared
         return is_launched and not self.is_well(unit)
-
-    def _check_again(self, unit: str) -> None:
-        """Whether a unit is well may have changed."""
-        known = self._availability.get(template_of(unit)) if self._availability else None
-        if known is not None:
-            known.note(unit, unit in self.units)
 
     def runs_once(self, unit: str) -> bool:
         """Whether no machine repeats this oneshot: it is a backup, or others start after its lasting work."""

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
-from fleet.apps import release, way_back
+from fleet.apps import release_history, way_back
 from fleet.apps.records import APPS, AppRecord, Phase
 from fleet.records import ALIVE, MACHINES, VOLUME_OPERATIONS, MachineRecord, VolumeOperation, key_of, name_in
 from fleet.sizes import format_size
@@ -128,13 +128,14 @@ class VolumeUpkeep(LeaderActor):
         yields, changes = app.deployment.snapshots_yield, list[commands.Operation]()
         records = {volume: record for volume in app.deployment.snapshots if (record := ledger.active(volume))}
         if yields and not pressure.has_room_to_yield(ledger, records, self._needed(ledger)):
-            after = release.with_snapshots(app, now, {}, "the replicated storage has no room for them")
+            after = release_history.with_snapshots(app, now, {}, "the replicated storage has no room for them")
         elif why := ledger.snapshot_shortage(records.values()):
-            after = release.fail(app, f"there is no room for snapshots: {why}")
+            after = release_history.fail(app, f"there is no room for snapshots: {why}")
         else:
             name = snapshots.release_name(app.releases[-1].number, now, yields)
             problem = await self._take(key, app.releases[-1].began, name, records)
-            after, ledger = release.with_snapshots(app, now, dict.fromkeys(records, name), problem), self._ledger()
+            after = release_history.with_snapshots(app, now, dict.fromkeys(records, name), problem)
+            ledger = self._ledger()
             for record in filter(lambda one: one.name in ledger.created, records.values()):
                 known = Snapshots(ledger.snapshots_of(record)).with_new(name, ledger.used(record))
                 changes += storage_ledger.put_snapshots(record, known)[1]

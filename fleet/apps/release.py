@@ -6,7 +6,7 @@ record is written in one transaction with those changes, so any leader can conti
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -16,23 +16,13 @@ from kernel._aliases import keep_old_names
 
 from ..deploy.health import Run, settling_time
 from ..deploy.rollout import TRIAL_S, failure_of
-from ..records import Desired, RolloutKind, RolloutPhase, RolloutPolicy, VolumeOperation, VolumePhase
+from ..records import Desired, RolloutKind, RolloutPhase, VolumeOperation, VolumePhase
 from ..volumes.operations import STOP_WAIT_S, is_waiting
 from . import handover, relapses, synced
 from .parts import Seen
-from .records import (
-    ROLLBACK_STOPPED,
-    AppRecord,
-    Change,
-    Contents,
-    Deployment,
-    Moment,
-    Part,
-    Phase,
-    Progress,
-    Release,
-    Stage,
-)
+from .records import ROLLBACK_STOPPED, AppRecord, Change, Contents, Moment, Part, Phase, Progress, Stage
+from .release_edits import Delete, Edit, Halt, Put, Revert, Roll, needs_rollout, stale_units, start_edits, stop_edits
+from .release_history import fail, finish, unreturned, with_snapshots
 
 #: The most edits of one step, each of which is up to three operations of a transaction, and the characters of their
 #: files after which it takes no more.
@@ -45,54 +35,8 @@ SNAPSHOT_S, SKIP_SNAPSHOT_S = 300.0, 20.0
 RESTARTS_MAX, FIRST_RESTARTS_MAX = 5, 10
 #: The most seconds that a unit gets to recover once a service is healthy that it has not waited for.
 RECOVERY_S_MAX = 60.0
-CANCELED = "an operator asked for it"
 #: How ``Release.failure`` ends if a rollback has restored only some volumes.
 HALF_RESTORED = "other volumes were restored, so the application stays stopped; repeat the command"
-
-
-@dataclass(frozen=True, slots=True)
-class Put:
-    """Give a unit or template the file of a part at once; create it if necessary."""
-
-    unit: str
-    part: Part
-    desired: Desired | None = None  # None: as it is
-    again: bool = False  # as a new run
-    is_skipped: bool = False  # that run of the job counts as completed, and does not take place
-
-
-@dataclass(frozen=True, slots=True)
-class Delete:
-    """Destroy a unit or template."""
-
-    unit: str
-
-
-@dataclass(frozen=True, slots=True)
-class Roll:
-    """Begin a rollout."""
-
-    unit: str
-    part: Part
-    policy: RolloutPolicy
-    is_undo: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Revert:
-    """Make a rollout return."""
-
-    unit: str
-
-
-@dataclass(frozen=True, slots=True)
-class Halt:
-    """End a rollout where it is, and destroy its extra instances."""
-
-    unit: str
-
-
-Edit = Put | Delete | Roll | Revert | Halt
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,78 +70,6 @@ class _Failure(Exception):
     def __init__(self, unit: str, why: str) -> None:
         super().__init__(f"{unit}: {why}")
         self.unit = unit
-
-
-def begin(
-    record: AppRecord | None,
-    release: Release,
-    waits: dict[str, tuple[str, ...]],
-    fetch_on: dict[str, str],
-    rolling_back: Collection[str] = (),
-    snapshots: tuple[str, ...] = (),
-) -> AppRecord:
-    """The record of an application whose next release is to be deployed.
-
-    It takes over from a release that is being rolled back, and from the rollouts of the parts ``rolling_back``.
-    ``snapshots``: the volumes of which one is taken before any unit changes.
-    """
-    record, inherited = record or AppRecord(()), set(rolling_back)
-    if record.deployment is not None:
-        inherited.update(_unreturned(record.deployment.progress))
-        record = _ended(record, release.began)
-    if record.current:
-        before = replace(release.before or Moment(), live=record.current)
-        if (half := record.half_restored) is not None:  # the application has not run since that attempt
-            before = replace(before, time=half.time, copies=before.copies | half.copies)
-        release = replace(release, before=before)
-    if release.backup:
-        record = replace(record, half_restored=None)
-    deployment = Deployment(
-        Phase.FETCHING,
-        waits,
-        fetch_on=fetch_on,
-        inherited=tuple(sorted(inherited & release.changes.keys())),
-        snapshots=snapshots,
-    )
-    return replace(record, releases=(*record.releases, release), deployment=deployment)
-
-
-def _unreturned(progress: Mapping[str, Progress]) -> list[str]:
-    return [name for name, one in progress.items() if one.stage is not Stage.RETURNED]
-
-
-def _ended(record: AppRecord, now: float) -> AppRecord:
-    releases = (*record.releases[:-1], replace(record.releases[-1], ended=now))
-    return trimmed(replace(record, releases=releases, deployment=None))
-
-
-def trimmed(record: AppRecord) -> AppRecord:
-    """The record without the releases that it need not keep."""
-    good = [release.number for release in record.releases if not release.failure][-record.keep :]
-    kept = tuple(one for one in record.releases if one.number in good or one in record.releases[-record.keep :])
-    return replace(record, releases=kept)
-
-
-def fail(record: AppRecord, why: str, culprit: str = "") -> AppRecord:
-    """Begin the return to the live release."""
-    assert record.deployment is not None
-    *earlier, release = record.releases
-    if not release.failure:
-        release = replace(release, failure=why, culprit=culprit)
-    progress = (
-        dict.fromkeys(record.deployment.inherited, Progress(Stage.BEGUN, release.began)) | record.deployment.progress
-    )
-    deployment = replace(record.deployment, phase=Phase.RETURNING, progress=progress, is_canceled=why == CANCELED)
-    return replace(record, releases=(*earlier, release), deployment=deployment)
-
-
-def with_snapshots(record: AppRecord, time: float, copies: dict[str, str], problem: str = "") -> AppRecord:
-    """The record once its release has its snapshots, or goes on without them."""
-    assert record.deployment is not None
-    *earlier, release = record.releases
-    before = release.before or Moment(record.current)
-    release = replace(release, before=replace(before, time=round(time, 3), copies=copies, problem=problem))
-    return replace(record, releases=(*earlier, release), deployment=replace(record.deployment, snapshots=()))
 
 
 def step(record: AppRecord, facts: Facts) -> Step:
@@ -306,7 +178,7 @@ class _Turn:
             before, earlier = self._release.before or Moment(), self._record.half_restored or Moment()
             replaced = {one.volume for one in operations if one not in failed}.union(earlier.copies)
             half = replace(before, copies={volume: before.copies.get(volume, "") for volume in sorted(replaced)})
-            return Step(_ended(fail(replace(self._record, half_restored=half), f"{why}; {HALF_RESTORED}"), self._now))
+            return Step(finish(fail(replace(self._record, half_restored=half), f"{why}; {HALF_RESTORED}"), self._now))
         # From now on, a failure must not bring the undone release back.
         self._record = replace(self._record, current=self._release.restores, half_restored=None)
         self._deployment = replace(self._deployment, phase=Phase.ROLLING, restores=(), stopping_since=0.0)
@@ -395,11 +267,11 @@ class _Turn:
             raise _Failure(name, "another command has changed its file")
         elif surplus := seen.surplus(part):
             self._change(name, [Delete(unit) for unit in surplus], Stage.BEGUN, Stage.BEGUN)
-        elif _needs_rollout(name, part, seen):
+        elif needs_rollout(name, part, seen):
             policy = replace(part.policy, canary=0) if self._release.is_proven else part.policy
             self._change(name, [Roll(name, part, policy)], Stage.BEGUN, Stage.ROLLING)
         elif not is_at_work(part, seen) or self._now - self._release.began > part.policy.deadline:
-            edits = _puts(name, part, seen, self._skips(name), retries=not has_rolled)
+            edits = start_edits(name, part, seen, self._skips(name), retries=not has_rolled)
             reached = Stage.UP if has_rolled and not edits else Stage.STARTED
             self._change(name, edits, Stage.ROLLING if has_rolled else Stage.BEGUN, reached)
             if is_at_work(part, seen) and name in self._edited and name not in self._release.interrupted:
@@ -514,7 +386,7 @@ class _Turn:
         elif part is None:
             edits = self._deletions([name])
         else:
-            edits = [Delete(unit) for unit in seen.surplus(part)] or _stops(name, part, seen)
+            edits = [Delete(unit) for unit in seen.surplus(part)] or stop_edits(name, part, seen)
         self._change(name, edits, Stage.PLACED, Stage.PLACED)
 
     # -- backwards --------------------------------------------------------------------------------
@@ -524,7 +396,7 @@ class _Turn:
 
         A part whose old version fails keeps its healthy instances, and the new parts that they come after.
         """
-        left, waits = _unreturned(self._progress), self._deployment.waits
+        left, waits = unreturned(self._progress), self._deployment.waits
         stuck = [name for name in left if self._is_stuck(name)]
         kept = {first for name in stuck for first in waits.get(name, ()) if first not in self._facts.old.parts}
         left = [name for name in left if name not in stuck and name not in kept]
@@ -561,7 +433,7 @@ class _Turn:
         last, part = seen.rollout, old.get(name)
         if part is None or last is None or last.phase is not RolloutPhase.FAILED or last.goal != part.hash:
             return False
-        has_newer = any(seen.is_up(unit) or seen.runs[unit].state.is_pending for unit in _stale(part, seen))
+        has_newer = any(seen.is_up(unit) or seen.runs[unit].state.is_pending for unit in stale_units(part, seen))
         if not (has_newer or (last.kind is RolloutKind.GLOBAL and seen.differs(part))):
             return False
         others = (
@@ -586,11 +458,11 @@ class _Turn:
             edits = [Revert(name) if active.old == part.hash else Halt(name)]
         elif surplus := seen.surplus(part):
             edits = [Delete(unit) for unit in surplus]
-        elif _needs_rollout(name, part, seen) and (name in seen.runs or _stale(part, seen)):
+        elif needs_rollout(name, part, seen) and (name in seen.runs or stale_units(part, seen)):
             policy = replace(part.policy, canary=0, monitor=min(part.policy.monitor, TRIAL_S), on_failure="continue")
             edits = [Roll(name, part, policy, is_undo=True)]
         else:
-            edits, reached = _puts(name, part, seen, part.is_job, retries=False), Stage.RETURNED
+            edits, reached = start_edits(name, part, seen, part.is_job, retries=False), Stage.RETURNED
         self._change(name, edits, Stage.BEGUN, reached)
 
     # -- the step ---------------------------------------------------------------------------------
@@ -627,53 +499,12 @@ class _Turn:
         return Step(replace(self._record, deployment=replace(self._deployment, progress=self._progress)), self._edits)
 
     def _end(self) -> Step:
-        return Step(_ended(self._record, self._now), self._edits)
+        return Step(finish(self._record, self._now), self._edits)
 
 
 def is_at_work(part: Part, seen: Seen) -> bool:
     """Whether a job is running with another file, which the new one would interrupt."""
     return part.is_job and any(run.is_starting and run.state.version != part.hash for run in seen.runs.values())
-
-
-def _needs_rollout(name: str, part: Part, seen: Seen) -> bool:
-    wanted = set(part.units)
-    is_running = any(run.is_launched and (unit in wanted or not run.has_ended) for unit, run in seen.runs.items())
-    return is_running and seen.differs(part) and not part.is_job and not name.endswith(".timer")
-
-
-def _stale(part: Part, seen: Seen) -> list[str]:
-    """The units that have another file."""
-    return [unit for unit, run in seen.runs.items() if run.state.version != part.hash]
-
-
-def _stops(name: str, part: Part, seen: Seen) -> list[Edit]:
-    """The edits that give a part its file, and stop the units that run with another."""
-    units = dict.fromkeys([*_stale(part, seen), name])
-    return [
-        Put(unit, part, Desired.LOADED if unit in seen.runs and seen.runs[unit].is_launched else None) for unit in units
-    ]
-
-
-def _puts(name: str, part: Part, seen: Seen, skips: bool, retries: bool) -> list[Edit]:
-    """The edits that give a part its file and start its units.  ``retries``: also those that have failed."""
-    edits: list[Edit] = []
-    if "@." in name and (seen.hash, seen.replicas) != (part.hash, part.replicas):
-        edits.append(Put(name, part))
-    wanted = set(part.units)
-    for unit in dict.fromkeys([*part.units, *seen.runs, *([] if "@." in name else [name])]):
-        run = seen.runs.get(unit)
-        is_stale = run is None or run.state.version != part.hash
-        is_down = run is None or not run.is_launched or (retries and run.state.failed)
-        if unit in wanted and (is_stale or is_down):
-            # as a new run: the clean end of a stopped one would count as its completion
-            again = part.is_job or (run is not None and (run.state.failed or not run.is_launched))
-            edits.append(Put(unit, part, Desired.LAUNCHED, again, skips))
-        elif is_stale and run is not None and run.has_ended and not part.is_job:
-            edits.append(Put(unit, part, Desired.LOADED))  # it must not start before its timer says so
-        elif is_stale:
-            was_started = part.is_job and run is not None and run.is_launched
-            edits.append(Put(unit, part, None, was_started, was_started))
-    return edits
 
 
 keep_old_names(globals())

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from ..apps import way_back
 from ..apps.records import AppRecord
-from ..apps.release import CANCELED
+from ..apps.release_history import CANCELED
 from ..records import RolloutPhase, RolloutRecord
 from .trouble import Kind, Severity, Subject, Trouble, argosy, deploy_again, id_of
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from cli.main import cli
 from fleet.apps.records import AppRecord, Release
-from fleet.apps.release import CANCELED
+from fleet.apps.release_history import CANCELED
 from fleet.figures import space
 from fleet.figures.values import Disk
 from fleet.ingress.certificate_plan import Inventory

@@ -41,7 +41,7 @@ from ..verbs.app_backup import (
     SwitchArguments,
 )
 from ..verbs.volume import VolumeArguments
-from . import app_releases, app_trust, volume_operations
+from . import app_contents, app_releases, app_trust, volume_operations
 from .app_exports import known_volumes, read_secret, specs_of, stored_specs, stored_units
 from .app_records import catch_up, unit_states
 from .edits import change_units, want
@@ -127,7 +127,7 @@ async def check(call: Call, args: CheckArguments) -> Checked:
     request, _ = await _request(call, name)
     volumes = {volume for group in saved.volumes.values() for volume in group}
     present = await stored_specs(call, name) if key_of(APPS, name) in fleet.items(APPS) else []
-    new = Contents() if request.data_only else await app_releases.read_restored(call, name, saved.contents)
+    new = Contents() if request.data_only else await app_contents.read_restored(call, name, saved.contents)
     specs = await specs_of(call, new)
     if not request.trust:
         beyond = await app_trust.unconfined_units(call, name, new)
@@ -238,7 +238,7 @@ async def release(call: Call, args: ReleaseArguments) -> int:
     request, _ = await _request(call, args.name)
     if number := _own_release(call.fleet, args.name, request):
         return number
-    new = await app_releases.read_restored(call, args.name, args.contents)
+    new = await app_contents.read_restored(call, args.name, args.contents)
     fleet, known = call.fleet, known_volumes(call.fleet)
     for volume, machine in _homes_of_paths(fleet, await specs_of(call, new), request).items():
         steps = [commands.delete(key_of(VOLUMES, lost, volume)) for lost in known.copies(volume) if lost != machine]

@@ -28,8 +28,9 @@ from ..verbs.app import DataRollbackArguments
 from ..verbs.volume import RestoreArguments
 from . import app_releases
 from .app_exports import known_volumes, specs_of
+from .app_plans import AppPlan
 from .app_records import catch_up, contents, find_app
-from .app_releases import AppPlan, DataRestores
+from .app_releases import DataRestores
 from .app_tasks import refuse_during_restore
 from .shipped import require_stored
 from .volume_backups import read_snapshots, repository_of

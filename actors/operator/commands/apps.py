@@ -30,7 +30,8 @@ from fleet.apps.records import (
     Stage,
     release_key,
 )
-from fleet.apps.release import is_at_work, trimmed
+from fleet.apps.release import is_at_work
+from fleet.apps.release_history import trimmed
 from fleet.records import UNITS, VOLUMES, Desired, RolloutPhase, key_of, name_in
 from fleet.storage.volumes import REPLICATED
 from fleet.unitfile import names

@@ -12,7 +12,8 @@ from actors.leader.decisions import Pass
 from actors.leader.leaving import drain, drop_unwanted, rebalance
 from actors.leader.losses import Losses
 from actors.leader.placing import place_missing
-from actors.leader.view import CHECKS_MAX, View
+from actors.leader.view import View
+from actors.leader.view_index import CHECKS_MAX
 from actors.stored_units import new_record
 from brain.store import Item
 from fleet.records import (

@@ -1,0 +1,132 @@
+"""Reads and checks the unit files of a release, whether they come from a client, an earlier release or a backup."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from fleet.apps import identity, parts
+from fleet.apps.project import ProjectError
+from fleet.apps.records import APPS, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX, AppRecord, Contents, Part
+from fleet.apps.restart_with import stamped
+from fleet.unitfile import first_versions, names, parser
+from fleet.version import HAS_APPLICATIONS
+from fleet.volumes.writes import second_writers
+from kernel.errors import BadRequest
+
+from ...pace import Pace
+from ...stored_units import StoredUnits
+from ..call import Call
+from ..verbs.app import DeployArguments
+from .app_records import catch_up, contents
+from .app_tasks import refuse_during_restore, refuse_half_restored
+from .edits import (
+    CheckedFiles,
+    check_files,
+    count_dependencies,
+    is_timer,
+    refuse_large_instances,
+    refuse_many_dependencies,
+)
+
+
+async def read_deployed(call: Call, args: DeployArguments, is_plan: bool = False) -> tuple[CheckedFiles, Contents]:
+    """Check the files of a release."""
+    name = args.name
+    await catch_up(call, name)
+    refuse_during_restore(call.fleet, name)  # before the client sets secrets or imports data
+    refuse_half_restored(call.fleet, name)
+    _refuse_many_files(len(args.files), args.size)
+    call.fleet.require(HAS_APPLICATIONS)
+    files = await check_files(call, args, is_plan)
+    _refuse_foreign_units(name, files)
+    record = call.fleet.find(AppRecord, APPS, name)
+    live = contents(call.fleet, name, record.current).parts if record is not None else {}
+    if record is not None and not args.is_named:
+        _refuse_other_project(args, record, files, live)
+    files.warnings.extend(
+        f"{unit}: on-failure {spec.update.on_failure} has no effect: a failed release is rolled back as a whole"
+        for unit, spec in files.services.items()
+        if spec.update.on_failure != "rollback"
+    )
+    files.texts.update(stamped(files.texts, files.services))
+    new = _contents_of(call, files, args.replicas)
+    files.warnings.extend(
+        f"{unit}: no instance is started; set Replicas= in [X-Argosy]"
+        for unit, part in new.parts.items()
+        if names.parse(unit).is_template and not part.units and part.replicas is None and not part.is_job
+    )
+    for unit, spec in files.services.items():
+        part = new.parts[unit]
+        files.warnings.extend(second_writers(spec, part.content, len(part.units), part.policy.order))
+    return files, new
+
+
+async def read_restored(call: Call, name: str, saved: Contents) -> Contents:
+    """A backup's release, made from its files and numbers of instances alone, as that of a deployment is."""
+    _refuse_many_files(len(saved.parts), sum(map(len, saved.texts())) // 2)  # a deployment has added lines to them
+    files = await files_of(call, saved)
+    _refuse_foreign_units(name, files)
+    replicas = {unit: part.replicas for unit, part in saved.parts.items() if part.replicas is not None}
+    return _contents_of(call, files, replicas)
+
+
+async def files_of(call: Call, old: Contents) -> CheckedFiles:
+    """Parse the files of a stored release; raises if a machine is too old for one of them."""
+    files, pace = CheckedFiles({unit: part.content for unit, part in old.parts.items()}, {}, {}, []), Pace(call.actor)
+    outdated = call.fleet.outdated_machines()
+    for unit, text in files.texts.items():
+        first_versions.require(unit, text, outdated)
+        if is_timer(unit):
+            files.timers[unit] = parser.load_timer(unit, text)
+        else:
+            files.services[unit] = parser.load_shared(unit, text)
+        await pace.spend(len(text))
+    return files
+
+
+def _refuse_many_files(count: int, size: int) -> None:
+    if not 0 < count <= PARTS_MAX:
+        raise BadRequest(f"app_files_max: an application has 1 to {PARTS_MAX} unit files, not {count}")
+    if size > RELEASE_BYTES_MAX:
+        raise BadRequest(f"release_bytes_max: the unit files of an application have at most {RELEASE_BYTES_MAX} bytes")
+
+
+def _refuse_foreign_units(name: str, files: CheckedFiles) -> None:
+    for unit in files.texts:
+        spec = files.services.get(unit)
+        if not unit.startswith(f"{name}-") or (spec is not None and spec.application != name):
+            raise BadRequest(f"{unit}: the units of {name} are called {name}-NAME, and have Application={name}")
+
+
+def _contents_of(call: Call, files: CheckedFiles, replicas: Mapping[str, int]) -> Contents:
+    _refuse_large(call.fleet.stored_units(), files, replicas)
+    try:
+        return parts.contents_of(files.texts, files.services, files.timers, replicas)
+    except ProjectError as error:
+        raise BadRequest(str(error)) from None
+
+
+def _refuse_other_project(
+    args: DeployArguments, record: AppRecord, files: CheckedFiles, live: Mapping[str, Part]
+) -> None:
+    ours, theirs, texts = args.checkout, record.checkout, {unit: part.content for unit, part in live.items()}
+    gone = sorted(live.keys() - files.texts.keys())
+    if 2 * len(gone) > len(live) and not (ours and theirs and identity.only_renames(ours, theirs, files.texts, texts)):
+        raise BadRequest(
+            f"the application {args.name} seems to be another project: this would destroy {', '.join(gone[:10])}. "
+            f"If it is, choose another --name; if not, '--name {args.name}' replaces it"
+        )
+    if ours and theirs and not ours.has_own_name and not identity.is_same_project(ours, theirs, files.texts, texts):
+        raise BadRequest(
+            f"the application {args.name} was deployed from {theirs.place}, and {ours.place} seems to be another "
+            f"project, which would replace it and get its data. If it is, choose another --name; if not, "
+            f"'--name {args.name}' deploys it"
+        )
+
+
+def _refuse_large(known: StoredUnits, files: CheckedFiles, replicas: Mapping[str, int]) -> None:
+    """Apply the limits of ``unit scale`` to the instances of a release, before they are parsed."""
+    counts = {unit: min(count, UNITS_MAX) for unit, count in replicas.items() if unit in files.services}
+    refuse_large_instances(sum(count * len(files.texts[unit]) for unit, count in counts.items()))
+    more = {unit: max(0, count - len(known.instances(unit))) for unit, count in counts.items()}
+    refuse_many_dependencies(known, sum(n * count_dependencies([files.services[unit]]) for unit, n in more.items()))

@@ -1,0 +1,96 @@
+"""The edits that a release makes to stored units, and which of them a part needs.  Pure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from ..records import Desired, RolloutPolicy
+from .parts import Seen
+from .records import Part
+
+
+@dataclass(frozen=True, slots=True)
+class Put:
+    """Give a unit or template the file of a part at once; create it if necessary."""
+
+    unit: str
+    part: Part
+    desired: Desired | None = None  # None: as it is
+    again: bool = False  # as a new run
+    is_skipped: bool = False  # that run of the job counts as completed, and does not take place
+
+
+@dataclass(frozen=True, slots=True)
+class Delete:
+    """Destroy a unit or template."""
+
+    unit: str
+
+
+@dataclass(frozen=True, slots=True)
+class Roll:
+    """Begin a rollout."""
+
+    unit: str
+    part: Part
+    policy: RolloutPolicy
+    is_undo: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Revert:
+    """Make a rollout return."""
+
+    unit: str
+
+
+@dataclass(frozen=True, slots=True)
+class Halt:
+    """End a rollout where it is, and destroy its extra instances."""
+
+    unit: str
+
+
+Edit = Put | Delete | Roll | Revert | Halt
+
+
+def needs_rollout(name: str, part: Part, seen: Seen) -> bool:
+    """Whether a part is a running service that differs from its file, and so must be replaced gradually."""
+    wanted = set(part.units)
+    is_running = any(run.is_launched and (unit in wanted or not run.has_ended) for unit, run in seen.runs.items())
+    return is_running and seen.differs(part) and not part.is_job and not name.endswith(".timer")
+
+
+def stale_units(part: Part, seen: Seen) -> list[str]:
+    """The units that have another file."""
+    return [unit for unit, run in seen.runs.items() if run.state.version != part.hash]
+
+
+def stop_edits(name: str, part: Part, seen: Seen) -> list[Edit]:
+    """The edits that give a part its file, and stop the units that run with another."""
+    units = dict.fromkeys([*stale_units(part, seen), name])
+    return [
+        Put(unit, part, Desired.LOADED if unit in seen.runs and seen.runs[unit].is_launched else None) for unit in units
+    ]
+
+
+def start_edits(name: str, part: Part, seen: Seen, skips: bool, retries: bool) -> list[Edit]:
+    """The edits that give a part its file and start its units.  ``retries``: also those that have failed."""
+    edits: list[Edit] = []
+    if "@." in name and (seen.hash, seen.replicas) != (part.hash, part.replicas):
+        edits.append(Put(name, part))
+    wanted = set(part.units)
+    for unit in dict.fromkeys([*part.units, *seen.runs, *([] if "@." in name else [name])]):
+        run = seen.runs.get(unit)
+        is_stale = run is None or run.state.version != part.hash
+        is_down = run is None or not run.is_launched or (retries and run.state.failed)
+        if unit in wanted and (is_stale or is_down):
+            # as a new run: the clean end of a stopped one would count as its completion
+            again = part.is_job or (run is not None and (run.state.failed or not run.is_launched))
+            edits.append(Put(unit, part, Desired.LAUNCHED, again, skips))
+        elif is_stale and run is not None and run.has_ended and not part.is_job:
+            edits.append(Put(unit, part, Desired.LOADED))  # it must not start before its timer says so
+        elif is_stale:
+            was_started = part.is_job and run is not None and run.is_launched
+            edits.append(Put(unit, part, None, was_started, was_started))
+    return edits

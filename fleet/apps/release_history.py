@@ -1,0 +1,85 @@
+"""How an application's record changes when a release begins, gets its snapshots, fails or ends.  Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+from msgspec.structs import replace
+
+from .records import AppRecord, Deployment, Moment, Phase, Progress, Release, Stage
+
+CANCELED = "an operator asked for it"
+
+
+def begin(
+    record: AppRecord | None,
+    release: Release,
+    waits: dict[str, tuple[str, ...]],
+    fetch_on: dict[str, str],
+    rolling_back: Collection[str] = (),
+    snapshots: tuple[str, ...] = (),
+) -> AppRecord:
+    """The record of an application whose next release is to be deployed.
+
+    It takes over from a release that is being rolled back, and from the rollouts of the parts ``rolling_back``.
+    ``snapshots``: the volumes of which one is taken before any unit changes.
+    """
+    record, inherited = record or AppRecord(()), set(rolling_back)
+    if record.deployment is not None:
+        inherited.update(unreturned(record.deployment.progress))
+        record = finish(record, release.began)
+    if record.current:
+        before = replace(release.before or Moment(), live=record.current)
+        if (half := record.half_restored) is not None:  # the application has not run since that attempt
+            before = replace(before, time=half.time, copies=before.copies | half.copies)
+        release = replace(release, before=before)
+    if release.backup:
+        record = replace(record, half_restored=None)
+    deployment = Deployment(
+        Phase.FETCHING,
+        waits,
+        fetch_on=fetch_on,
+        inherited=tuple(sorted(inherited & release.changes.keys())),
+        snapshots=snapshots,
+    )
+    return replace(record, releases=(*record.releases, release), deployment=deployment)
+
+
+def unreturned(progress: Mapping[str, Progress]) -> list[str]:
+    """The parts that a rollback has yet to undo."""
+    return [name for name, one in progress.items() if one.stage is not Stage.RETURNED]
+
+
+def finish(record: AppRecord, now: float) -> AppRecord:
+    """The record once its newest release has ended, whether it succeeded or was rolled back."""
+    releases = (*record.releases[:-1], replace(record.releases[-1], ended=now))
+    return trimmed(replace(record, releases=releases, deployment=None))
+
+
+def trimmed(record: AppRecord) -> AppRecord:
+    """The record without the releases that it need not keep."""
+    good = [release.number for release in record.releases if not release.failure][-record.keep :]
+    kept = tuple(one for one in record.releases if one.number in good or one in record.releases[-record.keep :])
+    return replace(record, releases=kept)
+
+
+def fail(record: AppRecord, why: str, culprit: str = "") -> AppRecord:
+    """Begin the return to the live release."""
+    assert record.deployment is not None
+    *earlier, release = record.releases
+    if not release.failure:
+        release = replace(release, failure=why, culprit=culprit)
+    progress = (
+        dict.fromkeys(record.deployment.inherited, Progress(Stage.BEGUN, release.began)) | record.deployment.progress
+    )
+    deployment = replace(record.deployment, phase=Phase.RETURNING, progress=progress, is_canceled=why == CANCELED)
+    return replace(record, releases=(*earlier, release), deployment=deployment)
+
+
+def with_snapshots(record: AppRecord, time: float, copies: dict[str, str], problem: str = "") -> AppRecord:
+    """The record once its release has its snapshots, or goes on without them."""
+    assert record.deployment is not None
+    *earlier, release = record.releases
+    before = release.before or Moment(record.current)
+    release = replace(release, before=replace(before, time=round(time, 3), copies=copies, problem=problem))
+    return replace(record, releases=(*earlier, release), deployment=replace(record.deployment, snapshots=()))

@@ -1,0 +1,137 @@
+"""Records of machines: their identity, leases, orders and admission."""
+
+from __future__ import annotations
+
+from .base import Record
+
+
+class DistributionState(Record, frozen=True):
+    """A machine's operating system, and its updates."""
+
+    name: str = ""  # with its version
+    kernel: str = ""
+    needs_reboot: bool = False
+    is_managed: bool = False  # Argosy installs its updates
+    has_timer: bool = False  # it installs them at times of its own
+    updates: int | None = None  # pending packages; None: not known
+    is_disruptive: bool = False  # they restart the engine or the storage
+    problem: str = ""  # why the last search has failed
+    programs: dict[str, str] = {}  # by name, the versions of those in fleet/programs.py that are installed
+
+
+class MachineRecord(Record, frozen=True):
+    """A machine's public record: its identity, addresses and capabilities."""
+
+    name: str
+    address: str  # of its transport
+    endpoint: str  # its HTTP listener, as units reach it
+    metadata: dict[str, str]
+    version: str
+    id: str = ""
+    role: str = "voter"
+    argosy: str = "0.1.0"  # the version of the package; 0.1.0 did not store it
+    slot: str = ""
+    certificate_end: float = 0.0  # seconds since 1970; 0 without TLS
+    #: processors and bytes that units may reserve; 0 is unknown, and without limit
+    cpus: float = 0.0
+    memory: int = 0
+    architecture: str = ""  # as systemd names it
+    systemd: str = ""  # its version; empty where another init system runs
+    supervisor: str = ""  # what runs its units: ``systemd`` or ``built-in``; empty: not known
+    network: str = ""  # whether containers can join the private network; see ``fleet/network/attachments.py``
+    engine: bool = True  # it can have containers, or has some
+    engine_version: str | None = None  # empty while no engine answers; None: its version does not report it
+    system: str = ""  # the hash of the running system image; empty on a machine without one
+    system_damaged: bool = False  # a block of it does not match that hash
+    problems: tuple[str, ...] = ()  # what an operator has to repair, one sentence each
+    cannot_write: bool = False  # its disk is full or fails: it gets no new units, and as a voter stores no entries
+    manages_network: bool = False  # its host may change its network, and so take part in the private one
+    reads_compact: bool = False  # its version reads the compact format of snapshots
+    shuts_down: bool = False  # from the beginning of an orderly shutdown until its host is back
+    cannot_mount: str | None = None  # why it cannot mount replicated volumes; None: its version does not know them
+    distribution: DistributionState | None = None  # None: its host cannot reboot it
+
+
+class AliveRecord(Record, frozen=True):
+    """A machine holds its lease."""
+
+    name: str = ""
+    boot_id: str = ""
+    restarting: bool = False  # its host process ends on purpose, and the lease lasts until the next one has started
+    writes_endpoints: bool = False  # hosts before 0.3.0 neither write nor delete endpoint records
+
+
+#: Who drains a machine before it installs an update.
+BY_UPDATER = "update"
+
+
+class Drain(Record, frozen=True):
+    """A machine is being emptied; times in seconds since 1970."""
+
+    since: float
+    deadline: float  # when what is left is stopped
+    reason: str
+    by: str | None = None  # BY_UPDATER, or None for an operator
+
+
+class Fitness(Record, frozen=True):
+    """What worked on a machine before it was changed."""
+
+    problems: tuple[str, ...]  # the summaries of those that it had
+    has_engine: bool
+    units: tuple[str, ...]  # the healthy ones
+
+
+class Turn(Record, frozen=True, omit_defaults=True):
+    """A machine's turn in a round of reboots.  The leader sets the first three fields, its updater the others."""
+
+    round: int
+    installs: bool = False  # it installs security updates, and reboots only if that is required
+    is_canceled: bool = False
+    reason: str = ""  # what it does, or waits for
+    before: Fitness | None = None  # from when it first has the lock
+    deadline: float = 0.0  # when it must be healthy again, in seconds since 1970; 0 while it may wait
+    is_installed: bool = False
+    boot_id: str = ""  # the one in which it began to reboot
+    failure: str = ""
+    is_over: bool = False
+
+    @property
+    def purpose(self) -> str:
+        """The reason of its lock and its drain."""
+        return "security updates" if self.installs else "reboot"
+
+
+class Orders(Record, frozen=True):
+    """What operators and its updater have requested for a machine."""
+
+    metadata: dict[str, str] = {}  # overrides its own; an empty value removes a key
+    drain: Drain | None = None
+    rebooting: str | None = None  # the version that it reboots into
+    turn: Turn | None = None  # the current or last one
+
+    def merged(self, metadata: dict[str, str]) -> dict[str, str]:
+        """A machine's metadata with these overrides applied."""
+        return {key: value for key, value in {**metadata, **self.metadata}.items() if value != ""}
+
+
+class JoinToken(Record, frozen=True):
+    """A token that admits one machine; it records which one, and is kept until it expires."""
+
+    hash: str  # SHA-256 of its secret, in hexadecimal
+    role: str  # voter or agent
+    machine: str = ""  # the id that was given to the machine it admitted
+    request: str = ""  # SHA-256 of that machine's signing request: it may ask again when the answer was lost
+
+
+class AgentRecord(Record, frozen=True):
+    """A machine was admitted without a vote."""
+
+    name: str
+    address: str
+
+
+class VoterCount(Record, frozen=True):
+    """How many machines vote, at most."""
+
+    voters: int

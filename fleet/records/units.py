@@ -1,0 +1,252 @@
+"""Records of units: their files, placements, states and moves."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from sys import intern
+from typing import NamedTuple
+
+import msgspec
+from msgspec import field
+from msgspec.structs import force_setattr, replace
+
+from .base import Record
+from .endpoints import EndpointRecord
+
+
+class RunId(NamedTuple):
+    """Identifies one start of one version of a unit."""
+
+    hash: str
+    number: int
+
+
+class Desired(StrEnum):
+    """The desired state of a unit."""
+
+    INACTIVE = "inactive"  # nowhere
+    LOADED = "loaded"  # on a machine, not running
+    LAUNCHED = "launched"
+
+
+class NextVersion(Record, frozen=True):
+    """A global unit's next version, which is rolled out machine by machine."""
+
+    hash: str
+    content: str
+    machines: tuple[str, ...]  # those that have it
+
+
+class Origin(Record, frozen=True, omit_defaults=True):
+    """Where ``unit apply`` read a unit's file; ``fleet/deploy/pruning.py`` tells applications apart by it."""
+
+    place: str  # a folder in a repository, or on a machine
+    kind: str  # remote (a repository with a URL), local (one without) or path (no repository)
+    named: bool = False  # the set was named with --set, not after the folder
+    application: str = ""  # shared by the units that were applied together; the host assigns it
+    listed: bool = False  # the command line names files, not only folders
+    #: digests of the locations of the tracked folders, if the command line names each as a whole
+    folders: tuple[str, ...] = ()
+    lineage: str = ""  # digest of the repository's first commit and the folders in it: the same in every copy
+
+
+class UnitRecord(Record, frozen=True, omit_defaults=True):
+    """A submitted unit, and its desired state."""
+
+    content: str
+    hash: str
+    desired: Desired
+    #: counts the starts that were asked for, beyond the first
+    run: int = field(default=0, name="restarts")
+    #: the default for a file without OnPartition=; records of version 0.1.0 lack it
+    on_partition: str = "stop"
+    replicas: int | None = None  # instances of a template that ``unit scale`` asked for
+    set: str | None = None  # the set of files that ``unit apply`` took it from
+    next: NextVersion | None = None
+    origin: Origin | None = None  # hosts before 0.3.0 drop it when they write the record
+
+    def __post_init__(self) -> None:
+        """Units with the same file share its text in memory."""
+        force_setattr(self, "content", intern(self.content))
+        force_setattr(self, "hash", intern(self.hash))
+
+    @property
+    def run_id(self) -> RunId:
+        """The start that is wanted."""
+        return RunId(self.hash, self.run)
+
+    def on(self, machine: str) -> UnitRecord:
+        """The record for one machine: a global unit is updated machine by machine."""
+        if self.next is None or machine not in self.next.machines:
+            return self
+        return replace(self, content=self.next.content, hash=self.next.hash)
+
+
+#: Precedes the stored file of a placement with mounts.  Hosts of 0.3.0 refuse it; they would use empty local volumes.
+MOUNTS_MARK = "[X-Argosy]\nReplicatedVolumesNeedAnUpgrade=yes\n"
+
+
+class PlaceRecord(Record, frozen=True, omit_defaults=True):
+    """The scheduler's decision that a unit belongs on a machine; the key's creation revision is the unit's fence."""
+
+    content: str
+    hash: str
+    launched: bool
+    run: int = field(default=0, name="restarts")
+    on_partition: str | None = None  # "keep": it runs on while the machine holds no lease
+    hold: str | None = None  # why it may not start yet
+    blocked: bool | None = None  # whether waiting does not help; stored with ``hold``
+    withdraws: bool = False  # it leaves the traffic, but runs on until the units after it have stopped
+    writes: tuple[str, ...] = ()  # the storage that it may be started with; see ``fleet/volumes/writes.py``
+    is_done: bool = False  # this run of a job has completed, perhaps on another machine or before a reboot
+    mounts: tuple[tuple[str, str], ...] = ()  # its replicated volumes, each with its name in the storage
+    follows_storage: bool = False  # it outlasts the lease for as long as those accept its writes
+
+    def __post_init__(self) -> None:
+        """Placements of units with the same file share its text in memory."""
+        force_setattr(self, "content", intern(self.content.removeprefix(MOUNTS_MARK)))
+        force_setattr(self, "hash", intern(self.hash))
+
+    def dump(self) -> bytes:
+        """The stored form."""
+        fields = msgspec.to_builtins(self) | {"content": MOUNTS_MARK + self.content} if self.mounts else self
+        return msgspec.json.encode(fields, order="sorted")
+
+    @property
+    def run_id(self) -> RunId:
+        """The start that the machine is to carry out."""
+        return RunId(self.hash, self.run)
+
+
+class Run(Record, frozen=True, array_like=True):
+    """One run of a unit that has ended; times in seconds since 1970."""
+
+    began: float
+    ended: float
+    result: str
+    exit: str
+
+
+class StateRecord(Record, frozen=True, omit_defaults=True):
+    """The state of a unit on a machine, in systemd's terms; bound to the machine's lease."""
+
+    unit: str
+    load_state: str = field(name="load")
+    active: str
+    sub: str
+    result: str
+    health: str
+    restarts: int  # by its supervisor, since the start
+    hash: str
+    run: int = field(name="asked")
+    fence: int
+    pid: int
+    ports: dict[str, int]
+    since: float
+    token_hash: str = ""
+    container: str | None = None
+    last_exit: str | None = None
+    status: str | None = None  # the service's status text (STATUS=)
+    runs: tuple[Run, ...] = ()
+    problem: str | None = None
+    health_detail: str | None = None
+    starting: bool | None = None  # it is not healthy, and not expected to be yet
+    announce: dict[str, str] = {}  # keys of the store and their values, while the unit is up
+    endpoint: EndpointRecord | None = None  # also stored under its own key; hosts before 0.3.0 write neither
+    writes: tuple[str, ...] = ()  # the storage of this run, until it has ended
+    is_young: bool = False  # of an application's service: its machine has not yet seen it stay up
+    is_halted: bool = False  # it has ended because its machine shuts down
+
+    @property
+    def run_id(self) -> RunId:
+        """The start that this state belongs to."""
+        return RunId(self.hash, self.run)
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the unit has run, or was skipped, and has ended by itself."""
+        return self.active == "failed" or (self.sub == "dead" and bool(self.last_exit or self.problem))
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether the unit is up, or on its way up or down."""
+        return self.active in ("active", "activating", "reloading", "deactivating")
+
+    def is_well(self, run: RunId) -> bool:
+        """Whether the unit is up and not failing in this run, or has completed in it."""
+        if self.run_id != run:
+            return False
+        if self.active == "active":
+            return self.health != "failing"
+        return self.is_over and self.active != "failed" and self.result in ("success", "exec-condition")
+
+
+class Move(Record, frozen=True, array_like=True):
+    """A unit left a machine."""
+
+    time: float
+    source: str  # ids of machines
+    target: str  # empty if it was placed later
+    why: str
+
+
+_MOVES = msgspec.json.Decoder(list[Move])
+
+
+def load_moves(value: bytes) -> list[Move]:
+    """The last moves of a unit, the newest last."""
+    return _MOVES.decode(value)
+
+
+class End(NamedTuple):
+    """The end of one run of a unit on a machine."""
+
+    fence: int
+    run: int
+    since: float
+
+
+_ENDS = msgspec.json.Decoder(dict[str, End])
+
+
+def load_ends(value: bytes) -> dict[str, End]:
+    """By machine, the last end that OnFailure= or OnSuccess= has acted on."""
+    return _ENDS.decode(value)
+
+
+class JobEnd(Record, frozen=True):
+    """The successful completion of a job."""
+
+    run: tuple[str, int]
+    at: float
+    machine: str  # empty: the run was skipped, because the job has returned to an old version
+
+    @property
+    def run_id(self) -> RunId:
+        """The start in which it completed."""
+        return RunId(*self.run)
+
+
+class TimerRecord(Record, frozen=True):
+    """A timer that was started: times in seconds since 1970."""
+
+    hash: str
+    since: float
+    last: float = 0.0  # the elapse that was acted on last, or passed over
+    fired: float = 0.0  # when that was
+
+
+class PlannedMove(NamedTuple):
+    """A unit that is to leave one machine, by its id, for another."""
+
+    unit: str
+    source: str
+    target: str
+
+
+class RebalancePlan(Record, frozen=True):
+    """Moves that are still to be made."""
+
+    moves: tuple[PlannedMove, ...]
+    per_minute: int
+    next: float  # when the next one is due

@@ -1,0 +1,41 @@
+"""Records of the updates of machines."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from .base import Record
+
+
+class UpdateResult(Record, frozen=True):
+    """The result of a version on a machine."""
+
+    result: str  # committed or failed
+    version: str
+    reason: str
+    at: float
+
+
+class UpdateStatus(Record, frozen=True):
+    """The state of a machine's updater."""
+
+    name: str  # the machine's
+    channel: str
+    slot: str
+    version: str
+    sequence: int
+    state: str
+    reason: str
+    results: dict[str, UpdateResult]  # by manifest
+
+
+class ReleaseRollout(Record, frozen=True, omit_defaults=True):
+    """The release that the machines of a channel should run."""
+
+    sequence: int
+    version: str
+    plan: dict[str, Any]  # of ``fleet/updates/waves.py``
+    state: str  # running, paused or halted
+    reason: str
+    began: float
+    seen: tuple[str, ...] = ()  # machines whose failure an operator has acknowledged by resuming
