@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from runners.volumes.listing import WRITE_S
 from tests.real.network import images
 from tests.real.network.machine import Machine
 from tests.real.network.site import Site
@@ -90,9 +91,11 @@ class _Bulk:
     def replicate(self) -> float:
         self._deploy({"storage": "local"})
         self._fill()
+        filled = time.monotonic()
         if not self._has_backup:
             argosy(self._site, "app", "backup", "bulk", self._repository)
             self._has_backup = True
+        time.sleep(max(0.0, filled + WRITE_S - time.monotonic()))  # files that were just written are read twice
         return _timed(lambda: argosy(self._site, "volume", "replicate", _VOLUME))
 
     def restore(self) -> float:

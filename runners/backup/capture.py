@@ -15,6 +15,7 @@ from pathlib import Path
 
 from fleet.volumes.backup_jobs import NotCaptured, Unsafe
 
+from ..volumes.listing import WRITE_S
 from ..volumes.paths import VolumeDirectory, size_of
 from .mirror import Mirror, Pass
 from .pause import only_pause, paused
@@ -27,8 +28,8 @@ logger = logging.getLogger("argosy.backup")
 PASSES_MAX, SHORT_S = 4, 0.2
 #: The most passes during the pause.
 PAUSED_PASSES_MAX = 6
-#: Seconds by which the data of a write may follow its timestamp, and the longest tick of the kernel's clock for files.
-WRITE_S, TICK_S = 30.0, 0.01
+#: The longest tick of the kernel's clock for files, in seconds.
+TICK_S = 0.01
 
 #: Asks the host which units write to these volumes; the result finds their current processes.
 Writers = Callable[[list[str]], Callable[[], set[int]]]

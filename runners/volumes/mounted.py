@@ -17,12 +17,15 @@ from typing import IO
 from fleet.volumes.backups import STAGING_PREFIX
 from kernel.ports import VolumeError
 
-from . import traffic
+from ..backup.processes import all_processes, mapped_inodes
+from . import listing, traffic
 
 #: Without --whole-file, rsync 3.2.7 may keep the target's old bytes where the source has zeros, and reports success.
 _RSYNC = ("rsync", "-aHAXS", "--numeric-ids", "--delete-before", "--checksum", "--inplace", "--whole-file")
+_OPTIONS = ("--info=progress2,del", f"--exclude=/{STAGING_PREFIX}*")
 #: rsync's exit statuses when files have changed or vanished under it.
-_OF_LIVE_FILES = (23, 24)
+_PARTIAL, _VANISHED = 23, 24
+_OF_LIVE_FILES = (_PARTIAL, _VANISHED)
 #: Seconds between two calls of ``keep_going``.
 _CHECK_S = 0.05
 #: A copy runs ahead of the storage by what that writes in so many seconds, within these bounds in bytes.
@@ -39,15 +42,53 @@ def mirror(
     ``is_live``: units write to the source, and this pass only saves the next one work.  Otherwise contents are
     compared, since a write need not change a file's time.  ``makes_holes``: even if the source shows none.
     """
-    options = ["--info=progress2,del", f"--exclude=/{STAGING_PREFIX}*", *(["--no-checksum"] * is_live)]
-    if not makes_holes and not _has_holes(source, keep_going):
-        options.append("--no-sparse")  # with --sparse, rsync writes 1 KiB at a time
-    unlink, rsync, flush = mirror_commands(source, target, *options)
-    with _running(unlink) as program:
-        program.wait(partial(keep_going, 0))
+    with _listed(source, keep_going) as files:
+        options = [] if makes_holes else _sparse_options(files)
+    if is_live or _is_empty(target, keep_going):
+        options.append("--no-checksum")
+    _copy(mirror_commands(source, target, *_OPTIONS, *options), keep_going, _OF_LIVE_FILES if is_live else ())
+
+
+def copy_live(source: str, target: str, keep_going: Callable[[int], bool]) -> frozenset[bytes]:
+    """Copy a folder while units write to it.  Returns the versions of the files that are known to have arrived."""
+    with _listed(source, keep_going) as files:
+        options, settled = _sparse_options(files), frozenset[bytes]()
+        if _is_empty(target, keep_going):  # after a crash, a file may have its size and time, but not its content
+            settled = listing.settled(listing.read(files), mapped_inodes(all_processes()), time.time())
+    if settled:
+        with _running(["sync", "--file-system", source]) as program:
+            program.wait(partial(keep_going, 0))
+    status = _copy(mirror_commands(source, target, *_OPTIONS, *options, "--no-checksum"), keep_going, _OF_LIVE_FILES)
+    return frozenset() if status == _PARTIAL else settled
+
+
+def copy_rest(source: str, target: str, keep_going: Callable[[int], bool], arrived: frozenset[bytes]) -> None:
+    """Complete :func:`copy_live` once nothing writes: compare the contents of all files except those ``arrived``."""
+    if not arrived:
+        mirror(source, target, keep_going)
+        return
+    with _listed(source, keep_going, harmless=()) as files, tempfile.NamedTemporaryFile() as others:
+        options = [*_OPTIONS, *_sparse_options(files)]
+        paths = (one.path for one in listing.read(files) if one.version not in arrived)
+        # rsync would take a name that begins with # or ; for a comment
+        others.writelines(b"./%b\0" % path for path in paths if not path.startswith(STAGING_PREFIX.encode()))
+        others.flush()
+        _copy(mirror_commands(source, target, *options, "--no-checksum"), keep_going)
+        if others.tell():
+            _, *commands = mirror_commands(source, target, *options, "--from0", f"--files-from={others.name}")
+            _copy(commands, keep_going)  # the hard links are right by now, so they stay
+
+
+def _copy(commands: list[list[str]], keep_going: Callable[[int], bool], harmless: tuple[int, ...] = ()) -> int:
+    """Run the commands of :func:`mirror_commands`; returns rsync's exit status."""
+    *preparations, rsync, flush = commands
+    for command in preparations:
+        with _running(command) as program:
+            program.wait(partial(keep_going, 0))
     with _running(rsync) as program, _Pacer(program, flush) as pacer:
-        program.wait(lambda: pacer.step() and keep_going(_copied(program)), _OF_LIVE_FILES if is_live else ())
+        program.wait(lambda: pacer.step() and keep_going(_copied(program)), harmless)
         pacer.finish(partial(keep_going, 0))
+        return program.process.returncode
 
 
 def mirror_commands(source: str, target: str, *options: str) -> list[list[str]]:
@@ -144,11 +185,23 @@ class _Pacer(ExitStack):
             self.close()
 
 
-def _has_holes(folder: str, keep_going: Callable[[int], bool]) -> bool:
-    with _running(["find", f"{folder}/", "-type", "f", "-printf", r"%s %b\n"]) as program:
-        program.wait(partial(keep_going, 0), harmless=(1,))  # files may vanish; rsync reports other errors
-        program.output.seek(0)
-        return any(int(size) - 512 * int(blocks) >= _HOLES_MIN for size, blocks in map(bytes.split, program.output))
+@contextmanager
+def _listed(folder: str, keep_going: Callable[[int], bool], harmless: tuple[int, ...] = (1,)) -> Iterator[IO[bytes]]:
+    """Yields a listing.  By default it ignores errors: files may vanish, and rsync reports the others."""
+    with _running(listing.command(folder)) as program:
+        program.wait(partial(keep_going, 0), harmless)
+        yield program.output
+
+
+def _sparse_options(files: IO[bytes]) -> list[str]:
+    """With --sparse, rsync writes 1 KiB at a time, so it is turned off unless a file has holes."""
+    return [] if any(one.hole_bytes >= _HOLES_MIN for one in listing.read(files)) else ["--no-sparse"]
+
+
+def _is_empty(folder: str, keep_going: Callable[[int], bool]) -> bool:
+    with _running(["find", f"{folder}/", "-type", "f", "-print", "-quit"]) as program:
+        program.wait(partial(keep_going, 0))
+        return not os.fstat(program.output.fileno()).st_size
 
 
 def _copied(rsync: _Program) -> int:

@@ -36,7 +36,7 @@ from ..restic import layout
 from . import restic, traffic
 from .attributes import set_attributes
 from .duplicates import copy_folder
-from .mounted import mirror
+from .mounted import copy_live, copy_rest, mirror
 from .paths import NoVolume, VolumeDirectory, VolumeLocator, path_of, remove_entry, size_of
 from .presence import SeenVolumes, has_disappeared
 from .search import search
@@ -48,6 +48,8 @@ T = TypeVar("T")
 PIECE_BYTES = 4 * 1024 * 1024
 #: The most open streams on a machine, and the seconds after which an idle one is closed.
 STREAMS_MAX, ABANDONED_S = 8, 120.0
+#: The most live copies whose results are remembered; a canceled operation never collects its own.
+_LIVE_COPIES_MAX = 2
 #: The staging directory of copies that a client drives; each replaces what the previous one left.
 _BY_CLIENT = "client"
 _TAR = ("tar", "--numeric-owner", "--sparse", "--acls", "--xattrs", "--xattrs-include=user.*", "--file=-")
@@ -145,6 +147,7 @@ class MachineVolumes:
         self._loop = loop
         self._streams: dict[str, _Stream] = {}
         self._fetches: dict[str, _Fetch] = {}  # by volume
+        self._arrived: dict[tuple[str, str], frozenset[bytes]] = {}  # results of live copies, by volume and mount
         self._locks: dict[str, threading.RLock] = {}  # by volume
         self._threads = ThreadPoolExecutor(2 * STREAMS_MAX, "volumes")
 
@@ -350,9 +353,14 @@ class MachineVolumes:
                     mirror(path_of(folder), mount, fetch.reached)
                 return
             self._refuse_missing(volume)
-            if not is_live:
+            source, arrived = path_of(directory.folder), self._arrived.pop((volume, mount), frozenset())
+            if is_live:
+                self._arrived[volume, mount] = copy_live(source, mount, fetch.reached)
+                for oldest in list(self._arrived)[:-_LIVE_COPIES_MAX]:
+                    self._arrived.pop(oldest, None)
+            else:
                 self._locator.check_unused(volume)
-            mirror(path_of(directory.folder), mount, fetch.reached, is_live)
+                copy_rest(source, mount, fetch.reached, arrived)
 
     def copy_from(self, volume: str, operation: str, mount: str) -> None:
         with self._fetching(volume) as fetch, self._staging(volume, operation) as staging:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import filecmp
+import mmap
 import os
 import shutil
+import time
 from pathlib import Path
 
 import pytest
 
 from kernel.ports import VolumeError
-from runners.volumes import mounted
-from runners.volumes.mounted import mirror
+from runners.volumes import listing, mounted
+from runners.volumes.mounted import copy_live, copy_rest, mirror
 
 pytestmark = pytest.mark.skipif(shutil.which("rsync") is None, reason="apt-get install rsync")
 
@@ -33,6 +35,69 @@ def test_the_last_pass_trusts_neither_times_nor_the_links_of_the_first(tmp_path:
     mirror(str(source), str(target), lambda _: True)
     assert {one.name: one.read_text() for one in target.iterdir()} == {"mapped": "new", "first": "old", "second": "new"}
     assert target.stat().st_mode == source.stat().st_mode
+
+
+@pytest.fixture
+def folders(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Path, Path]:
+    """A source whose files count as old on any file system, and an empty target."""
+    real = listing.settled
+
+    def settled(files, mapped, now):
+        return real((one._replace(file_system=b"ext4") for one in files), mapped, now + 60)
+
+    monkeypatch.setattr(listing, "settled", settled)
+    for name in ("source", "target"):
+        (tmp_path / name).mkdir()
+    return tmp_path / "source", tmp_path / "target"
+
+
+def write(path: Path, text: str) -> None:
+    """Write a file so that its mtime does not show it."""
+    path.parent.mkdir(exist_ok=True)
+    path.write_text(text)
+    os.utime(path, (1, 1))
+
+
+def texts(folder: Path) -> dict[str, str]:
+    return {str(one.relative_to(folder)): one.read_text() for one in folder.rglob("*") if one.is_file()}
+
+
+@pytest.mark.thorough
+def test_after_a_live_copy_exactly_the_files_that_may_have_changed_are_compared(folders) -> None:
+    source, target = folders
+    for name in ("mapped", "#odd\n name", "deleted", "first", "in/untouched", "in/rewritten", "a/file"):
+        write(source / name, "old")
+    write(source / "b/file", "new")
+    os.link(source / "first", source / "second")
+    with (source / "mapped").open("r+b") as file, mmap.mmap(file.fileno(), 0) as memory:
+        memory[:] = b"one"
+        arrived = copy_live(str(source), str(target), lambda _: True)
+        memory[:] = b"two"
+    for name in ("#odd\n name", "in/rewritten", "created"):
+        write(source / name, "new")
+    (source / "deleted").unlink()
+    (source / "a").rename(source / "c")
+    (source / "b").rename(source / "a")
+    write(target / "in/untouched", "own")  # a comparison would undo this
+    copy_rest(str(source), str(target), lambda _: True, arrived)
+    assert texts(target) == texts(source) | {"in/untouched": "own"}
+    assert (target / "first").samefile(target / "second")
+
+
+@pytest.mark.thorough
+def test_what_an_interrupted_live_copy_has_left_is_compared(folders) -> None:
+    source, target = folders
+    write(source / "file", "data")
+    write(target / "file", "torn")
+    copy_rest(str(source), str(target), lambda _: True, copy_live(str(source), str(target), lambda _: True))
+    assert texts(target) == {"file": "data"}
+
+
+def test_recent_and_mapped_files_and_those_in_memory_are_not_settled() -> None:
+    now = time.time()
+    old = listing.ListedFile(b"old", 1, 10, 0, now - 60, b"ext4")
+    others = [old._replace(ctime=now - 1), old._replace(inode=2), old._replace(inode=3, file_system=b"tmpfs")]
+    assert listing.settled([old, *others], {2}, now) == {old.version}
 
 
 def test_zeros_replace_what_the_target_has_as_at_the_end_of_a_log(tmp_path: Path) -> None:
