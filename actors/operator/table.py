@@ -206,6 +206,7 @@ _ROWS = (
     _define(app_service.OPEN_HERE, ADMINISTER, app_sessions.open_here),
     # backups of applications
     _define(app_backup_verbs.BACKUP, ADMINISTER, app_backups.back_up),
+    _define(app_backup_verbs.PLAN_TAKEOVER, ADMINISTER, app_backups.plan_takeover, is_logged=False),
     _define(app_backup_verbs.BACKUPS, ADMINISTER, app_backups.list_backups, is_logged=False),
     _define(app_backup_verbs.PLAN_RESTORE, ADMINISTER, app_backups.plan_restore, is_logged=False),
     _define(app_backup_verbs.RESTORE, ADMINISTER, app_backups.restore),

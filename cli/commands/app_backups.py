@@ -17,7 +17,7 @@ from fleet.apps.backups.catalog import AppBackup
 from fleet.apps.backups.parts import oldest_data
 from fleet.storage.snapshots import KEPT_S
 from fleet.volumes.backup_jobs import PAUSE_S, PAUSE_S_MAX
-from fleet.volumes.backup_policy import KEEP, PolicyChange
+from fleet.volumes.backup_policy import KEEP, PolicyChange, Takeover
 from fleet.volumes.backups import without_password
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
@@ -28,7 +28,7 @@ from ..output.show import Answer, Table
 from ..output.volume_progress import INTERRUPTED
 from ..session import FAILED, TIMED_OUT, UNREACHABLE, ClientSession, die, warn
 from . import complete
-from .backup_options import check_change, cluster_cell, keep_option, policy_options
+from .backup_options import check_change, cluster_cell, confirm_takeover, keep_option, policy_options
 from .options import answers, lists, no_block_option, no_keep_option, pass_session
 
 #: Seconds for several machines to open a repository, for one poll, and between two.
@@ -70,6 +70,7 @@ def app_backup(
     change: PolicyChange,
     max_pause: float | None,
     no_block: bool,
+    yes: bool = False,
 ) -> Answer:
     """Back up an application: its volumes, release, files, secrets and pushed images.
 
@@ -79,7 +80,10 @@ def app_backup(
     _warn_of_password(repository)
     check_change(session, change)
     keep, others = change.keep or None, replace(change, keep=None) if change.keep else change
-    task = answer(session, verbs.BACKUP(name, repository, every, keep, max_pause, others), Task, REPOSITORY_S)
+    request = verbs.BackupArguments(name, repository, every, keep, max_pause, others)
+    if change.take_over:
+        confirm_takeover(answer(session, verbs.PLAN_TAKEOVER.of(request), Takeover, REPOSITORY_S), yes)
+    task = answer(session, verbs.BACKUP.of(request), Task, REPOSITORY_S)
     return _outcome(session, task, no_block, f"{name} is {'being ' * no_block}backed up")
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from functools import wraps
 from typing import Any
@@ -11,7 +12,7 @@ import click
 from actors.operator.verbs import machine as machine_verbs
 from fleet.unitfile import syntax
 from fleet.version import HAS_BACKUP_POLICIES, UNNAMED, is_older, refusal
-from fleet.volumes.backup_policy import CHECK_DAYS, DUMP_S, KEEP_ALL, PolicyChange
+from fleet.volumes.backup_policy import CHECK_DAYS, DUMP_S, KEEP_ALL, PolicyChange, Takeover
 
 from ..session import FAILED, ClientSession, die, warn
 
@@ -53,6 +54,7 @@ _OPTIONS = [
         is_flag=True,
         help="Let the backups that other clusters and earlier versions have made until now expire with this one's.",
     ),
+    click.option("--yes", is_flag=True, help="Do not ask before --take-over deletes backups."),
     click.option(
         "--check-days",
         type=click.IntRange(0, 3650),
@@ -76,7 +78,7 @@ def keep_option(default: str | None, default_help: str) -> Callable[[Callable[..
 
 
 def policy_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the options; the command gets them as ``change``."""
+    """Add the options; the command gets them as ``change`` and ``yes``."""
 
     @wraps(command)
     def with_change(*arguments: Any, **options: Any) -> Any:
@@ -94,8 +96,16 @@ def check_change(session: ClientSession, change: PolicyChange) -> None:
         rows = session.call(machine_verbs.LIST())
         if older := [row["name"] for row in rows if is_older(row.get("argosy", UNNAMED), HAS_BACKUP_POLICIES)]:
             die(refusal(HAS_BACKUP_POLICIES, older), FAILED)
-    if change.take_over:
-        warn("from now on, this cluster also deletes the existing backups of other clusters when they expire")
+
+
+def confirm_takeover(takeover: Takeover, yes: bool) -> None:
+    """Say how many backups a takeover deletes.  In a terminal, exit unless the user agrees to that."""
+    warn(
+        f"--take-over will delete {takeover.deleted} of the {takeover.existing} existing backups after this one, "
+        f"including {takeover.deleted_of_others} made by other clusters or earlier versions; {takeover.rules} are kept"
+    )
+    if takeover.deleted and not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
+        die("no backup was made or deleted; --keep and --keep-monthly let you keep more", FAILED)
 
 
 def cluster_cell(row: dict[str, Any]) -> str:

@@ -35,7 +35,7 @@ from ..output import volume_progress
 from ..output.show import Answer, Columns, Table
 from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die, warn
 from . import complete
-from .backup_options import check_change, cluster_cell, keep_option, policy_options
+from .backup_options import check_change, cluster_cell, confirm_takeover, keep_option, policy_options
 from .options import answers, lists, no_block_option, no_keep_option, pass_session
 
 if TYPE_CHECKING:
@@ -260,7 +260,13 @@ def volume_cancel(session: ClientSession, name: str) -> Answer:
 )
 @pass_session
 def volume_backup(
-    session: ClientSession, name: str, repository: str, every: str, change: PolicyChange, max_pause: float
+    session: ClientSession,
+    name: str,
+    repository: str,
+    every: str,
+    change: PolicyChange,
+    max_pause: float,
+    yes: bool = False,
 ) -> None:
     """Back a volume up with restic.
 
@@ -279,6 +285,8 @@ def volume_backup(
         job = BackupJob((name,), repository, policy.keep, max_pause, policy=policy)
     except ValueError as error:
         die(backups.without_password(str(error)), USAGE)
+    if change.take_over:
+        confirm_takeover(backups.takeover(_backups(session, name, repository, ""), name, policy, time.time()), yes)
     if repository.startswith("/"):
         warn(f"unless {repository} is a network share, these backups are lost with the volume's machine")
     if older:

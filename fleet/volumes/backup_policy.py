@@ -151,3 +151,21 @@ def kept(backups: Sequence[Candidate], policy: Policy) -> set[int]:
                 best[period] = number
         found.update(list(best.values())[-count:])
     return found
+
+
+class Takeover(Struct, frozen=True):
+    """What the next backup deletes once all existing backups count as this cluster's."""
+
+    existing: int
+    deleted: int
+    deleted_of_others: int
+    rules: str  # see :meth:`Policy.in_words`
+
+
+def takeover(own: Sequence[Candidate], others: Sequence[Candidate], policy: Policy, now: float) -> Takeover:
+    """Predict a takeover, assuming that the backup made with it is safe."""
+    backups = [(one, False) for one in (*own, Candidate(now, True, True))]
+    backups = sorted(backups + [(one, True) for one in others if one.time < policy.taken_over])
+    staying = kept([one for one, _ in backups], policy)
+    deleted = [is_foreign for number, (_, is_foreign) in enumerate(backups) if number not in staying]
+    return Takeover(len(own) + len(others), len(deleted), sum(deleted), policy.in_words())

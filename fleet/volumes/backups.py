@@ -185,10 +185,21 @@ def expired(snapshots: Sequence[Snapshot], keep: int | Policy) -> list[Snapshot]
         kinds.setdefault((one.volume, one.series, one.dump), []).append(one)
     found: list[Snapshot] = []
     for kind in kinds.values():
-        candidates = [Candidate(one.time, one.is_complete and not one.is_damaged, one.is_safe) for one in kind]
+        candidates = [_candidate(one) for one in kind]
         kept = backup_policy.kept(candidates, keep if isinstance(keep, Policy) else Policy(keep))
         found += [one for number, one in enumerate(kind) if number not in kept]
     return found
+
+
+def takeover(snapshots: Sequence[Snapshot], volume: str, policy: Policy, now: float) -> backup_policy.Takeover:
+    """What ``--take-over`` deletes of a volume's backups."""
+    backups = [one for one in snapshots if one.volume == volume and not one.series and not one.dump]
+    own = [_candidate(one) for one in backups if one.is_own]
+    return backup_policy.takeover(own, [_candidate(one) for one in backups if not one.is_own], policy, now)
+
+
+def _candidate(backup: Snapshot) -> Candidate:
+    return Candidate(backup.time, backup.is_complete and not backup.is_damaged, backup.is_safe)
 
 
 def unit_stem(volume: str) -> str:

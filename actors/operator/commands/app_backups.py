@@ -15,7 +15,7 @@ from fleet.records import key_of
 from fleet.troubles.trouble import argosy
 from fleet.version import BACKS_UP_APPLICATIONS, HAS_BACKUP_POLICIES, UNDOES_RESTORES
 from fleet.volumes import backups
-from fleet.volumes.backup_policy import PolicyChange
+from fleet.volumes.backup_policy import PolicyChange, Takeover
 from kernel.backups import Snapshot
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -39,11 +39,7 @@ async def back_up(call: Call, args: BackupArguments) -> Task:
     address = await _repository(call, args)
     if args.policy != PolicyChange():
         fleet.require(HAS_BACKUP_POLICIES)
-    stored = _stored_task(fleet, name)
-    is_scheduled = fleet.unit(tasks.backup_timer(name)) is not None
-    is_extra = stored is not None and is_scheduled and stored.repository != address and not args.every
-    extra = _stored_task(fleet, name, is_extra=True) if is_extra else None
-    before = extra if extra is not None and extra.repository == address else stored
+    before, is_extra = _task_before(fleet, args, address)
 
     async def files(earlier: list[Snapshot]) -> dict[str, str]:
         try:
@@ -57,9 +53,34 @@ async def back_up(call: Call, args: BackupArguments) -> Task:
     inventory = await live_inventory(call, name)
     leader = (await call.status()).leader
     listed = await read_snapshots(call, call.host.machine, address, True, leader if fleet.is_alive(leader) else "")
-    texts = await files([one for one in listed if (one.series, one.volume) == (catalog.series_of(name), MANIFEST)])
+    texts = await files(_manifests(listed, name))
     await _check_others(call, address, map(fleet.find_machine, inventory.volumes))
     return await app_tasks.launch(call, texts)
+
+
+async def plan_takeover(call: Call, args: BackupArguments) -> Takeover:
+    """Count the backups that ``app.backup`` would delete with these arguments."""
+    address = await _repository(call, args)
+    listed = await read_snapshots(call, call.host.machine, address, False)
+    before, _ = _task_before(call.fleet, args, address)
+    try:
+        task = _changed_task(args, address, before, _manifests(listed, args.name), call.wall())
+    except ValueError as error:
+        raise BadRequest(str(error)) from None
+    return catalog.takeover(listed, args.name, task.rules, call.wall())
+
+
+def _manifests(snapshots: list[Snapshot], name: str) -> list[Snapshot]:
+    return [one for one in snapshots if (one.series, one.volume) == (catalog.series_of(name), MANIFEST)]
+
+
+def _task_before(fleet: FleetMirror, args: BackupArguments, address: str) -> tuple[BackupTask | None, bool]:
+    """The settings that a command starts from, and whether its backup is an extra one beside the schedule."""
+    stored = _stored_task(fleet, args.name)
+    is_scheduled = fleet.unit(tasks.backup_timer(args.name)) is not None
+    is_extra = stored is not None and is_scheduled and stored.repository != address and not args.every
+    extra = _stored_task(fleet, args.name, is_extra=True) if is_extra else None
+    return extra if extra is not None and extra.repository == address else stored, is_extra
 
 
 def _changed_task(

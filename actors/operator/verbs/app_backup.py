@@ -137,6 +137,7 @@ class EndArguments(AppArguments, frozen=True):
 
 
 BACKUP = Verb("app.backup", BackupArguments)
+PLAN_TAKEOVER = Verb("app.plan-takeover", BackupArguments)
 BACKUPS = Verb("app.backups", RepositoryArguments)
 PLAN_RESTORE = Verb("app.plan-restore", RestoreArguments)
 RESTORE = Verb("app.restore", RestoreArguments)

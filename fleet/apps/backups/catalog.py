@@ -157,8 +157,7 @@ def expired(
         return []
     own = {one.id: one for one in snapshots if one.series == series_of(application) and may_delete(one)}
     counted = [one for one in backups if one.id in own]
-    candidates = [Candidate(one.time, one.is_complete and not one.is_damaged, not one.unsafe) for one in counted]
-    kept = backup_policy.kept(candidates, policy)
+    kept = backup_policy.kept([_candidate(one) for one in counted], policy)
     needed = _ids([*(counted[number] for number in kept), *(one for one in backups if one.id not in own)])
     known, newest = _ids(backups), backups[-1].time if backups else 0.0
     if any(
@@ -166,6 +165,17 @@ def expired(
     ):  # a backup that is being made may need any image
         needed.update(one.id for one in own.values() if one.volume == IMAGE)
     return [one for one in own.values() if one.id not in needed and (one.id in known or now - one.time > ORPHAN_S)]
+
+
+def takeover(snapshots: Sequence[Snapshot], application: str, policy: Policy, now: float) -> backup_policy.Takeover:
+    """What ``--take-over`` deletes of an application's backups."""
+    backups = backups_of(snapshots, application)
+    own = [_candidate(one) for one in backups if one.is_own]
+    return backup_policy.takeover(own, [_candidate(one) for one in backups if not one.is_own], policy, now)
+
+
+def _candidate(backup: AppBackup) -> Candidate:
+    return Candidate(backup.time, backup.is_complete and not backup.is_damaged, not backup.unsafe)
 
 
 def _ids(backups: list[AppBackup]) -> set[str]:

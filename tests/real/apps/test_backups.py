@@ -193,6 +193,15 @@ def test_a_restore_from_s3_outlives_the_machine_that_runs_it(pack: Path, tmp_pat
         tally.run(0, "backup", f"s3:http://{address}/bucket")
 
 
+def test_a_release_with_a_backup_is_rolled_back_with_its_local_data(site: Site, tally: Project, pack: Path) -> None:
+    write(tally, "before")
+    assert "rollback tally --data' returns to it" in tally.run(0, "deploy", "--backup", EDITION="9", API_KEY=API_KEY)
+    write(tally, "after")
+    tally.run(0, "rollback", "--data")
+    assert values(tally) == {"before"}
+    assert tally.read("cache", "echo $EDITION") != "9"
+
+
 def test_a_directory_that_the_machines_do_not_share_is_refused(site: Site, tally: Project, tmp_path: Path) -> None:
     site[2].ok("mount", "-t", "tmpfs", "tmpfs", str(tmp_path))
     repository = str(tmp_path / "repository")

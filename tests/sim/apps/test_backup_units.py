@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from types import SimpleNamespace
 
 import pytest
 
+from fleet.apps.backups import expiry
 from fleet.apps.backups.catalog import MANIFEST
 from fleet.apps.backups.tasks import BackupTask
 from fleet.volumes.backup_policy import KEEP_ALL, POLICY_TAG, Policy
@@ -37,6 +39,26 @@ def test_settings_stay_but_a_takeover_holds_for_one_repository(shell: Shell) -> 
     assert policy_after(shell, "--keep=all").keep == policy_after(shell).keep == KEEP_ALL
     for option in ("--keep=0", "--keep=some", "--keep-daily=1", "--dump-timeout=0", "--dump-timeout=infinity"):
         assert shell.run("app", "backup", "shop", option).exit_code == 2
+
+
+@pytest.mark.parametrize(
+    ("command", "volume", "series"),
+    [("app backup shop --no-block", MANIFEST, "app-shop"), ("volume backup /var/lib/rows", "/var/lib/rows", "")],
+)
+def test_a_takeover_says_what_it_will_delete_and_can_be_declined(shell, monkeypatch, command, volume, series) -> None:
+    made = [Snapshot(f"aaa{n}", volume, n / 10, unsafe="", series=series, is_own=n in (0, 4)) for n in range(5)]
+    shell.fleet.repositories["/backups"] = [(one, b"") for one in made]
+    monkeypatch.setattr("cli.commands.backup_options.sys", SimpleNamespace(stdin=SimpleNamespace(isatty=lambda: True)))
+    monkeypatch.setattr("click.confirm", lambda *_, **__: False)
+    words = [*command.split(), "/backups", "--take-over", "--keep=3"]
+    result = shell.run(*words)
+    assert "delete 3 of the 5 existing backups after this one, including 2 made by other" in result.output
+    assert result.exit_code == 1 and "backup" not in shell.ok("unit", "list")
+
+    new = Snapshot("bbbb", volume, 9.0, unsafe="", series=series, is_own=True)
+    assert expiry.expired([*made, new], 9.0, lambda _: Policy(3, taken_over=8)) == made[:3]
+    shell.run(*words, "--yes")
+    assert "backup" in shell.ok("unit", "list")
 
 
 def test_a_new_schedule_keeps_what_the_removed_one_kept(shell: Shell) -> None:

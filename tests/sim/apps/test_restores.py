@@ -11,6 +11,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from actors.local import identity
 from actors.operator.call import Right
 from actors.operator.table import COMMANDS
 from actors.operator.verb import Verb
@@ -21,13 +22,15 @@ from fleet.apps.backups import catalog
 from fleet.apps.backups.manifest import FORMAT, Image, Inventory, Manifest
 from fleet.apps.backups.tasks import RESUME_S
 from fleet.apps.records import Contents, Part
+from fleet.files import archive
+from fleet.files.records import PIECES
 from fleet.volumes.operations import RUNNING_MAX
 from kernel.backups import Snapshot
 from kernel.errors import ArgosyError, Failed
 from kernel.ports import VolumeError
 from runners.sim.volumes import SimVolumes
 
-from ..files.site import act_as, give_engine, open_site, until
+from ..files.site import act_as, give_engine, open_site, stored, until
 from ..shell import Shell
 from .shop import arguments, container, exit_with, service
 
@@ -62,9 +65,11 @@ class Case:
         self.inventory = inventory
         self.rewrite()
 
-    def rewrite(self, values: dict[str, bytes] | None = None, **changes: Any) -> None:
+    def rewrite(
+        self, values: dict[str, bytes] | None = None, archives: dict[str, bytes] | None = None, **changes: Any
+    ) -> None:
         """Replace the manifest, as anyone with the repository's password can."""
-        manifest = Manifest(FORMAT, "", replace(self.inventory, **changes), {}, values or {}).dump()
+        manifest = Manifest(FORMAT, "", replace(self.inventory, **changes), archives or {}, values or {}).dump()
         self._patch.setattr("runners.backup.repository.opened_dump", lambda _: nullcontext(io.BytesIO(manifest).read))
 
     def request(self, *options: str) -> str:
@@ -128,6 +133,24 @@ def test_a_mistaken_restore_is_undone_with_the_release_that_it_has_replaced(case
     case.shell.ok("app", "rollback", "shop", "--data")
     case.await_running_with(b"present")
     assert "/bin/serve 2" in case.shell.ok("unit", "cat", "shop-web")
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("is_older", [False, True])
+def test_a_restore_warns_if_an_older_machine_keeps_files_unencrypted(case: Case, monkeypatch, caplog, is_older) -> None:
+    shell, data = case.shell, b"a private file"
+    case.back_up(FILES)
+    version = f"shop/{archive.digest_of(len(data), [archive.hash_of(data)])}"
+    case.rewrite(archives={version: data}, files=[version])
+    if is_older:
+        monkeypatch.setattr(identity, "VERSION", "0.4.0")
+        shell.fleet.machines[1].crash(power=False)
+        shell.fleet.machines[1].start()
+        until(shell, lambda: "0.4.0" in {row["argosy"] for row in shell.ask("machine.list", {})})
+    case.request()
+    case.run()
+    assert [data in piece for piece in stored(shell, PIECES).values()] == [is_older]
+    assert any("stored in the clear" in line and "a1" in line for line in caplog.messages) == is_older
 
 
 def test_the_backup_before_a_release_is_the_way_back_for_local_volumes(case: Case) -> None:
