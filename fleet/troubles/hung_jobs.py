@@ -11,6 +11,8 @@ from .units import Copy
 
 #: A run is a trouble once it has skipped so many turns, and has lasted so many seconds.
 SKIPPED_TURNS, RUN_S_MIN = 3, 60.0
+#: After so many seconds one skipped turn is enough: a monthly job must not hang for three months.
+_LONG_RUN_S = 6 * 3600.0
 
 
 def overdue_at(timers: Iterable[TimerSpec], since: float) -> float | None:
@@ -23,7 +25,8 @@ def overdue_at(timers: Iterable[TimerSpec], since: float) -> float | None:
             for _ in range(SKIPPED_TURNS):
                 if moment is not None and (moment := calendar.next_tick(moment)) is not None:
                     turns.add(moment)
-    return max(sorted(turns)[SKIPPED_TURNS - 1], since + RUN_S_MIN) if len(turns) >= SKIPPED_TURNS else None
+    due, limits = sorted(turns), ((SKIPPED_TURNS, RUN_S_MIN), (1, _LONG_RUN_S))
+    return min((max(due[count - 1], since + seconds) for count, seconds in limits if len(due) >= count), default=None)
 
 
 def hung(copy: Copy, state: StateRecord) -> Trouble:
@@ -38,7 +41,7 @@ def hung(copy: Copy, state: StateRecord) -> Trouble:
         unit=copy.unit,
         machine=copy.machine,
         summary=f"{copy.unit} skips its turns",
-        reason=f"its present run has not ended, so at least {SKIPPED_TURNS} later ones have not taken place",
+        reason="its current run has not ended, and no later run can start until it does",
         since=state.since,
         remedy="Limit its runs with timeout in x-argosy or TimeoutStartSec=, or schedule it less often; to end it",
         fix=argosy("unit", "stop", copy.unit),
