@@ -42,18 +42,25 @@ def checked(session: ClientSession, answer: object) -> list[Site]:
     ingresses = {name for site in compared for own in site.addresses for name in (own, public.get(own, own))}
     found = look_up({*ingresses, *(site.host for site in compared)})
     for site in compared:
-        site.dns = _problem(site.host, found, ingresses, {public.get(own, own) for own in site.addresses})
+        site.dns = _problem(site, found, ingresses, {public.get(own, own) for own in site.addresses})
     return sites
 
 
-def _problem(host: str, found: Mapping[str, set[str]], ingresses: Collection[str], shown: Collection[str]) -> str:
-    if host not in found:
+def _problem(site: Site, found: Mapping[str, set[str]], ingresses: Collection[str], shown: Collection[str]) -> str:
+    if (host := site.host) not in found:
         return "the DNS has not answered, so its name is not checked"
     if not found[host]:
         return f"its name is not in the DNS; point it at {some(shown)}"
-    if any(name not in found for name in ingresses) or any(found[host] & found[name] for name in ingresses):
+    if any(name not in found for name in ingresses):
         return ""
-    return f"its name points at {some(found[host])}; unless that leads to the ingress, point it at {some(shown)}"
+    known = {address for name in ingresses for address in found[name]}
+    if (stray := found[host] - known) == found[host]:
+        return f"its name points at {some(stray)}; unless that leads to the ingress, point it at {some(shown)}"
+    # The cluster knows one address of each machine, so an AAAA record may be right; a wrong one fails ACME's validation.
+    if site.certificate not in ("pending", "failing"):
+        families = {":" in address for address in known}
+        stray = {address for address in stray if (":" in address) in families}
+    return f"its name also points at {some(stray)}; remove that record unless it leads to the ingress" if stray else ""
 
 
 def look_up(names: Collection[str]) -> dict[str, set[str]]:

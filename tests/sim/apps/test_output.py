@@ -57,6 +57,10 @@ def test_sites_are_shown_with_what_keeps_a_browser_from_them(tmp_path: Path) -> 
         assert "accepts the terms" in shell.run("ingress", "enable", "--acme", DIRECTORY).stderr
         site = json.loads(shell.ok("app", "status", "shop", "--json"))["sites"][1]
         assert (site["certificate"], site["dns"]) == ("pending", "") and "browsers warn until" in site["detail"]
+        shell.dns = {"shop.test": {ingress, "2001:db8::9"}, "plain.test": {ingress, "198.51.100.9"}}
+        status = shell.ok("app", "status", "shop")
+        assert "also points at 2001:db8::9;" in status and "also points at 198.51.100.9;" in status
+        shell.dns["plain.test"] = {ingress}
         s.wait(lambda: s.rows().get("acme/shop.test"), 600)
         assert "\nhttp://plain.test/api\nhttps://shop.test/\n\n" in shell.ok("app", "status", "shop")
 
