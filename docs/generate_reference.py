@@ -259,8 +259,9 @@ def programs() -> Iterator[str]:
     rows = [(one.name, one.needed_for, one.supported, one.tested, one.otherwise) for one in PROGRAMS]
     yield table(("program", "needed for", "supported", "tested", "with another version"), rows)
     yield (
-        "Ubuntu 22.04 has HAProxy 2.4 and restic 0.12, so it cannot run the ingress or share backups with later\n"
-        "distributions until you install newer ones. Debian's lego lacks some DNS providers, among them Cloudflare.\n"
+        "Ubuntu 22.04 has HAProxy 2.4, so it cannot run the ingress. Its restic 0.12 can share the repositories that\n"
+        "are created after it has joined; that is tested with restic 0.11.\n"
+        "Debian's lego lacks some DNS providers, among them Cloudflare.\n"
         "Replicated volumes are formatted without the features that e2fsprogs 1.46 does not know."
     )
 

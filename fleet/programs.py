@@ -46,7 +46,7 @@ HAPROXY = Program(
     "the ingress",
     "2.6",
     "",
-    "2.6 and 3.0",
+    "2.6, 3.0 and 3.2",
     "the ingress does not start; install a later one, as Debian 12 and Ubuntu 24.04 have, or limit the ingress to "
     "other machines with 'argosy ingress enable --machine-metadata KEY=VALUE'",
 )
@@ -66,7 +66,8 @@ RESTIC = Program(
     "0.14",
     "",
     "0.14 and 0.18",
-    "it cannot open the repositories that later versions create; install a later one as /usr/local/bin/restic",
+    "it cannot open compressed repositories, and the cluster creates new ones without compression; install a later "
+    "one as /usr/local/bin/restic",
 )
 E2FSPROGS = Program(
     "e2fsprogs",
@@ -74,7 +75,7 @@ E2FSPROGS = Program(
     "replicated volumes",
     "1.43",
     "",
-    "1.47",
+    "1.46 and 1.47",
     "it cannot create or repair their file systems; install a later one",
 )
 PROGRAMS = (DOCKER, HAPROXY, LEGO, RESTIC, E2FSPROGS)

@@ -19,6 +19,8 @@ from .backup_policy import Candidate, Policy
 #: The secret that encrypts all backups, and those with the credentials for S3.
 PASSWORD = "restic-password"  # noqa: S105 - a secret's name
 _S3_SECRETS = {"s3-access-key-id": "AWS_ACCESS_KEY_ID", "s3-secret-access-key": "AWS_SECRET_ACCESS_KEY"}
+#: Among a repository's variables: create it in the format that restic before 0.14 reads, which has no compression.
+FIRST_FORMAT = "ARGOSY_RESTIC_FIRST_FORMAT"
 #: The default number of backups that are kept of a volume.
 KEEP = backup_policy.KEEP
 #: The tag with the owner and mode of the volume's own directory, which restic does not store.

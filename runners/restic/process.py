@@ -65,6 +65,8 @@ class Result(NamedTuple):
         """Why it has failed, in one line."""
         text = " ".join(self.errors.split())[-_MESSAGE_CHARS_MAX:]
         remedy = f"; the secret {PASSWORD} must be that of the repository" if "wrong password" in text else ""
+        if "unsupported repository version" in text:
+            remedy = "; this machine's restic is too old for the repository; install 0.14 or later in /usr/local/bin"
         return f"restic: {text or f'exit status {self.status}'}{remedy}"
 
 

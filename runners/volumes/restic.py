@@ -15,7 +15,7 @@ import msgspec
 
 from fleet.volumes import backup_notes
 from fleet.volumes.backup_jobs import CLUSTER_TAG, DUMP_TAG, RUN_TAG, SAFE_TAG, UNSAFE_TAG, Unsafe
-from fleet.volumes.backups import INCOMPLETE_TAG, ROOT_TAG
+from fleet.volumes.backups import FIRST_FORMAT, INCOMPLETE_TAG, ROOT_TAG
 from kernel.backups import UNKNOWN_INSTANT, Repository, Snapshot
 from kernel.ports import VolumeError
 
@@ -30,6 +30,7 @@ OPEN_S = 40.0
 SIZE_S = 600.0
 #: Seconds to wait for the end of a deletion.  The lock of a lost machine is stale after 30 minutes.
 LOCK_S = 3600.0
+_SECOND_FORMAT_SINCE = (0, 14)
 _RESTORES_HOLES_SINCE = (0, 15)
 
 
@@ -51,7 +52,8 @@ def snapshots(repository: Repository, create: bool, cluster: str = "") -> list[S
     refusal = None
     if create:  # first: for a bucket that does not exist, restic 0.18 tries to list it for 15 minutes
         try:
-            _query(repository, ["init"], OPEN_S)
+            must_ask = FIRST_FORMAT in repository.variables and driver(repository).version() >= _SECOND_FORMAT_SINCE
+            _query(repository, ["init", *["--repository-version=1"] * must_ask], OPEN_S)
         except VolumeError as error:
             refusal = None if re.search("already (exists|initialized)", str(error)) else error
     try:

@@ -17,6 +17,7 @@ from fleet.ingress.records import IngressConfig
 from runners.ceph.clients.block import FEATURES
 from runners.images import engine_disk
 from runners.ingress import lego, requirements
+from tests.real.network.current_engine import unpacked
 
 
 def install(path: Path, output: str) -> None:
@@ -50,6 +51,22 @@ def test_a_volume_has_no_feature_that_only_the_newest_e2fsprogs_knows(tmp_path: 
     listing = subprocess.check_output([Path(mkfs).with_name("tune2fs"), "-l", tmp_path / "image"], text=True)
     (features,) = (line.split()[2:] for line in listing.splitlines() if line.startswith("Filesystem features:"))
     assert sorted(features) == sorted(FEATURES.split(",")[1:])
+
+
+@pytest.mark.thorough
+def test_old_and_new_e2fsprogs_check_each_others_volumes(tmp_path: Path) -> None:
+    """Debian 11 has version 1.46, like Ubuntu 22.04."""
+    root = unpacked("old-e2fsprogs", "e2fsprogs", "libext2fs2", suite="bullseye")
+    old = {"PATH": f"{root}/sbin", "LD_LIBRARY_PATH": str(next(root.rglob("libext2fs.so.2")).parent)}
+    old["MKE2FS_CONFIG"] = f"{root}/etc/mke2fs.conf"
+    new = {"PATH": "/usr/sbin:/sbin"}
+
+    def is_accepted(maker: dict[str, str], checker: dict[str, str], features: str) -> bool:
+        subprocess.run(["mkfs.ext4", "-qF", "-b4096", "-O", features, tmp_path / "image", "16M"], env=maker, check=True)
+        return subprocess.run(["e2fsck", "-fp", tmp_path / "image"], env=checker, check=False).returncode == 0
+
+    assert is_accepted(new, old, FEATURES) and is_accepted(old, new, FEATURES)
+    assert not is_accepted(new, old, "orphan_file"), "a default of later versions"
 
 
 def test_images_of_the_containerd_store_are_on_containerds_disk(

@@ -6,11 +6,12 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from fleet.apps.backups import tasks
+from fleet.programs import RESTIC
 from fleet.records import MACHINES, MachineRecord
 from fleet.version import LISTS_BACKUPS, OPERATES_VOLUMES, READS_DUMPS, is_older, lacking, refusal
 from fleet.volumes import backups, usage, writers
 from fleet.volumes.backup_jobs import Backups
-from kernel.backups import Snapshot
+from kernel.backups import Repository, Snapshot
 from kernel.errors import BadRequest, Failed, Missing, code_of
 from kernel.ports import VolumeError
 
@@ -81,12 +82,19 @@ async def initialize(call: Call, args: BackupArguments) -> None:
         await read_snapshots(call, machine, address, True, leader if fleet.is_alive(leader) else "")
 
 
+def _has_old_restic(fleet: FleetMirror) -> bool:
+    installed = (one.distribution.programs for one in fleet.machines().values() if one.distribution is not None)
+    return any(RESTIC.problem(versions.get(RESTIC.name, "")) for versions in installed)
+
+
 async def read_snapshots(call: Call, machine: str, address: str, create: bool, through: str = "") -> list[Snapshot]:
     """The snapshots that a machine sees; ``through``: the leader, which lets one at a time create a repository."""
     name = call.fleet.machine_name(machine)
     if not call.fleet.is_alive(machine):
         raise Failed(f"{name} is lost")
     repository = await open_repository(call.actor, address)
+    if create and _has_old_restic(call.fleet):
+        repository = Repository(repository.address, repository.variables | {backups.FIRST_FORMAT: "1"})
     workers = Workers(call.actor, call.host.router, call.host.machine)
     try:
         if through and not is_too_old(call.fleet, through):

@@ -1,0 +1,30 @@
+"""A new repository of backups can be read by every machine of the cluster."""
+
+from __future__ import annotations
+
+import pytest
+
+from fleet.records import DistributionState
+from fleet.volumes.backups import FIRST_FORMAT
+from kernel.sim import World
+from runners.sim.volumes import SimVolumes
+
+from ..updates.test_reboots import SimDistribution, Site
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("version", "is_first_format"), [("0.12.1", True), ("0.14.0", False)])
+def test_the_oldest_restic_decides_the_format(version: str, is_first_format: bool, monkeypatch) -> None:
+    def state(system: SimDistribution) -> DistributionState:
+        return DistributionState(programs={"restic": version if system.machine.name == "m3" else "0.18.0"})
+
+    created = []
+    monkeypatch.setattr(SimDistribution, "state", state)
+    monkeypatch.setattr(SimVolumes, "snapshots", lambda _, repository, create: created.append(repository) or [])
+    with World(1) as world:
+        site = Site(world)
+        site.ask("secret.set", name="restic-password", value=b"x")
+        site.put(db="StateDirectory=db")
+        site.ask("unit.start", units=["db"])
+        site.ask("volume.init-repository", volume="/var/lib/db", repository="/backups")
+    assert [FIRST_FORMAT in one.variables for one in created] == [is_first_format]
