@@ -56,7 +56,7 @@ def _problem(site: Site, found: Mapping[str, set[str]], ingresses: Collection[st
     known = {address for name in ingresses for address in found[name]}
     if (stray := found[host] - known) == found[host]:
         return f"its name points at {some(stray)}; unless that leads to the ingress, point it at {some(shown)}"
-    # The cluster knows one address of each machine, so an AAAA record may be right; a wrong one fails ACME's validation.
+    # The cluster knows one address per machine, so an AAAA record may be right; a wrong one fails ACME validation.
     if site.certificate not in ("pending", "failing"):
         families = {":" in address for address in known}
         stray = {address for address in stray if (":" in address) in families}
