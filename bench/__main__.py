@@ -56,7 +56,7 @@ from bench import (
 
 from .deploy import code, everyday, imports, pushes, releases, single
 from .lab import FULL, QUICK, Lab, MissingError
-from .storage import costs, faults, pauses, restores
+from .storage import costs, faults, pauses, restores, service, visitors
 from .table import Row
 from .traffic import fleet, names, one_address, power, rollouts, speeds
 
@@ -94,6 +94,9 @@ WORKS: dict[str, Work] = {
     "storage-idle": costs.idle,
     "storage-reboots": pauses.reboots,
     "storage-power": pauses.power_cuts,
+    "storage-files": service.files,
+    "storage-aging": service.aging,
+    "storage-visitors": visitors.power_cuts,
     "storage-restore-copies": restores.copies,
     "storage-restore-snapshots": restores.snapshots,
     "storage-restore-rollback": restores.rollback,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import time
 from functools import partial
+from pathlib import Path
 
 from ..lab import Lab, in_turns
 from ..table import Row
@@ -13,7 +14,7 @@ from ..usage import cpu_s, memory_mib
 from . import machines
 from .sites import for_timing
 
-ENABLE_S, MEMORY_MIB, IDLE_PERCENT = 30.0, 512, 3.0
+ENABLE_S, MEMORY_MIB, IDLE_PERCENT, WRITTEN_MB = 30.0, 512, 3.0, 500
 #: pgbench's script, and the goal.
 _LOADS = {"writes": ("tpcb-like", 0.25), "warm reads": ("select-only", 0.9)}
 _SERVICES = {"argosy": "postgres", "local volume": "peer"}
@@ -47,17 +48,26 @@ def pgbench(lab: Lab) -> list[Row]:
 
 
 def idle(lab: Lab) -> list[Row]:
-    """Memory and CPU time of Ceph's servers and clients, on the machine where they need most."""
+    """Memory, CPU time and writes of Ceph's servers and clients, on the machine where they need most."""
     ledger = lab.shared(for_timing)
     ledger.run("postgres", "sh", "-c", "psql -c vacuum -c checkpoint && sync -f $PGDATA")
     groups = [machines.processes(machine, machines.STORAGE) for machine in ledger.site.machines.values()]
-    before = list(map(cpu_s, groups))
+    before, written = list(map(cpu_s, groups)), list(map(_written, groups))
     time.sleep(lab.effort.idle_s)
     shares = [100 * (cpu_s(group) - used) / lab.effort.idle_s for group, used in zip(groups, before, strict=True)]
+    daily = [
+        (_written(group) - earlier) / lab.effort.idle_s * 86400 / 1e6
+        for group, earlier in zip(groups, written, strict=True)
+    ]
     return [
         Row(work, f"{max(each):.1f} {unit}", goal=f"<= {goal:g} {unit}", met=max(each) <= goal, data={unit: each})
         for work, each, goal, unit in (
             ("storage's memory on a machine", list(map(memory_mib, groups)), MEMORY_MIB, "MiB"),
             ("storage's idle CPU on a machine", shares, IDLE_PERCENT, "% of a core"),
+            ("storage's idle writes on a machine", daily, WRITTEN_MB, "MB a day"),
         )
     ]
+
+
+def _written(processes: list[Path]) -> int:
+    return sum(int(re.findall(r"^write_bytes: (\d+)", (one / "io").read_text(), re.MULTILINE)[0]) for one in processes)

@@ -1,0 +1,145 @@
+"""The storage in daily use: ordinary files on a default volume, and a year of backups.  No hosts take part."""
+
+from __future__ import annotations
+
+import io
+import os
+import subprocess
+import tarfile
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from fleet.storage.cluster import Member
+from kernel.replicated import Stored
+from runners.ceph.servers import housekeeping
+from runners.ceph.servers.files import MemberFiles
+from tests.real.storage import lab as ceph
+from tests.real.storage.site import missing
+
+from ..lab import FULL, Lab, MissingError, in_turns, median
+from ..table import Row
+from ..traffic.sites import rate_row
+
+FILES, BYTES, SHARE = 10_000, 1 << 30, 0.8
+SNAPSHOTS, OVERHEAD_MB = 8_760, 100
+_PEER, _LOCAL = "plain ext4 on RBD", "local disk"
+_BACK_UP = """\
+with rbd.Image(pool, "aging") as image:
+    for number in range({first}, {end}):
+        image.create_snap(str(number))
+        image.write(b"row" * 1000, 0)
+        image.remove_snap(str(number))
+"""
+
+
+@contextmanager
+def _storage(lab: Lab) -> Iterator[ceph.Lab]:
+    if reason := missing():
+        raise MissingError(reason)
+    lab.say("starting three members of a storage")
+    with ceph.laboratory(Path(tempfile.mkdtemp(dir=lab.folder)), (6 * ceph.GIB,) * 3) as storage:
+        storage.create()
+        storage.await_clean()
+        yield storage
+
+
+def _divisor(lab: Lab) -> int:
+    return 1 if lab.effort.starts >= FULL.starts else 20
+
+
+def files(lab: Lab) -> list[Row]:
+    """Small files and small writes with a final sync, beside a mount without Argosy's writeback and limit."""
+    count, size, archive = FILES // _divisor(lab), BYTES // _divisor(lab), lab.folder / "small.tar"
+    with tarfile.open(archive, "w") as tar:
+        for number in range(count):
+            entry = tarfile.TarInfo(f"{number % 100}/{number}")
+            entry.size = 2000 + number % 8 * 2000
+            tar.addfile(entry, io.BytesIO(os.urandom(entry.size)))
+    works = {
+        f"unpack {count:,} small files": (f"tar -xf {archive}", count, "{:,.0f} files/s"),
+        f"write {size >> 20:,} MiB in 4 KiB pieces": (
+            f"dd if=/dev/zero of=big bs=4K count={size >> 12} status=none",
+            size / 1e6,
+            "{:,.0f} MB/s",
+        ),
+    }
+    with _storage(lab) as storage:
+        port, volume, rows = storage.port(), Stored("files"), []
+        port.create(volume, 3 * BYTES)
+        port.attach(volume)
+
+        def rate(command: str, amount: float, name: str) -> float:
+            place = port.mount(volume, sync=name == _PEER)
+            if name == _PEER:
+                port.relax(volume)
+            with tempfile.TemporaryDirectory(dir=lab.folder if name == _LOCAL else place) as folder:
+                subprocess.run(["sync", "-f", folder], check=True)
+                begun = time.monotonic()
+                subprocess.run(["sh", "-ec", f"{command}; sync -f ."], cwd=folder, check=True)
+                return amount / (time.monotonic() - begun)
+
+        for work, (command, amount, form) in works.items():
+            rates = in_turns(lab.effort.few, ("argosy", _PEER, _LOCAL), partial(rate, command, amount))
+            row = rate_row(f"a default volume: {work}", rates, _PEER, SHARE, form)
+            row.note = f"{_LOCAL} {form.format(median(rates[_LOCAL]))}"
+            rows.append(row)
+    return rows
+
+
+def aging(lab: Lab) -> list[Row]:
+    """Snapshots are taken and deleted as by hourly backups, with the housekeeping; then a member joins."""
+
+    def stored() -> list[int]:
+        """What Ceph has allocated for objects and maps, and the monitors' stores."""
+        counters = (storage.read("perf dump", to=n, logger="bluestore")["bluestore"] for n in range(3))
+        stores = (sum(one.stat().st_size for one in own.config.parent.glob("mon/store.db/*")) for own in storage.files)
+        return [
+            one.get("bluestore_allocated", one.get("allocated")) + store
+            for one, store in zip(counters, stores, strict=True)
+        ]
+
+    count, step = SNAPSHOTS // _divisor(lab), housekeeping.DELETED_MAX + 10
+    with _storage(lab) as storage:
+        storage.port().create(Stored("aging"), 64 << 20)
+        before = stored()
+        for first in range(0, count, step):
+            storage.python(_BACK_UP.format(first=first, end=min(count, first + step)))
+            storage.until("the housekeeping", lambda: _is_tidy(storage))
+            lab.say(f"{min(count, first + step):,} snapshots")
+        grown = [(after - earlier) / 1e6 for earlier, after in zip(before, stored(), strict=True)]
+        begun = time.monotonic()
+        _join(storage)
+        joined = time.monotonic() - begun
+    return [
+        Row(
+            f"overhead on a member after {count:,} snapshots",
+            f"{max(grown):.0f} MB",
+            goal=f"< {OVERHEAD_MB} MB",
+            met=max(grown) < OVERHEAD_MB,
+            note=f"a new member then had its copies after {joined:.0f} s",
+            data={"MB": grown, "join_s": joined},
+        )
+    ]
+
+
+def _is_tidy(storage: ceph.Lab) -> bool:
+    storage.tend()
+    deleted = sum(len(pool["snaps"]) for pool in storage.read("osd dump")["removed_snaps_queue"])
+    return deleted <= housekeeping.DELETED_MAX and not storage.read("mgr stat")["available"]
+
+
+def _join(storage: ceph.Lab) -> None:
+    member = Member("m3", "m3", "127.0.0.4", 3, 6 * ceph.GIB)
+    storage.cluster = replace(storage.cluster, members=(*storage.cluster.members, member))
+    storage.files.append(own := MemberFiles(storage.folder, storage.cluster.fsid, member))
+    own.configure(storage.setup(3))
+    own.create_disk(storage.setup(3), storage.ceph)
+    storage.start("osd", 3)
+    storage.until("its copies", lambda: any(3 in group.current for group in storage.tend().groups))
+    storage.await_clean()
