@@ -132,7 +132,7 @@ def _site(lab: Lab, has_own_disks: bool) -> Iterator[Site]:
         for name in ("h1", "h2", "h3") if has_own_disks else ():
             stack.enter_context(_disk(folder / name))
         stack.callback(remove_disks, folder)
-        stack.callback(_keep_logs, folder)
+        stack.callback(keep_logs, folder, "h?.log")
         yield stack.enter_context(running_site(folder, 3, 0))
 
 
@@ -151,7 +151,8 @@ def _disk(folder: Path) -> Iterator[None]:
         folder.rmdir()
 
 
-def _keep_logs(folder: Path) -> None:
+def keep_logs(folder: Path, pattern: str) -> None:
+    """Copy the hosts' logs to :data:`LOGS`."""
     LOGS.mkdir(parents=True, exist_ok=True)
-    for log in folder.glob("h?.log"):
+    for log in folder.glob(pattern):
         shutil.copy(log, LOGS)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import itertools
+import os
 import tempfile
 import threading
 import time
@@ -17,27 +17,42 @@ from cli.demo import base_images
 from cli.demo.lab import cluster as machines
 from cli.demo.lab.network import in_network
 from cli.demo.stage import STEP_S, Stage
-from cli.demo.wordpress.steps import SERVICES, Steps, packages_of
+from cli.demo.wordpress.steps import SERVICES, WEB_SERVERS, Steps, packages_of
 from cli.session import ClientSession
+from tests import docker_compose
 
 from ..lab import FULL, Lab, MissingError, median
 from ..table import Row
-from ..waiting import until
+from ..waiting import OverdueError, until
+from .sites import keep_logs
 
 MEDIAN_S, LONGEST_S, CUTS = 10.0, 20.0, 10
-#: Seconds after which a visitor gives a request up, and between two attempts.
-_PATIENCE_S, _AGAIN_S = 3.0, 0.2
+#: Seconds after which a visitor gives up a request, and between the arrivals of two visitors.
+_PATIENCE_S, _ARRIVAL_S = 15.0, 0.5
 
 
 def power_cuts(lab: Lab) -> list[Row]:
-    """The machine of each service loses power, until a visitor has logged in, uploaded a picture and published."""
+    """The machine of each service loses power, until a visitor has logged in, uploaded a picture and published.
+
+    A cut counts for every service that the machine runs.
+    """
     taken: dict[str, list[float]] = {service: [] for service in SERVICES}
+    cuts = CUTS if lab.effort.starts >= FULL.starts else 2
     with _blog(lab) as steps:
-        for _, service in itertools.product(range(CUTS if lab.effort.starts >= FULL.starts else 1), SERVICES):
+        while len(taken[rarest := min(taken, key=lambda one: len(taken[one]))]) < cuts:
             until("health", steps._is_whole, STEP_S, 0.5)
-            victim = until(service, partial(steps._machines_of, service), STEP_S, 0.5)[0]
-            taken[service].append(_outage(steps, victim))
-            lab.say(f"without the machine of {service}, a visitor waited {taken[service][-1]:.1f} s")
+            until("the web servers", lambda: len(steps._machines_of("web")) == WEB_SERVERS, STEP_S, 0.5)
+            places = {one: until(one, partial(steps._machines_of, one), STEP_S, 0.5) for one in SERVICES}
+            victim = places[rarest][0]
+            hit, begun = [one for one in SERVICES if victim in places[one]], time.monotonic()
+            steps._visitor().write(steps.password)
+            usual, seconds = time.monotonic() - begun, _outage(steps, victim)
+            for service in hit:
+                taken[service].append(seconds)
+            lab.say(
+                f"without {victim} ({', '.join(hit)}), publishing took {seconds:.1f} s instead of {usual:.1f} s; "
+                f"load average {os.getloadavg()[0]:.1f}"
+            )
             steps.restore_power(victim)
     return [
         Row(
@@ -52,35 +67,41 @@ def power_cuts(lab: Lab) -> list[Row]:
 
 
 def _outage(steps: Steps, victim: str) -> float:
-    """``Steps.cut_power`` returns when all services are healthy, which a visitor need not wait for."""
+    """Visitors keep arriving, and the first who gets the login page publishes."""
     written: list[float] = []
-    begun: list[float] = []
-    ended = threading.Event()
+    turn = threading.Lock()
 
     def visit() -> None:
-        while not written and not ended.wait(_AGAIN_S if begun else 0.01):
-            if victim not in steps.alive:
-                begun.append(time.monotonic())
-                with suppress(OSError, HTTPException):
-                    steps._visitor(_PATIENCE_S).write(steps.password)
+        with suppress(OSError, HTTPException):
+            (blog := steps._visitor(_PATIENCE_S)).request("/wp-login.php")
+            with turn:
+                if not written:
+                    blog.write(steps.password)
                     written.append(time.monotonic())
 
-    threading.Thread(target=visit, daemon=True).start()  # it inherits the workstation's network
-    try:
-        steps.cut_power(victim)
-        return until("a visitor's write", lambda: written, STEP_S, 0.1)[0] - begun[0]
-    finally:
-        ended.set()
+    begun = time.monotonic()
+    steps._cluster.cut_power(victim)
+    steps.alive.remove(victim)
+    while not written:
+        if time.monotonic() > begun + STEP_S:
+            raise OverdueError(f"no visitor has published for {STEP_S:g} s")
+        if not turn.locked():
+            threading.Thread(target=visit, daemon=True).start()  # it inherits the workstation's network
+        time.sleep(_ARRIVAL_S)
+    return written[0] - begun
 
 
 @contextmanager
 def _blog(lab: Lab) -> Iterator[Steps]:
     if reason := machines.missing() or machines.missing_for_storage():
         raise MissingError(reason)
+    os.environ["ARGOSY_COMPOSE"] = str(docker_compose.program())
     example, cluster = examples.folder() / "wordpress", machines.Cluster(Path(tempfile.mkdtemp(dir=lab.folder)))
     bases = {service: base_images.archive(packages_of(example / service)) for service in SERVICES}
     with ExitStack() as stack:
         stack.callback(cluster.remove)
+        stack.callback(keep_logs, cluster.folder, "m?-host.log")
+        stack.callback(cluster.save_logs)
         cluster.power_on()
         stack.enter_context(in_network(cluster.workstation.process))
         steps = Steps(Stage(ClientSession(str(cluster.context), cluster.endpoints, STEP_S)), cluster)
