@@ -95,6 +95,7 @@ WORKS: dict[str, Work] = {
     "storage-reboots": pauses.reboots,
     "storage-power": pauses.power_cuts,
     "storage-files": service.files,
+    "storage-scan": service.scan,
     "storage-aging": service.aging,
     "storage-visitors": visitors.power_cuts,
     "storage-restore-copies": restores.copies,

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import io
 import os
+import re
 import subprocess
 import tarfile
 import tempfile
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -17,8 +19,11 @@ from msgspec.structs import replace
 
 from fleet.storage.cluster import Member
 from kernel.replicated import Stored
+from runners.ceph.clients.volumes import CephVolumes
 from runners.ceph.servers import housekeeping
 from runners.ceph.servers.files import MemberFiles
+from tests.real.mounts.databases import POSTGRES, postgres
+from tests.real.standalone_ceph import install
 from tests.real.storage import lab as ceph
 from tests.real.storage.site import missing
 
@@ -29,6 +34,8 @@ from ..traffic.sites import rate_row
 FILES, BYTES, SHARE = 10_000, 1 << 30, 0.8
 SNAPSHOTS, OVERHEAD_MB = 8_760, 100
 _PEER, _LOCAL = "plain ext4 on RBD", "local disk"
+_BIG_TABLE = "create table big as select repeat('x', 1000) from generate_series(1, 300000)"
+_POSTGRES_OPTIONS = "-k '' --wal_level=minimal --max_wal_senders=0 --autovacuum=off"
 _BACK_UP = """\
 with rbd.Image(pool, "aging") as image:
     for number in range({first}, {end}):
@@ -69,27 +76,69 @@ def files(lab: Lab) -> list[Row]:
             "{:,.0f} MB/s",
         ),
     }
-    with _storage(lab) as storage:
-        port, volume, rows = storage.port(), Stored("files"), []
-        port.create(volume, 3 * BYTES)
-        port.attach(volume)
+    port, volume, rows = lab.shared(_storage).port(), Stored("files"), []
+    port.create(volume, 3 * BYTES)
+    port.attach(volume)
 
-        def rate(command: str, amount: float, name: str) -> float:
-            place = port.mount(volume, sync=name == _PEER)
-            if name == _PEER:
-                port.relax(volume)
-            with tempfile.TemporaryDirectory(dir=lab.folder if name == _LOCAL else place) as folder:
-                subprocess.run(["sync", "-f", folder], check=True)
-                begun = time.monotonic()
-                subprocess.run(["sh", "-ec", f"{command}; sync -f ."], cwd=folder, check=True)
-                return amount / (time.monotonic() - begun)
+    def rate(command: str, amount: float, name: str) -> float:
+        place = _mount(port, volume, name)
+        with tempfile.TemporaryDirectory(dir=lab.folder if name == _LOCAL else place) as folder:
+            subprocess.run(["sync", "-f", folder], check=True)
+            begun = time.monotonic()
+            subprocess.run(["sh", "-ec", f"{command}; sync -f ."], cwd=folder, check=True)
+            return amount / (time.monotonic() - begun)
 
-        for work, (command, amount, form) in works.items():
-            rates = in_turns(lab.effort.few, ("argosy", _PEER, _LOCAL), partial(rate, command, amount))
-            row = rate_row(f"a default volume: {work}", rates, _PEER, SHARE, form)
-            row.note = f"{_LOCAL} {form.format(median(rates[_LOCAL]))}"
-            rows.append(row)
+    for work, (command, amount, form) in works.items():
+        rates = in_turns(lab.effort.few, ("argosy", _PEER, _LOCAL), partial(rate, command, amount))
+        row = rate_row(f"a default volume: {work}", rates, _PEER, SHARE, form)
+        row.note = f"{_LOCAL} {form.format(median(rates[_LOCAL]))}"
+        rows.append(row)
+    port.detach(volume)
     return rows
+
+
+def scan(lab: Lab) -> list[Row]:
+    """PostgreSQL's commits during the first read of a new table, which dirties all of its pages, and the second."""
+    install("postgresql")
+    port = lab.shared(_storage).port()
+    port.create(POSTGRES, 2 * BYTES)
+    with postgres(port) as run, ThreadPoolExecutor(1) as reader:
+
+        def read() -> None:
+            run("psql", "-c", "select count(*) from big")
+            port.flush(POSTGRES)
+
+        def longest_commit(name: str) -> float:
+            reading, taken, begun = reader.submit(read), list[float](), time.monotonic()
+            while not (taken and reading.done()):
+                said = run("psql", "-vON_ERROR_STOP=1", stdin="\\timing\n" + "insert into small values (1);\n" * 10)
+                taken += [float(ms) / 1000 for ms in re.findall(r"Time: ([\d.]+)", said)]
+            reading.result()
+            lab.say(f"{name}: {len(taken)} commits in {time.monotonic() - begun:.1f} s, the longest {max(taken):.2f} s")
+            return max(taken)
+
+        def both_reads(name: str) -> tuple[float, float]:
+            _mount(port, POSTGRES, name)
+            run("psql", "-qc", "drop table if exists big", "-c", _BIG_TABLE, "-c", "checkpoint")
+            return longest_commit(f"{name}, first read"), longest_commit(f"{name}, second read")
+
+        run("initdb", "--no-sync", "--auth=trust")
+        run("pg_ctl", "start", "--log=log", f"--options={_POSTGRES_OPTIONS}")
+        try:
+            run("psql", "-c", "create table small (n int)")
+            seconds = in_turns(1 if _divisor(lab) > 1 else 3, ("argosy", _PEER), both_reads)
+        finally:
+            run("pg_ctl", "stop", "--mode=immediate")
+    own, peer = (median([first for first, _ in seconds[name]]) for name in ("argosy", _PEER))
+    work = "PostgreSQL's longest commit while 350 MB are read for the first time"
+    return [Row(work, f"{own:.1f} s", f"{_PEER} {peer:.1f} s", f"{own / peer:.2f}x", data={"seconds": seconds})]
+
+
+def _mount(port: CephVolumes, volume: Stored, name: str) -> str:
+    place = port.mount(volume, sync=name == _PEER)
+    if name == _PEER:
+        port.relax(volume)
+    return place
 
 
 def aging(lab: Lab) -> list[Row]:
@@ -104,6 +153,7 @@ def aging(lab: Lab) -> list[Row]:
             for one, store in zip(counters, stores, strict=True)
         ]
 
+    lab.unshare()
     count, step = SNAPSHOTS // _divisor(lab), housekeeping.DELETED_MAX + 10
     with _storage(lab) as storage:
         storage.port().create(Stored("aging"), 64 << 20)

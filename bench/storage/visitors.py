@@ -38,6 +38,7 @@ def power_cuts(lab: Lab) -> list[Row]:
     """
     taken: dict[str, list[float]] = {service: [] for service in SERVICES}
     cuts = CUTS if lab.effort.starts >= FULL.starts else 2
+    lab.unshare()
     with _blog(lab) as steps:
         while len(taken[rarest := min(taken, key=lambda one: len(taken[one]))]) < cuts:
             until("health", steps._is_whole, STEP_S, 0.5)
