@@ -9,6 +9,7 @@ import logging
 import math
 import threading
 import time
+from functools import partial
 from pathlib import Path
 
 from msgspec import Struct
@@ -28,6 +29,8 @@ logger = logging.getLogger("argosy.storage")
 
 #: A manager runs when the monitors keep more maps than this, or when each map lists more deleted snapshots.
 MAPS_MAX, DELETED_MAX = 1500, 100
+#: More maps than this after a manager's run are reported as a failure.
+_MAPS_REPORTED = 5000
 #: Seconds between two checks, that a manager runs at most, between two of its runs, and between two looks during one.
 CHECK_S, RUN_S, REST_S, STEP_S = 60.0, 180.0, 600.0, 3.0
 
@@ -66,9 +69,13 @@ class _Report(Struct):
     crushmap: _CrushMap
 
     @property
+    def maps(self) -> int:
+        return self.osdmap_last_committed - self.osdmap_first_committed
+
+    @property
     def has_backlog(self) -> bool:
         deleted = sum(len(pool.snaps) for pool in self.osdmap.removed_snaps_queue)
-        return self.osdmap_last_committed - self.osdmap_first_committed > MAPS_MAX or deleted > DELETED_MAX
+        return self.maps > MAPS_MAX or deleted > DELETED_MAX
 
 
 class _Setting(Struct):
@@ -84,7 +91,8 @@ class Housekeeper:
         self._checked_at = self._ran_at = -math.inf
         self._checked: object = None  # what the storage looked like then
         self._run: threading.Thread | None = None
-        self._failure = ""
+        self._failure = ""  # of the last manager
+        self._error, self._failing_since = "", math.inf  # of the checks
 
     def tend(self, setup: Setup, ceph: Ceph, config: Path, survey: Survey) -> Survey:
         """Do what is due.  Returns the survey, with what keeps the housekeeping from working."""
@@ -92,18 +100,33 @@ class Housekeeper:
         looks = [(disk.number, disk.is_up) for disk in survey.disks], damaged, survey.ceph, setup.is_settled
         if looks != self._checked or time.monotonic() > self._checked_at + CHECK_S:
             self._checked, self._checked_at = looks, time.monotonic()
-            try:
-                self._check(setup, ceph, config, survey)
-            except Failed as error:  # the survey is still valid
-                logger.warning("the storage's housekeeping is put off: %s", error)
-        return replace(survey, lacks_manager=not find_program(manager.PROGRAM), failure=self._failure)
+            self._error = "; ".join(self._check(setup, ceph, config, survey))
+            self._failing_since = min(self._failing_since, self._checked_at) if self._error else math.inf
+            if self._error:  # the survey is still valid
+                logger.warning("the storage's housekeeping is incomplete: %s", self._error)
+        lasting = self._error if self._checked_at >= self._failing_since + REST_S else ""
+        return replace(survey, lacks_manager=not find_program(manager.PROGRAM), failure=self._failure or lasting)
 
-    def _check(self, setup: Setup, ceph: Ceph, config: Path, survey: Survey) -> None:
-        report = ceph.read(_Report, "report")
-        _quieten(ceph)
-        _even_out(ceph, report.crushmap)
+    def _check(self, setup: Setup, ceph: Ceph, config: Path, survey: Survey) -> list[str]:
+        """Try every step, even if another has failed, and return their errors."""
+        try:
+            report = ceph.read(_Report, "report")
+        except Failed as error:
+            return [str(error)]
+        steps, errors = [partial(_quieten, ceph), partial(_even_out, ceph, report.crushmap)], []
         if setup.is_settled:
-            _raise_release(ceph, report, survey.ceph)
+            steps.append(partial(_raise_release, ceph, report, survey.ceph))
+        for step in steps:
+            try:
+                step()
+            except Failed as error:
+                errors.append(str(error))
+        self._start_manager_if_due(setup, ceph, config, survey, report)
+        return errors
+
+    def _start_manager_if_due(self, setup: Setup, ceph: Ceph, config: Path, survey: Survey, report: _Report) -> None:
+        if not report.has_backlog and not any(group.is_damaged for group in survey.groups):
+            self._failure = ""
         repairable = [group for group in survey.groups if group.is_damaged and not group.is_scrubbing]
         is_due = repairable or (report.has_backlog and all(group.is_clean for group in survey.groups))
         is_resting = time.monotonic() < self._ran_at + REST_S or (self._run is not None and self._run.is_alive())
@@ -124,6 +147,10 @@ class Housekeeper:
                         ceph.run("send_beacon", to=disk.number)  # it says which maps the OSD no longer needs
                     if not waiting and not ceph.read(_Report, "report").has_backlog:
                         break
+            if waiting:
+                raise Failed(f"Ceph has not begun to repair the placement groups {', '.join(waiting)}")
+            if not damaged and (maps := ceph.read(_Report, "report").maps) > _MAPS_REPORTED:
+                raise Failed(f"Ceph still keeps {maps:,} old maps, which take space on every member")
         except (Failed, OSError) as error:
             logger.warning("the storage's manager has failed: %s", error)
             self._failure = str(error)

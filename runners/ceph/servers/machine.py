@@ -139,9 +139,8 @@ class Servers:
                     _forget(ceph, member)
                 except Failed as error:  # its daemons are still stopping
                     logger.info("%s has not left the storage yet: %s", member.name, error)
-        if cluster.is_ready:
-            config = MemberFiles(self._root, cluster.fsid, setup.member).config
-            survey = self._housekeeper.tend(setup, ceph, config, survey)
+        config = MemberFiles(self._root, cluster.fsid, setup.member).config
+        survey = self._housekeeper.tend(setup, ceph, config, survey)  # a new storage needs equal weights to get ready
         return replace(survey, by=setup.member.machine, has_aes256k=setup.seed.startswith(AES256K))
 
     def erase(self, fsid: str, member: Member) -> None:
