@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from statistics import median
 
+from msgspec.structs import replace
+
 from .cluster import StorageCluster
 from .server_port import Survey
 from .status import Notice
@@ -23,7 +25,7 @@ def current(
     old: Sequence[Notice],
     now: float,
 ) -> tuple[Notice, ...]:
-    """A notice stays unchanged for as long as it applies.  ``clocks``: how far ahead each is, by machine name."""
+    """A notice keeps its start time while it applies.  ``clocks``: how far ahead each is, by machine name."""
     members = {one.daemon for one in cluster.members}
     found = [*(_of_survey(cluster, survey, now) if survey else ()), *_of_clocks(cluster, clocks or {}, now)]
     unjudged = ((NO_MANAGER, HOUSEKEEPING) if survey is None else ()) + ((CLOCK,) if clocks is None else ())
@@ -36,7 +38,9 @@ def current(
         or one.kind in unjudged
         or (one.kind == DAMAGE and now < one.since + DAMAGE_S)
     ]
-    notices = {(one.kind, one.member): one for one in (*found, *kept)}
+    notices = {(one.kind, one.member): one for one in kept}
+    for one in found:
+        notices[one.kind, one.member] = replace(one, since=notices.get((one.kind, one.member), one).since)
     return tuple(notices[topic] for topic in sorted(notices))
 
 

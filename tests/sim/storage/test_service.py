@@ -73,6 +73,8 @@ def test_a_clock_is_reported_long_before_it_breaks_fencing(site: Site, is_leader
     site.machine(name).offset = 0.4
     site.wait(lambda: troubles(site), 30)
     assert troubles(site)[f"storage/clock/{name}"]["reason"].startswith("it is 0.4 s ahead")
+    site.machine(name).offset = 1.2
+    site.wait(lambda: troubles(site)[f"storage/clock/{name}"]["reason"].startswith("it is 1.2 s ahead"), 30)
     site.machine(name).offset = 0.0
     site.wait(lambda: not troubles(site), 30)
 
