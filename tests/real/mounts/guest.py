@@ -26,8 +26,6 @@ from .user_mode import CUT_POWER
 
 #: What the units of a machine of 2 GB may use, and more for the engine and the system.
 TAKEN_MIB = 1024 + 300
-#: Seconds in which even a slow guest writes back a few pages.  Its kernel's own writeback is off meanwhile.
-UNSYNCED_S = 10
 #: A unit without a limit.  It fills a file in memory, since User-Mode Linux cannot map so much into one process.
 LEAK = """import itertools, os
 file = os.memfd_create("leak")
@@ -58,6 +56,17 @@ def test_volumes_grow_while_they_are_used(port, volume) -> None:
     port.detach(volume)
 
 
+def is_stored(port: CephVolumes, volume: Stored, file: str) -> bool:
+    """Whether a file would survive a power cut: a snapshot without a flush has nothing from the page cache."""
+    snapshot = volume._replace(snapshot=f"at-{time.monotonic_ns()}")
+    port.take_snapshot(volume, snapshot.snapshot)
+    port.attach(snapshot)
+    try:
+        return Path(port.mount(snapshot), file).read_bytes() == Path(port.path(volume), file).read_bytes()
+    finally:
+        port.detach(snapshot)
+
+
 def test_before_the_power_cut(port) -> None:
     uploads, inserts = mounted(port, UPLOADS, sync=True), "insert into t values (1);\n" * COMMITS
     assert "wsync" in mount_at(uploads.parent).options
@@ -77,7 +86,7 @@ def test_before_the_power_cut(port) -> None:
             (uploads / "part").rename(uploads / str(number))
         for file in files:
             file.executescript(inserts)
-        time.sleep(UNSYNCED_S)
+        wait_until("Argosy's writeback", lambda: is_stored(port, DEFAULT, "db-wal"))
         files[-1].executescript(inserts)
         print(CUT_POWER)
         signal.pause()
