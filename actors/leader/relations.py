@@ -96,13 +96,24 @@ def _handover_hold(view: View, unit: str, machine: str, writes: tuple[str, ...],
 def _start_hold(view: View, unit: str, machine: str) -> Hold | None:
     """Why a unit waits for a service that it starts after; a failure is named first."""
     spec, first = view.graph.specs[unit], None
+    resumes = spec.retries and not spec.start_limit_interval_sec and _is_failing_over(view, unit, machine)
     for key in START_ORDER:
         for service in spec.related.get(key, ()):
-            hold = start_order.hold(key, _awaited(view, service, machine), spec.retries)
+            hold = start_order.hold(key, _awaited(view, service, machine), spec.retries, resumes)
             if hold is not None and hold.blocked:
                 return hold
             first = first or hold
     return first
+
+
+def _is_failing_over(view: View, unit: str, machine: str) -> bool:
+    """Whether the current run of a service had been allowed to start on a machine that is now lost."""
+    spec = view.graph.specs[unit]
+    if spec.is_global or spec.type == "oneshot":
+        return False
+    lost = (other for other in view.placed.get(unit, ()) if other != machine and other not in view.alive)
+    places = (PlaceRecord.load(view.places[other, unit].value) for other in lost)
+    return any(place.launched and place.run_id == view.units[unit].run_id for place in places)
 
 
 def _awaited(view: View, service: str, near: str) -> Instance | None:

@@ -36,9 +36,13 @@ def deciding(instances: Sequence[Instance]) -> Instance | None:
     return min(candidates, key=lambda one: (order.index(one.phase), one.is_lost), default=None)
 
 
-def hold(key: str, instance: Instance | None, retries: bool) -> Hold | None:
-    """Why a unit may not start that names a service in ``key``.  ``retries``: the unit is restarted if it fails."""
-    if instance is None:
+def hold(key: str, instance: Instance | None, retries: bool, resumes: bool = False) -> Hold | None:
+    """Why a unit may not start that names a service in ``key``.
+
+    ``retries``: the unit is restarted if it fails.  ``resumes``: that has no limit, and this start is a failover, which
+    like an automatic restart waits for no service's health.
+    """
+    if instance is None or (resumes and not instance.is_job and instance.phase in _PENDING):
         return None
     is_required = key == START_REQUIRES
     if instance.phase not in _PENDING:

@@ -32,7 +32,9 @@ SHOP: dict[str, Any] = {
 
 
 class Composed(Shop):
-    """Containers become healthy after a second; ``started`` has their starts and those moments."""
+    """Containers become healthy after ``check_s``; ``started`` has their starts and those moments."""
+
+    check_s = 1.0
 
     def __init__(self, stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
         super().__init__(stage, monkeypatch)
@@ -50,7 +52,7 @@ class Composed(Shop):
                         shim.emit(HealthChanged("healthy"))
 
                 if command.create.get("Healthcheck"):
-                    self.world.call_later(1.0, check)
+                    self.world.call_later(self.check_s, check)
 
         monkeypatch.setattr(SimHandle, "run", run_container)
 
@@ -281,3 +283,16 @@ def test_unit_apply_waits_for_the_instances_of_a_job(shop: Composed) -> None:
 def test_a_cluster_with_older_machines_gets_the_keys_of_systemd() -> None:
     text = project(proxied(2), is_upgraded=False).files["proxy.container"]
     assert "\nRequires=api@1.service api@2.service\n" in text and "StartRequires" not in text
+
+
+@pytest.mark.parametrize(("restart", "waits"), [("always", False), ("on-failure:3", True), ("no", True)])
+def test_a_service_that_restarts_by_itself_fails_over_without_waiting(
+    shop: Composed, restart: str, waits: bool
+) -> None:
+    assert not shop.up({"db": CHECKED, "web": {"restart": restart, "depends_on": {"db": HEALTHY}}})
+    assert shop.started == ["db", "db healthy", "web"]
+    shop.check_s = 15.0
+    shop.after("restart", "db")
+    shop.cut_power("web")
+    shop.stage.wait(lambda: "web" in shop.started)
+    assert ("db healthy" in shop.started) == waits
