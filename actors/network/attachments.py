@@ -22,6 +22,7 @@ from fleet.network import attachments, isolation
 from fleet.network.attachments import Attached, Attachment, Bridge, SavedAttachments, names_in_member_key
 from fleet.network.port import MachineNetwork, NetworkError, NetworkState, TableLost
 from fleet.network.records import MEMBERS, MemberRecord
+from fleet.network.seal import VirtualAddresses
 from fleet.records import key_of
 from fleet.workloads import Containers
 from kernel.actor import Timer, handles
@@ -74,6 +75,7 @@ class Attachments(StoreClient):
         self._admitted: dict[str, Attachment] = {}  # the containers that it accounts for
         self._errors: dict[str, str] = {}  # by step
         self._running: dict[str, bool] = {}  # the steps in progress, and whether each must be repeated
+        self._virtual = VirtualAddresses({})
         self._sweep: Timer | None = None
 
     def on_start(self) -> None:
@@ -82,6 +84,7 @@ class Attachments(StoreClient):
             self._follow(name)
         self._changed()
         self.system.subscribe(NetworkState, self.actor_ref, replay=True)
+        self.system.subscribe(VirtualAddresses, self.actor_ref, replay=True)
         self.system.subscribe(TableLost, self.actor_ref)
 
     # -- messages ---------------------------------------------------------------------------------
@@ -91,6 +94,11 @@ class Attachments(StoreClient):
         self._state = state
         if state.is_ready:
             self._begin("ports")
+        self._begin("rules")
+
+    @handles(VirtualAddresses)
+    def _on_virtual_addresses(self, message: VirtualAddresses) -> None:
+        self._virtual = message
         self._begin("rules")
 
     @handles(TableLost)
@@ -246,6 +254,8 @@ class Attachments(StoreClient):
         for attachment in attached:
             for network in attachment.networks:
                 members[network.name].add(attachment.address)
+        if sealed := [attachment for attachment in attached if attachment.is_sealed]:
+            self._bridge.allow_peers({attachment.address: self._peers(attachment, members) for attachment in sealed})
         internal = [attachment.address for attachment in attached if attachment.is_internal]
         script = isolation.rules(state.config, state.bridge_address, members.values(), internal)
         admitted = {attachment.unit: attachment for attachment in attached if self._is_recorded(attachment)}
@@ -254,6 +264,11 @@ class Attachments(StoreClient):
             await self.outcome(partial(self._network.nft, isolation.TABLE, script))
             self._script = script
         self._admitted = admitted
+
+    def _peers(self, attachment: Attachment, members: dict[str, set[str]]) -> frozenset[str]:
+        """The containers and the services in the networks of a sealed container."""
+        names = (network.name for network in attachment.networks)
+        return frozenset(peer for name in names for peer in (*members[name], *self._virtual.by_network.get(name, ())))
 
     def _is_recorded(self, attachment: Attachment) -> bool:
         """Whether the copy of each of its networks has come as far as the container's own record."""

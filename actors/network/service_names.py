@@ -16,6 +16,7 @@ from fleet.network.attachments import Attached
 from fleet.network.names_port import Demand
 from fleet.network.names_table import Change, Client, NetworkNames, Scope, Service
 from fleet.network.port import NetworkState, TableLost
+from fleet.network.seal import VirtualAddresses
 from fleet.network.services import ADDRESSES, SERVICES, AddressRecord, is_name
 from fleet.network.translation import TABLE
 from fleet.records import key_of, name_in
@@ -69,6 +70,7 @@ class ServiceNames(StoreClient):
         self._last = LastInstances(self, self._on_any_change)
         self._is_due = self._is_applying = False
         self._updates = 0
+        self._virtual = VirtualAddresses({})
 
     def on_start(self) -> None:
         """Continue with the saved table."""
@@ -103,7 +105,7 @@ class ServiceNames(StoreClient):
     def _on_attached(self, message: Attached) -> None:
         self._clients = {
             container.address: Client(
-                tuple(one.name for one in container.networks), container.is_internal, container.dns
+                tuple(one.name for one in container.networks), container.is_internal, container.dns, container.is_sealed
             )
             for container in message.containers
         }
@@ -234,10 +236,18 @@ class ServiceNames(StoreClient):
             if services or networks or scope != self._table.scope:
                 self._names.update(Change(scope if scope != self._table.scope else None, services, networks))
             self._departures.note(changed)
+            self._publish_virtual_addresses()
             if self._stale_services:
                 self._is_due = True
                 await self.sleep(0.0)
         self._is_due = self._is_applying = False
+
+    def _publish_virtual_addresses(self) -> None:
+        sealed = {network for client in self._clients.values() if client.is_sealed for network in client.networks}
+        virtual = VirtualAddresses({network: self._table.virtual_addresses(network) for network in sorted(sealed)})
+        if virtual != self._virtual:
+            self._virtual = virtual
+            self.system.publish(virtual)
 
     def _read_services(self) -> dict[str, Service | None]:
         """The entries that differ from the table's; one for a name that does not exist answers the resolver."""

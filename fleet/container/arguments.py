@@ -115,13 +115,14 @@ def _host_config(spec: ContainerSpec, ports: dict[str, int]) -> dict[str, Any]:
     if spec.masked or spec.unmasked:
         out["MaskedPaths"] = _without(_MASKED, spec.unmasked) + spec.masked
         out["ReadonlyPaths"] = _without(_READ_ONLY, spec.unmasked)
+    withheld = ["CAP_NET_RAW"] if spec.is_sealed else []  # packet sockets bypass the firewall
     optional: dict[str, Any] = {
         "Binds": spec.binds,
         "Mounts": spec.volumes + spec.mounts + _zone_mounts(spec),
         "Tmpfs": spec.tmpfs | dict.fromkeys(_scratch(spec), "exec" if spec.has_full_scratch else ""),
         "PortBindings": bindings,
-        "CapAdd": spec.add_capabilities,
-        "CapDrop": spec.drop_capabilities,
+        "CapAdd": [name for name in spec.add_capabilities if name not in withheld],
+        "CapDrop": spec.drop_capabilities + withheld,
         "ReadonlyRootfs": spec.read_only,
         "Memory": spec.memory,
         "MemorySwap": spec.memory_and_swap,
@@ -255,6 +256,10 @@ class Networking:
     #: the unit whose namespaces it shares, and what the other containers in them call it
     pod: str = ""
     name_in_pod: str = ""
+    is_sealed: bool = False
+    #: the request that creates the holder of its sealed network namespace
+    holder: Mapping[str, object] | None = None
+    service_range: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -297,5 +302,5 @@ def run_arguments(
         tuple(v for v in spec.volume_files.values() if max(v.uid, v.gid) >= 0 and not v.driver and not v.options),
         tuple(spec.chowned),
     )
-    networking = Networking(is_pod=spec.is_pod)
+    networking = Networking(is_pod=spec.is_pod, is_sealed=spec.is_sealed)
     return ContainerRun(create, image_source(spec, kept), spec.name, tuple(files), preparation, networking)

@@ -9,8 +9,8 @@ from ..network import isolation
 from ..network.records import ENGINE_NETWORK
 from ..network.resolv_conf import DOMAIN, ResolvConf
 from ..unitfile.spec import UnitSpec
-from . import assembly, networks
-from .arguments import ContainerRun, EngineNetwork, Networking
+from . import assembly, networks, pods
+from .arguments import ContainerRun, EngineNetwork, Networking, create_arguments
 from .section import ContainerSpec
 
 
@@ -34,6 +34,21 @@ def on_bridge(run: ContainerRun, spec: UnitSpec, address: str, container_range: 
     create["NetworkingConfig"] = {"EndpointsConfig": {ENGINE_NETWORK: endpoint}}
     networking = replace(run.networking, address=address, container_range=container_range, resolv_conf=conf.text())
     return replace(run, create=create, name="", networking=networking)
+
+
+def behind_seal(run: ContainerRun, service_range: str) -> ContainerRun:
+    """Move the network settings of :func:`on_bridge` to the holder of a sealed container's namespace."""
+    sleeper = ContainerSpec(log_driver="none")
+    pods.hold(sleeper, "")
+    holder = create_arguments(sleeper, "", {}, {}, {})
+    create, options = dict(run.create), dict(run.create["HostConfig"])
+    names = ("Hostname", "Domainname", "MacAddress", "NetworkingConfig", "ExposedPorts")
+    holder |= {key: create.pop(key) for key in names if key in create}
+    holder["HostConfig"] |= {key: options.pop(key) for key in ("NetworkMode", "ExtraHosts", "Dns")}
+    sysctls = options["Sysctls"] = dict(options.get("Sysctls", {}))
+    holder["HostConfig"]["Sysctls"] = {key: sysctls.pop(key) for key in list(sysctls) if key.startswith("net.")}
+    networking = replace(run.networking, holder=holder, service_range=service_range)
+    return replace(run, create={**create, "HostConfig": {**options, "NetworkMode": "none"}}, networking=networking)
 
 
 def _own_names(spec: UnitSpec) -> list[str]:
@@ -69,7 +84,7 @@ def in_pod(run: ContainerRun, spec: UnitSpec) -> ContainerRun:
     container = _container(spec)
     name = run.name or assembly.default_name(spec, is_pod=False)
     networking = Networking(pod=container.pod, name_in_pod=name if networks.ALIAS.fullmatch(name.lower()) else "")
-    return replace(run, name="", networking=networking)
+    return replace(run, name="", networking=replace(networking, is_sealed=container.is_sealed))
 
 
 def _container(spec: UnitSpec) -> ContainerSpec:

@@ -50,7 +50,10 @@ def _breaches(spec: ContainerSpec) -> Iterator[tuple[str, str]]:
 
 def breaches_of_unit(spec: UnitSpec) -> list[tuple[str, str]]:
     """The same for the keys outside [Container]."""
+    health = spec.health
+    host = health.target.partition(":")[0] if health is not None and health.kind != "exec" else ""
     given = {
+        "HealthCheck": (host, f"its machine would send the health check to {host}"),
         "ExecStartPre": (service.machine_commands(spec), "it runs commands on its machine"),
         "Route": (spec.routes, "it has a route"),
     }

@@ -6,7 +6,7 @@ the networks of its ``.network`` files, an odd one to a container that all other
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from typing import NamedTuple, Protocol
@@ -40,6 +40,8 @@ class Attachment(Record, frozen=True):
     dns: tuple[str, ...] = ()
     #: it reaches nothing but the members of its networks
     is_internal: bool = False
+    #: it is internal, and a firewall in its own namespace also keeps it from its machine
+    is_sealed: bool = False
 
     def members(self, machine: str) -> dict[bytes, MemberRecord]:
         """Its records in the store, by key."""
@@ -76,6 +78,9 @@ class Bridge(Protocol):
 
     def restore_ports(self, done: Done) -> None:
         """Load the rules that tie each port of the bridge to its address again."""
+
+    def allow_peers(self, peers: Mapping[str, frozenset[str]]) -> None:
+        """Replace the addresses that sealed containers may reach, by each container's own address."""
 
 
 class MemberName(NamedTuple):
@@ -132,8 +137,9 @@ def wanted_by(spec: UnitSpec) -> Attachment:
     container = spec.container
     assert container is not None
     joined = tuple(container.private_networks)
+    is_sealed = container.is_sealed
     is_internal = bool(joined) and all(network.is_internal for network in joined) and not container.networks
-    return Attachment(spec.name.full, "", joined, tuple(container.dns), is_internal)
+    return Attachment(spec.name.full, "", joined, tuple(container.dns), is_internal or is_sealed, is_sealed)
 
 
 def is_confined(address: str) -> bool:

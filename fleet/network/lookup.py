@@ -90,6 +90,8 @@ def look_up(table: Table, client: Client, name: str) -> Meaning:
         return meaning
     if not is_local:
         return Foreign()
+    if client.is_sealed and not any(base in names for network in networks for names in network.services.values()):
+        return Foreign() if base in table.services else Absent()
     return _records({base: table.services[base]}, prefix) if base in table.services else Unknown(base, True)
 
 

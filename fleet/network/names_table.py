@@ -56,6 +56,7 @@ class Client(Record, frozen=True, omit_defaults=True):
     networks: tuple[str, ...] = ()
     is_internal: bool = False  # it must not reach the outside, not even through DNS
     servers: tuple[str, ...] = ()  # those of DNS=, which replace the machine's
+    is_sealed: bool = False  # it resolves only the names of its networks
 
 
 class Scope(Record, frozen=True, omit_defaults=True):
@@ -98,6 +99,13 @@ class Table(msgspec.Struct):
                 self.networks.pop(name, None)
             else:
                 self.networks[name] = network
+
+    def virtual_addresses(self, network: str) -> frozenset[str]:
+        """The addresses of the services that have a name in a network."""
+        aliases = self.networks.get(network, NetworkNames()).services
+        return frozenset(self.services.get(name, Service()).address for names in aliases.values() for name in names) - {
+            ""
+        }
 
     def as_change(self) -> Change:
         """The change that makes any table a copy of this one."""

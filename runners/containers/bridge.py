@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -27,6 +27,7 @@ from fleet.records import R
 from kernel.atomic_file import write_atomically
 
 from ..network.programs import run_program
+from ..network.sealed_namespace import SealedNamespace
 from .engine_calls import EngineCalls
 
 _PORT = re.compile(r"veth[0-9a-z]+")
@@ -42,6 +43,8 @@ class MachineBridge(Bridge):
         self._ports = _read(self._ports_file, BridgePorts)
         self._saving, self._starting = asyncio.Lock(), asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
+        self._sealed: set[SealedNamespace] = set()
+        self._peers: Mapping[str, frozenset[str]] = {}
 
     def save(self, saved: SavedAttachments, done: Done) -> None:
         self.saved = saved
@@ -50,6 +53,20 @@ class MachineBridge(Bridge):
 
     def restore_ports(self, done: Done) -> None:
         self._spawn(self._in_turn(self._starting, lambda: self._load(self._ports), done))
+
+    def allow_peers(self, peers: Mapping[str, frozenset[str]]) -> None:
+        self._peers = peers
+        for namespace in self._sealed:
+            namespace.allow(peers.get(namespace.address, frozenset()))
+
+    def add_sealed(self, namespace: SealedNamespace) -> None:
+        """Keep the peers of a namespace up to date."""
+        self._sealed.add(namespace)
+        namespace.allow(self._peers.get(namespace.address))
+
+    def remove_sealed(self, namespace: SealedNamespace) -> None:
+        """Undo :meth:`add_sealed`."""
+        self._sealed.discard(namespace)
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
         task = self._calls.loop.create_task(work)

@@ -19,7 +19,7 @@ import msgspec
 from fleet.sessions import PIECE_BYTES, Copy, PathKind
 
 from ..machine.processes import is_in_container
-from .engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, Refused
+from .engine import ADDRESS, CHANGE_S_MAX, QUERY_S_MAX, Engine, Refused
 from .uploads import received
 
 #: Seconds that a port has to accept a connection.
@@ -92,7 +92,9 @@ def connect(engine: Engine, container: str, port: int, hand_over: Callable[[sock
     if not is_in_container(found["State"]["Pid"], container):
         raise OSError("the container does not run on the machine of its host")
     addresses = [one["IPAddress"] for one in found["NetworkSettings"]["Networks"].values() if one["IPAddress"]]
-    if _enter_network(found["State"]["Pid"], container):
+    if not addresses and (shared := (found["Config"].get("Labels") or {}).get(ADDRESS)):  # of its pod or its seal
+        addresses = [shared]
+    if enter_network(found["State"]["Pid"], container):
         addresses += ["127.0.0.1", "::1"]
     for address in addresses:
         with suppress(OSError):
@@ -103,8 +105,8 @@ def connect(engine: Engine, container: str, port: int, hand_over: Callable[[sock
     raise OSError(f"nothing accepts connections at port {port} of the container")
 
 
-def _enter_network(pid: int, container: str) -> bool:
-    """False if this host is not root."""
+def enter_network(pid: int, container: str) -> bool:
+    """Move the calling thread into the network namespace of a container; False if this host is not root."""
     with suppress(PermissionError), open(f"/proc/{pid}/ns/net", "rb") as namespace:
         return is_in_container(pid, container) and ctypes.CDLL(None).setns(namespace.fileno(), _CLONE_NEWNET) == 0
     return False

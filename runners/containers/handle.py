@@ -45,7 +45,8 @@ from .engine_log import Tail, write_note
 from .kept_volumes import KeptVolumes
 from .machine_commands import MachineCommands, Owner
 from .one_off import AttachedSession, Rendezvous
-from .record import CLUSTER, MACHINE, REMOVED, UNIT, ContainerContext, ContainerRecord, RunningContainer
+from .record import CLUSTER, MACHINE, REMOVED, SEAL, UNIT, ContainerContext, ContainerRecord, RunningContainer
+from .seal import UnitSeal
 from .session import ContainerSession
 from .socket_session import SocketSession
 from .start import ContainerStart, LeaseOver
@@ -86,6 +87,7 @@ class ContainerHandle(Handle):
         spawn, report = weakly(self._spawn), weakly(self._report)
         owner = Owner(self._record, spawn, report, weakly(self._report_if_empty), weakly(self._write))
         self._commands = MachineCommands(context, unit, fenced, owner)
+        self._seal = UnitSeal(context, unit, weakly(self._write))
         self._spawn(self._open())
 
     # -- commands ----------------------------------------------------------------------------
@@ -108,6 +110,7 @@ class ContainerHandle(Handle):
                 weakly(self._report),
                 self._volumes,
                 self._meet() if command.one_off else None,
+                self._seal,
             )
             self._spawn(self._run_container(self._start))
 
@@ -125,6 +128,8 @@ class ContainerHandle(Handle):
 
         argv, environment = list(command.argv), {**command.environment, **self._context.variables}
         options = command.options if isinstance(command, Inside) else Execute()
+        if options.is_privileged and SEAL in current.labels:
+            raise OSError("its container is sealed, and a privileged command could open the seal; omit --privileged")
         return ContainerSession(
             self._calls.loop, self._engine, current.id, argv, environment, size, on_news, kill_command, options
         )
@@ -200,6 +205,7 @@ class ContainerHandle(Handle):
             task.cancel()
         self._watching = None  # its exception will refer to this handle
         self._commands.close()
+        self._seal.release()
         if self._rendezvous is not None:
             self._rendezvous.fail("its unit was removed")
         if self._tail is not None:
@@ -214,6 +220,8 @@ class ContainerHandle(Handle):
 
     def owns(self, container: ContainerState) -> bool:
         """Whether a container belongs to this handle; during a start, every container of the unit does."""
+        if self._current is not None and self._current.labels.get(SEAL) == container.id:
+            return True
         return self._start is not None or container.id in self._stale or self._is_current(container)
 
     def _is_current(self, container: ContainerState) -> bool:
@@ -338,6 +346,9 @@ class ContainerHandle(Handle):
                 self._note_end(recorded, REMOVED)
             self._record.running = None
             self._record.save(self._folder)
+        self._seal.may_exist = any(seen.labels.get(SEAL) for seen in found) or bool(recorded and recorded.seal)
+        if current is None and all(seen.started for seen in found):
+            await self._seal.remove()
         return current
 
     def _note_end(self, container: ContainerState | RunningContainer, end: Exit) -> Ended:
@@ -369,6 +380,7 @@ class ContainerHandle(Handle):
             seen.address,
             seen.exposed,
             seen.labels.get(STORAGE_LABEL, ""),
+            seen.labels.get(SEAL),
         )
         self._record.save(self._folder)
         self._watch = ContainerWatch(self._calls, self.unit, recorded, self._tail, weakly(self._report_health))
@@ -377,6 +389,13 @@ class ContainerHandle(Handle):
             self._spawn(self._ensure_guard())
         if self._anchor.may_exist:
             self._spawn(self._remove_anchor(seen))
+        if seen.labels.get(SEAL):
+            self._seal.may_exist = True
+            self._spawn(self._adopt_seal(seen))
+
+    async def _adopt_seal(self, seen: ContainerState) -> None:
+        with suppress(OSError):  # it has just ended
+            await self._seal.adopt(seen)
 
     async def _remove_anchor(self, seen: ContainerState) -> None:
         """A container refers to the volumes again, unless it has ended meanwhile."""
@@ -408,6 +427,10 @@ class ContainerHandle(Handle):
         if start.cleared:
             self._stale = []
         if seen is None:
+            if self._seal.may_exist:
+                with suppress(EngineUnavailable, Refused):  # the next start or the sweep removes it
+                    async with self._calls.lock(self.unit):
+                        await self._seal.remove()
             self._start = None
             self._context.secrets.drop(self.unit)
             self._report(event)
@@ -434,6 +457,7 @@ class ContainerHandle(Handle):
             saved = ContainerRecord.read(self._folder)
             event = saved.ends.get("main") if saved.notes == self._record.notes else None
         event = event or self._note_end(seen, end)
+        self._seal.release()
         if self._tail is not None:
             if event.fenced:
                 self._tail.note("the machine's lease is over: the container was ended")
@@ -445,7 +469,8 @@ class ContainerHandle(Handle):
         try:
             async with self._calls.lock(self.unit):
                 await self._remove(seen.id)
-        except EngineUnavailable:
+                await self._seal.remove()
+        except (EngineUnavailable, Refused):
             pass  # the next start or the next handle removes it
 
     async def _run_inside(self, step: str, command: Inside) -> None:
@@ -508,6 +533,7 @@ class ContainerHandle(Handle):
                 async with self._calls.lock(self.unit):
                     for seen in await self._call(lambda: self._engine.labelled(self._labels)):
                         await self._call(partial(self._volumes.remove_container, seen.id, True, is_leaving=True))
+                    await self._seal.remove()
                     if self._anchor.may_exist:
                         await self._call(self._anchor.remove)
                 break

@@ -7,7 +7,7 @@ import io
 import tarfile
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
@@ -18,7 +18,8 @@ from fleet.container.arguments import EngineNetwork, Networking
 from . import engine_networks
 from .engine import ADDRESS, CHANGE_S_MAX, ContainerState, Refused
 from .engine_networks import NotCreated, StandIns
-from .record import CLUSTER, POD, UNIT, ContainerContext
+from .record import CLUSTER, POD, SEAL, UNIT, ContainerContext
+from .seal import UnitSeal
 
 T = TypeVar("T")
 #: Seconds that a container waits for its pod, and that a pod waits for the containers of its previous run to stop.
@@ -32,7 +33,8 @@ _RESOLV_CONF = "/etc/resolv.conf"
 class Connector:
     """Connects one container.  ``check`` raises to end a wait; methods raise as :meth:`ContainerStart.run` does."""
 
-    def __init__(self, context: ContainerContext, unit: str, wanted: Networking) -> None:
+    def __init__(self, context: ContainerContext, unit: str, wanted: Networking, seal: UnitSeal | None = None) -> None:
+        self._seal = seal
         self._context = context
         self._engine = context.calls.engine
         self._unit = unit
@@ -68,8 +70,14 @@ class Connector:
         """The request that creates the container, with what only this machine knows."""
         wanted, options, labels = self._wanted, dict(body["HostConfig"]), dict(body["Labels"])
         body, resolv_conf = {**body, "HostConfig": options, "Labels": labels}, ""
+        if wanted.is_sealed:
+            labels[SEAL] = await self._start_holder()
+            if labels[SEAL]:
+                options["NetworkMode"] = f"container:{labels[SEAL]}"
         if wanted.pod:
             pod = await self._pod(check)
+            if wanted.is_sealed != (SEAL in pod.labels):
+                raise ValueError(f"Sealed= must be the same in a container and in its pod, {wanted.pod}")
             options["NetworkMode"] = options["IpcMode"] = f"container:{pod.id}"
             labels |= {POD: wanted.pod, ADDRESS: pod.address}
             body.pop("ExposedPorts", None)  # the engine refuses them without a network of the container's own
@@ -84,6 +92,19 @@ class Connector:
         if resolv_conf and _RESOLV_CONF not in taken:
             options["Mounts"] = [*options["Mounts"], mounts.bind(resolv_conf, _RESOLV_CONF, ["ro"])]
         return body
+
+    async def _start_holder(self) -> str:
+        """The id of the container that holds the sealed namespace; empty in a pod, and without any network."""
+        if self._wanted.joined or self._seal is None:
+            raise ValueError("a sealed container needs the private network, which a cluster on loopback cannot have")
+        if self._wanted.holder is None:
+            return ""
+        await self._call(self._provide_image)
+        return await self._seal.create(self._wanted)
+
+    def admitting(self) -> AbstractAsyncContextManager[None]:
+        """Surrounds the start of the container.  A sealed one uses its holder's port, which is admitted already."""
+        return nullcontext() if self._wanted.is_sealed else self._context.bridge.admitting(self._wanted)
 
     async def join(self, container: str) -> None:
         """Add the networks after the first, which the engine takes only once the container exists."""

@@ -30,7 +30,7 @@ from .engine_calls import EngineCalls
 from .engine_networks import StandIns
 from .fence import ContainerFence
 from .handle import ContainerHandle
-from .record import CLUSTER, MACHINE, UNIT, ContainerContext
+from .record import CLUSTER, HOLDS, MACHINE, UNIT, ContainerContext
 from .secrets import ContainerSecrets
 
 logger = logging.getLogger("argosy.containers")
@@ -188,7 +188,7 @@ class Containers(workloads.Containers):
         return sorted(seen.name for seen in due)
 
     def _is_orphan(self, seen: ContainerState, known: set[str]) -> bool:
-        unit = seen.labels.get(UNIT, "")
+        unit = seen.labels.get(UNIT) or seen.labels.get(HOLDS, "")
         handle = self._open_handles().get(unit)
         if handle is None:
             return unit not in known

@@ -30,6 +30,8 @@ CLUSTER, MACHINE, UNIT = "argosy.cluster", "argosy.machine", "argosy.unit"
 GENERATION, FENCED = "argosy.generation", "argosy.fenced"
 #: The unit of the pod that a container is in.
 POD = "argosy.pod"
+#: On a sealed container: the id of the holder of its network namespace, if it has its own.  On a holder: the unit.
+SEAL, HOLDS = "argosy.seal", "argosy.holds"
 #: The end of a container that somebody else removed.
 REMOVED = Exit(signal=signal.SIGKILL)
 
@@ -77,11 +79,13 @@ class RunningContainer(msgspec.Struct, frozen=True):
     address: str = ""
     exposed: tuple[int, ...] = ()
     follows: str = ""  # its ``STORAGE_LABEL``
+    seal: str | None = None  # its label ``SEAL``
 
     def state(self, labels: dict[str, str]) -> ContainerState:
         """What the engine would say of it while it runs.  ``labels``: those of its unit."""
         labels = {**labels, INVOCATION: self.invocation, STEP: self.step, ADDRESS: self.address}
         labels |= {STORAGE_LABEL: self.follows} if self.follows else {}
+        labels |= {SEAL: self.seal} if self.seal is not None else {}
         return ContainerState(
             self.id, "", labels, True, True, self.pid, 0, False, "", "", self.stop_signal, self.exposed
         )

@@ -23,6 +23,7 @@ from .networking import Connector
 from .one_off import Rendezvous
 from .preparation import Preparer
 from .record import FENCED, GENERATION, MACHINE, UNIT, ContainerContext, ContainerRecord
+from .seal import UnitSeal
 
 #: Attempts to use a name whose previous container is still being removed, and seconds between them.
 NAME_TRIES_MAX = 40
@@ -48,6 +49,7 @@ class ContainerStart:
         report: Callable[[Event], None],
         volumes: KeptVolumes | None = None,
         rendezvous: Rendezvous | None = None,
+        seal: UnitSeal | None = None,
     ) -> None:
         self.step = step
         self.cancelled = 0  # by this signal
@@ -66,7 +68,7 @@ class ContainerStart:
         self._image = ImagePull(context.calls, context.images, unit)
         self._preparer = Preparer(self._engine, wanted, self._unit_labels)
         self._volumes = volumes or KeptVolumes(self._engine, unit, context.folder(unit))
-        self._connector = Connector(context, unit, wanted.networking)
+        self._connector = Connector(context, unit, wanted.networking, seal)
 
     def cancel(self, number: int) -> None:
         """Cancel the start, as if the container had ended by this signal."""
@@ -103,7 +105,7 @@ class ContainerStart:
             if self._rendezvous is not None:
                 is_detached = self._wanted.one_off == "detached"
                 await self._rendezvous.await_client(existing.id, is_detached, self._raise_if_cancelled)
-            async with self._context.bridge.admitting(self._wanted.networking):
+            async with self._connector.admitting():
                 await self._call(self._check_fence)
                 self.sent.add(existing.id)
                 await self._call(lambda: self._engine.start(existing.id))

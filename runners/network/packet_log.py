@@ -1,4 +1,4 @@
-"""Receives the packets that an nftables rule logs to a group (nfnetlink_log), and reports their destinations."""
+"""Receives the packets that an nftables rule logs to a group (nfnetlink_log)."""
 
 from __future__ import annotations
 
@@ -18,19 +18,24 @@ _GROUP = struct.Struct("!BBH")
 _IP_HEADER_BYTES = 20
 
 
-class PacketLog:
-    """Listens to one group; the constructor raises ``OSError``."""
+def subscribe(group: int, length: int) -> socket.socket:
+    """A socket for the first ``length`` bytes of each packet, in the calling thread's namespace; raises ``OSError``."""
+    log = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, _NETLINK_NETFILTER)
+    request = (
+        _GROUP.pack(socket.AF_INET, 0, group)
+        + _attribute(_COMMAND, bytes([_BIND]))
+        + _attribute(_MODE, struct.pack("!IBx", length, _COPY_PACKET))
+        + _attribute(_QUEUE_THRESHOLD, struct.pack("!I", 1))
+    )
+    log.send(_MESSAGE.pack(_MESSAGE.size + len(request), _CONFIG, _REQUEST, 0, 0) + request)
+    return log
 
-    def __init__(self, group: int, on_destination: Callable[[str], None]) -> None:
-        self._on_destination = on_destination
-        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, _NETLINK_NETFILTER)
-        request = (
-            _GROUP.pack(socket.AF_INET, 0, group)
-            + _attribute(_COMMAND, bytes([_BIND]))
-            + _attribute(_MODE, struct.pack("!IBx", _IP_HEADER_BYTES, _COPY_PACKET))
-            + _attribute(_QUEUE_THRESHOLD, struct.pack("!I", 1))
-        )
-        self._socket.send(_MESSAGE.pack(_MESSAGE.size + len(request), _CONFIG, _REQUEST, 0, 0) + request)
+
+class PacketReader:
+    """Reads the socket of :func:`subscribe`.  Each packet has at least its IP header."""
+
+    def __init__(self, log: socket.socket, on_packet: Callable[[bytes], None]) -> None:
+        self._socket, self._on_packet = log, on_packet
         asyncio.get_running_loop().add_reader(self._socket.fileno(), self._read)
 
     def close(self) -> None:
@@ -46,7 +51,15 @@ class PacketLog:
         length, kind, *_ = _MESSAGE.unpack_from(message)
         for attribute, value in _attributes(message[_MESSAGE.size + _GROUP.size : length]) if kind == _PACKET else ():
             if attribute == _PAYLOAD and len(value) >= _IP_HEADER_BYTES:
-                self._on_destination(socket.inet_ntoa(value[16:20]))
+                self._on_packet(value)
+
+
+class PacketLog(PacketReader):
+    """Reports the destinations of one group's packets; the constructor raises ``OSError``."""
+
+    def __init__(self, group: int, on_destination: Callable[[str], None]) -> None:
+        log = subscribe(group, _IP_HEADER_BYTES)
+        super().__init__(log, lambda packet: on_destination(socket.inet_ntoa(packet[16:20])))
 
 
 def _attribute(kind: int, value: bytes) -> bytes:

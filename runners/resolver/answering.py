@@ -99,9 +99,9 @@ class Answering:
         return address in subnet and address not in (subnet[1], subnet[-2])  # the bridge, and the probe
 
     def _servers(self, listener: Listener, source: str) -> Sequence[Address]:
-        """Where a client's queries for other names go."""
+        """Where a client's queries for other names go.  An unknown one with a confined, even address may be sealed."""
         client = self._table.scope.clients.get(source, _ANYBODY)
-        if client.is_internal:
+        if client.is_internal or (self._is_stranger(source) and int(ip_address(source)) % 2 == 0):
             return ()
         if client.servers:  # a loopback address would be the machine's here, not the container's
             return [(server, 53) for server in client.servers if not ip_address(server).is_loopback]

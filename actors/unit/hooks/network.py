@@ -6,7 +6,7 @@ from fleet.container import connection
 from fleet.container.arguments import ContainerRun
 from fleet.network import attachments
 from fleet.network.port import WAITING, MachineNetwork, NetworkError
-from fleet.network.resolv_conf import ResolvConf
+from fleet.network.resolv_conf import DOMAIN, ResolvConf
 from fleet.unitfile.spec import UnitSpec
 
 from ...network.attachments import ATTACH_S_MAX, ATTACHMENTS, Attach, Detach
@@ -61,7 +61,10 @@ class NetworkHook(Hook):
                 raise ValueError("the private network was removed during its start")
             return connection.in_engine(run, spec, conf)
         conf = conf or ResolvConf((state.bridge_address,))
-        return connection.on_bridge(run, spec, self._address, state.config.container_range, conf)
+        if run.networking.is_sealed:  # the machine's search domains would only add refused names
+            conf = ResolvConf((state.bridge_address,), (DOMAIN,), conf.options)
+        run = connection.on_bridge(run, spec, self._address, state.config.container_range, conf)
+        return connection.behind_seal(run, state.config.service_range) if run.networking.is_sealed else run
 
     def clean_up(self, spec: UnitSpec, is_restarting: bool) -> None:
         if not is_restarting and (actor := self.context.system.find(ATTACHMENTS)) is not None:
