@@ -51,6 +51,8 @@ def finish(draft: Draft[UnitSpec], given: Collection[str], is_readable: bool) ->
         problems.append(("HealthInterval", "settings of a health check need a HealthCheck="))
     if spec.announce and not spec.ports:
         problems.append(("Announce", "needs a Port= to announce"))
+    if spec.container is not None and is_readable:
+        problems += seal.problems(spec.container, spec)
     return problems
 
 
@@ -108,7 +110,7 @@ def _finish_container(
     if spec.type != "oneshot":
         spec.type = "notify" if inner.notify_healthy else "exec"
     if is_readable and not problems:
-        problems += assembly.problems(inner) + seal.problems(inner, spec)
+        problems += assembly.problems(inner)
     ports = {"PORT", *(name for name, _ in spec.ports)}
     problems += [
         ("PublishPort", f"names {name}, but the unit has no such Port=")

@@ -32,8 +32,8 @@ class Escapes:
         self._is_closed = False
         self._threads: list[threading.Thread] = []
 
-    def start(self) -> None:
-        """Show that an unsealed container is seen on every way out, then start the sealed ones."""
+    def start(self) -> int:
+        """Show that an unsealed container is seen on every way out, then start the sealed ones; counts the ways."""
         site, addresses = self.site, self.site.network.addresses
         site.ok("network", "enable", "--mode", "routes")
         for network in ("shop", "trial"):
@@ -59,6 +59,7 @@ class Escapes:
         wait_until("the control is seen on every way out", lambda: every <= self._arrived)
         site.ok("unit", "destroy", "control")
         self._run_sealed()
+        return len(every)
 
     def _database(self, app: str, *lines: str) -> dict[str, str]:
         own = (*(lines or ("Network=shop.network",)), "NetworkAlias=db", "[X-Argosy]", f"Service={app}-db")

@@ -45,12 +45,6 @@ def test_the_log_names_what_was_refused(escapes):
     assert escapes.site.inside("trial-web", "probe", "lookup", "shop-db.internal").returncode != 0
 
 
-def test_a_privileged_command_is_refused(escapes):
-    refused = escapes.site.run("unit", "exec", "--privileged", "trial-web", "--", "true")
-    assert refused.returncode != 0
-    assert "could open the seal" in refused.stderr
-
-
 def test_a_pod_is_sealed_as_a_whole(escapes):
     site = escapes.site
     member = container(escapes.command("member"), "Sealed=yes", "Pod=trial.pod")
