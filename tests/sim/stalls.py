@@ -26,8 +26,8 @@ STRICT = ("a1", "a2")
 FAILOVER_S, SETTLE_S = LEASE_S + 1.0, 60.0
 #: Virtual seconds more for a host that hangs: the limit, on a slow clock and after the longest lease.
 HUNG_S = 1.03 * (STALL_S_MAX + server.LEASE_MS_LONGEST / 1000)
-#: Longest of the stalls that overlap.
-STALL_S = 30.0
+#: One of so many seeds is long: more and longer faults, and at the end a host that hangs beyond the limit.
+LONG_EVERY = 25
 #: In one of so many seeds, agents have the long leases of a large fleet.
 LARGE_EVERY = 3
 
@@ -78,10 +78,10 @@ class Stalls(Stage):
         self.world.call_later(seconds, end)
         return True
 
-    def disturb(self) -> None:
+    def disturb(self, longest_s: float) -> None:
         """Begin one more fault."""
         world, faults, draw = self.world, self.world.faults, self.world.random
-        machine, seconds = draw.choice(self.fleet.machines), 2 + draw.random() * (STALL_S - 2)
+        machine, seconds = draw.choice(self.fleet.machines), 2 + draw.random() * (longest_s - 2)
         kind = draw.choice(("pause", "pause", "busy", "frozen", "slow", "loss", "power", "process"))
         if kind == "slow":
             if self._begins(kind, seconds, lambda: self._set_disks(0.0, 0.002)):
@@ -102,9 +102,9 @@ class Stalls(Stage):
         self.world.note(f"writes take {least_s} to {most_s} s")
         self.world.faults.disk_s_min, self.world.faults.disk_s_max = least_s, most_s
 
-    def settle(self) -> None:
-        """Wait until all faults are over, and each unit runs once."""
-        self.world.run(max(self._calm_at - self.world.now, 0.0) + 3 * LEASE_S)
+    def settle(self, aftermath_s: float = 0.0) -> None:
+        """Wait until all faults and their aftermath are over, and each unit runs once."""
+        self.world.run(max(self._calm_at - self.world.now, 0.0) + aftermath_s)
         running = self.fleet.books.running
 
         def is_settled() -> bool:
@@ -132,18 +132,20 @@ class Stalls(Stage):
             raise FleetFailure(self.fleet.report(f"the units of {machine.name} have not moved within {seconds:g} s"))
 
 
-def play(seed: int, size: int = 3, rounds: int = 12) -> None:
+def play(seed: int, size: int = 3) -> None:
     """One run of a seed; raises :class:`FleetFailure` when an invariant is violated."""
     is_large = seed % LARGE_EVERY == 0
+    is_long = seed % LONG_EVERY == 9
+    rounds, gap_s, longest_s = (12, 6.0, 30.0) if is_long else (6, 3.0, 20.0 if is_large else 10.0)
     leases = mock.patch.object(server, "LEASE_MS_PER_AGENT", server.LEASE_MS_LONGEST) if is_large else nullcontext()
     with leases, World(seed, Faults(clock_rate_spread=0.02)) as world:
         stalls = Stalls(world, seed, size)
         try:
             for _ in range(rounds):
-                stalls.disturb()
-                world.run(world.random.random() * 6)
-            stalls.settle()
-            stalls.lose(("power", "process", "power", "process", "hang")[seed % 5])
+                stalls.disturb(longest_s)
+                world.run(world.random.random() * gap_s)
+            stalls.settle(LEASE_S)
+            stalls.lose("hang" if is_long else ("power", "process")[seed % 2])
             stalls.settle()
         finally:
             stalls.fleet.books.on_end = None

@@ -203,7 +203,7 @@ def test_the_simulator_notices_a_long_lease_that_ends_before_its_fence(
     [
         (Presence, "spares", lambda *_: False, 1, "without need"),
         (Presence, "_is_dead", lambda *_: False, 2, "have not moved"),
-        (presence, "STALL_S_MAX", 1000.0, 4, "have not moved"),
+        (presence, "STALL_S_MAX", 1000.0, 9, "have not moved"),
     ],
     ids=["no knocks", "silence counts as an answer", "no limit"],
 )
