@@ -7,6 +7,8 @@ import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from msgspec import UNSET
+
 from kernel.host_port import PORT_MAX
 
 from .container.section import ContainerSpec
@@ -34,6 +36,7 @@ class Place(NamedTuple):
     ports: Mapping[str, int]  # the numbers of Port=
     container_address: str = ""
     exposed: tuple[int, ...] = ()  # TCP ports, as the engine reports them
+    follows_storage: bool = False  # as in its placement
 
 
 def record_of(spec: UnitSpec, place: Place, withdrawal: int = 0) -> EndpointRecord | None:
@@ -52,6 +55,7 @@ def record_of(spec: UnitSpec, place: Place, withdrawal: int = 0) -> EndpointReco
         mappings=mappings,
         routes=offers.write(spec.routes),
         withdrawal=withdrawal,
+        follows_storage=True if place.follows_storage and spec.routes else UNSET,
     )
 
 

@@ -17,6 +17,7 @@ from fleet.records import ENDPOINTS, EndpointRecord, name_in
 from ..agent.errors import NotAllowed
 from ..store_client import StoreClient
 from .certificate_mirror import CertificateMirror
+from .lost_instances import LostInstances
 from .password_mirror import PasswordMirror
 from .stop_notice import StopNotice
 
@@ -32,6 +33,7 @@ class Sources:
         self.table = table
         self.notice = StopNotice(owner)
         self._handovers = Handovers(table)
+        self._lost = LostInstances(owner, table, self._on_lost)
         self._owner = owner
         self._on_change = on_change
         self._layout: Layout | None = None
@@ -53,6 +55,7 @@ class Sources:
         self._owner.drop_mirror(self._front)
         self._certificates.stop()
         self._passwords.follow(set())
+        self._lost.stop()
         self.notice.stop()
 
     @property
@@ -80,7 +83,7 @@ class Sources:
             self._update(front)
         now, handovers = self._owner.now(), self._handovers
         held, stopping = handovers.held(now), handovers.stopping(now)
-        servers, required = {**self.table.servers(), **self._closed}, dict(self.table.required)
+        servers, required = {**self.table.servers(), **self._closed}, self.table.protections()
         return Wanted(self._layout, servers, self._pems, held, stopping, self.notice.is_given, required)
 
     def _update(self, front: Front) -> None:
@@ -104,7 +107,7 @@ class Sources:
         self._on_change()
 
     def _on_routes(self, items: dict[bytes, Item]) -> None:
-        for name in list(self.table.routes):
+        for name in self.table.routes.keys() - {name_in(ROUTES, key) for key in items}:
             self.table.set_route(name, None)
         for key, item in items.items():
             self.table.set_route(name_in(ROUTES, key), RouteRecord.load(item.value))
@@ -120,6 +123,7 @@ class Sources:
         for key in {*self.table.endpoint_keys(), *items}:
             before, after = self.table.endpoint(key), routed_endpoint(items.get(key))
             self.table.set_endpoint(key, after)
+            self._lost.note(before, after)
             if before != after and (before is not None or key in self.table.withdrawn):  # not all, at the first reading
                 self._handovers.note(key, before, after, self._owner.now())
         self._on_change()
@@ -128,7 +132,13 @@ class Sources:
         before, after = self.table.endpoint(key), routed_endpoint(item)
         if self.table.set_endpoint(key, after):
             self._handovers.note(key, before, after, self._owner.now())
+            self._lost.note(before, after)
             self._on_change()
+
+    def _on_lost(self, expecting: list[str]) -> None:
+        for route in expecting:
+            self._handovers.expect(route, self._owner.now())
+        self._on_change()
 
 
 def routed_endpoint(item: Item | None) -> EndpointRecord | None:

@@ -124,7 +124,8 @@ class Reporter:
     def endpoint(self, spec: UnitSpec, loaded: Placement | None, withdrawal: int) -> EndpointRecord | None:
         """Where the unit can be reached while it is up; None if there is no way."""
         here, workload, fence = self._here, self._workload, loaded.fence if loaded is not None else 0
-        place = Place(here.id, here.host, fence, workload.notes.ports, workload.address, workload.exposed)
+        notes = workload.notes
+        place = Place(here.id, here.host, fence, notes.ports, workload.address, workload.exposed, notes.follows_storage)
         return record_of(spec, place, withdrawal)
 
     def forget(self) -> None:

@@ -34,6 +34,11 @@ class Handovers:
         """The record of a route has changed: it may have passed to a service that does not run yet."""
         self._routes[route] = now
 
+    def expect(self, route: str, now: float) -> None:
+        """The machine of a route's last instance is back, and about to announce that instance again."""
+        self._routes[route] = now
+        self._failing.pop(route, None)
+
     def held(self, now: float) -> frozenset[str]:
         """The routes that expect an instance, so that requests wait for one.  A crash loop does not prolong that."""
         self._routes, records = _recent(self._routes, now), self._table.routes

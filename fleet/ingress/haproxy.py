@@ -123,9 +123,18 @@ def _definition(server: Server) -> str:
 
 
 def add_server(backend: str, server: Server) -> str:
-    """The commands that add a server, which is used at once."""
+    """The commands that add a server, and use it."""
+    return f"add server {backend}/{_definition(server)}; {use_server(backend, server)}"
+
+
+def use_server(backend: str, server: Server) -> str:
+    """The commands that use a server at once, or a lost one after its next check: its idle connections may be dead.
+
+    A TCP route reuses no connections, and has no waiting room.
+    """
     name = f"{backend}/{server_name(server)}"
-    return f"add server {backend}/{_definition(server)}; enable health {name}; set server {name} state ready"
+    doubts = ("state drain", "health down") if server.is_lost and not backend.startswith(TCP_PREFIX) else ()
+    return "; ".join([f"enable health {name}", *(f"set server {name} {one}" for one in (*doubts, "state ready"))])
 
 
 def add_certificate(name: str, host: str, pem: bytes) -> list[str]:

@@ -39,6 +39,8 @@ class Server(NamedTuple):
     #: on another machine: an address such as 127.0.0.1, which would lead to this one, is ignored
     is_remote: bool = False
     protocol: str = ""  # as in the options of a route
+    #: its machine has no lease: it gets requests only after it has passed another check
+    is_lost: bool = False
 
 
 @dataclass(frozen=True, slots=True)

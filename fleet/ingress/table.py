@@ -35,6 +35,9 @@ class RouteTable:
         self._offered: dict[str, dict[Server, str]] = {}  # by route: each server, with its service
         self._servers: dict[str, frozenset[Server]] = {}
         self._changed: set[str] = set()  # routes
+        #: by route without instances, the last one, if it left unannounced
+        self._last: dict[str, EndpointRecord] = {}
+        self._lost: set[str] = set()  # those of their machines that are known to be lost
 
     def set_route(self, name: str, record: RouteRecord | None) -> None:
         """Add, change or remove (None) a route."""
@@ -42,6 +45,8 @@ class RouteTable:
             self.routes.pop(name, None)
         else:
             self.routes[name] = record
+        if record is None or record.is_stopped:
+            self._last.pop(name, None)
         self._changed.add(name)
 
     def set_endpoint(self, key: bytes, record: EndpointRecord | None) -> bool:
@@ -64,8 +69,46 @@ class RouteTable:
             self.withdrawn[key] = record
         for route, server in self._servers_of(key, record):
             self._offered.setdefault(route, {})[server] = record.service
+            self._last.pop(route, None)
             self._changed.add(route)
         return True
+
+    def remember(self, removed: EndpointRecord) -> bool:
+        """Note a removed endpoint for the routes that have no other; returns whether there are any.
+
+        Not one whose volumes a successor takes away, because its open requests would fail then.
+        """
+        routes = [
+            route
+            for route, _ in self._servers_of(removed.key, removed)
+            if route not in self._offered and route in self.routes and not self.routes[route].is_stopped
+            if not removed.follows_storage
+        ]
+        self._last.update(dict.fromkeys(routes, removed))
+        return bool(routes)
+
+    def set_lost(self, machine: str) -> None:
+        """The remembered instances of a machine get requests again."""
+        self._lost.add(machine)
+        self._changed.update(route for route, last in self._last.items() if last.machine == machine)
+
+    def forget(self, machine: str) -> list[str]:
+        """Drop the remembered instances of a machine; returns the routes that they have served."""
+        served = [route for route, last in self._last.items() if last.machine == machine and machine in self._lost]
+        self._last = {route: last for route, last in self._last.items() if last.machine != machine}
+        self._lost.discard(machine)
+        self._changed.update(served)
+        return served
+
+    def protections(self) -> dict[str, frozenset[offers.Protection]]:
+        """A snapshot of :attr:`required`, with the remembered instances."""
+        return {instance_id(last.key): offers.required(last.routes) for last in self._last.values()} | self.required
+
+    def _kept(self, route: str) -> dict[Server, str]:
+        last = self._last.get(route)
+        if last is None or last.machine not in self._lost:
+            return {}
+        return {dict(self._servers_of(last.key, last))[route]._replace(is_lost=True): last.service}
 
     def endpoint(self, key: bytes) -> EndpointRecord | None:
         """An endpoint, if it has routes."""
@@ -92,7 +135,7 @@ class RouteTable:
             if (record := self.routes.get(route)) is None:
                 self._servers.pop(route, None)
             else:
-                offered = self._offered.get(route, {}).items()
+                offered = (self._offered.get(route) or self._kept(route)).items()
                 self._servers[route] = frozenset(server for server, service in offered if record.admits(service))
         self._changed = set()
         return dict(self._servers)

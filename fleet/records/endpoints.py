@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+import msgspec
+
 from kernel.host_port import join_host_port
 
 from .base import Record
@@ -42,6 +44,8 @@ class EndpointRecord(Record, frozen=True):
     routes: dict[str, str] = {}
     #: not 0 while a planned stop waits for the traffic to leave; each withdrawal has another number
     withdrawal: int = 0
+    #: stored only if true: it has routes, and runs without the lease until a successor takes its volumes away
+    follows_storage: bool | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def key(self) -> bytes:

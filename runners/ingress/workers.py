@@ -56,6 +56,7 @@ class CurrentWorker:
                     self._leaving[backend, name] = 0.0
         self._unsure = set(self._leaving)
         self._applied: dict[str, Mapping[str, Server]] = {}
+        self._lost: dict[str, set[str]] = {}  # by backend, the used servers whose machines are lost
         listed = control.ask(f"show ssl crt-list {haproxy.CERTIFICATE_LIST}").split()
         self._certificates = {word for word in listed if word.startswith("certificate-")}
         self._is_leaving: bool | None = None
@@ -78,6 +79,11 @@ class CurrentWorker:
         for backend, used in self._used.items():
             servers = wanted.get(backend, _NONE)
             if self._applied.get(backend) is not servers:
+                lost = {name for name, server in servers.items() if server.is_lost}
+                for name in (lost & used).intersection(self._applied.get(backend, ())) - self._lost.pop(backend, set()):
+                    self._control.run(haproxy.use_server(backend, servers[name]))
+                if lost:
+                    self._lost[backend] = lost
                 for name in servers.keys() - used:
                     self._use(backend, name, servers[name])
                 for name in used - servers.keys():
@@ -91,7 +97,7 @@ class CurrentWorker:
         if self._leaving.pop((backend, name), None) is None:
             self._control.run(haproxy.add_server(backend, server), "New server registered")
         else:
-            self._control.run(f"enable health {backend}/{name}; set server {backend}/{name} state ready")
+            self._control.run(haproxy.use_server(backend, server))
             self._control.ask(haproxy.note_draining(backend, name, False))
         self._used[backend].add(name)
 
@@ -117,7 +123,7 @@ class CurrentWorker:
                 self._control.ask(haproxy.note_draining(backend, name, False))
             else:
                 self._leaving[backend, name] = now + DELETE_AGAIN_S
-        for backend in {backend for backend, _ in found.servers.intersection(due)}:
+        for backend in {backend for backend, _ in found.servers.intersection(due)}.union(self._lost):
             self._abandon_unreachable(backend)
         return {name for _, name in found.busy.intersection(due)}
 
@@ -126,7 +132,7 @@ class CurrentWorker:
         rows = self._control.table(SERVERS, ("svname", "status", "lastchg", "last_chk"), backend)
         for name, status, seconds, cause in rows:
             is_lost = status.startswith("DOWN") and int(seconds) >= UNREACHABLE_S and "refused" not in cause
-            if is_lost and (backend, name) in self._leaving:
+            if is_lost and ((backend, name) in self._leaving or name in self._lost.get(backend, ())):
                 self._control.run(f"shutdown sessions server {backend}/{name}")
 
     def set_certificates(self, hosts: Mapping[str, str], pems: Mapping[str, bytes]) -> None:

@@ -196,3 +196,57 @@ def test_events_that_answer_a_post_are_waited_for(ingress: Ingress) -> None:
     with event_stream(ingress.http, "answer.test", "POST"):
         assert ingress.route("answer.test").busy == {"answering"}
         ingress.route("answer.test", "answering")
+
+
+def lose(ingress: Ingress, host: str, server: Server, is_removed_first: bool) -> None:
+    """The store may answer before or after the proxy has removed the instance."""
+    ingress.held.add(host)
+    if is_removed_first:
+        ingress.route(host)
+    ingress.servers[host] = frozenset({server._replace(is_lost=True)})
+    ingress.apply()
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("is_removed_first", [False, True])
+def test_the_instance_of_a_lost_machine_serves_if_it_answers(ingress: Ingress, is_removed_first: bool) -> None:
+    host = f"kept{is_removed_first:d}.test"
+    reloads = ingress.route(host, "kept").reloads
+    lose(ingress, host, *ingress.servers[host], is_removed_first)
+    assert post(ingress, host).seen["name"] == "kept"
+    assert ingress.apply().reloads == reloads
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("is_removed_first", [False, True])
+def test_no_request_enters_an_idle_connection_to_a_dead_machine(ingress: Ingress, is_removed_first: bool) -> None:
+    """A socket with a full backlog drops new connections without an answer, as a dead machine does."""
+    host, control = f"dead{is_removed_first:d}.test", Control(Path(ingress.port.directory))
+    with ThreadPoolExecutor(2) as threads, ExitStack() as stack:
+        listener = stack.enter_context(socket.create_server(("127.0.0.1", 0), backlog=0))
+        server, client = Server("dead", *listener.getsockname()), stack.enter_context(Client(ingress.http, host))
+        ingress.routes[host], ingress.servers[host] = False, frozenset({server})
+        ingress.apply()
+
+        def accept() -> socket.socket | None:
+            """None for a check."""
+            link = stack.enter_context(listener.accept()[0])
+            with suppress(ConnectionResetError):
+                return link if link.recv(4096) else None
+            return None
+
+        unanswered = threads.submit(get, ingress.http, host)
+        wait_until("a request that stays open", accept)
+        first = threads.submit(client.send, "/")
+        wait_until("another", accept).sendall(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+        assert first.result(PATIENCE_S).status == 200
+        filler = stack.enter_context(socket.socket())
+        filler.setblocking(False)
+        filler.connect_ex(listener.getsockname())
+
+        lose(ingress, host, server, is_removed_first)
+        held = threads.submit(client.send, "/", b"order")
+        wait_until("the open request to be ended", lambda: ingress.apply() and unanswered.done())
+        assert [haproxy.HOLD, "1"] in control.table(SERVERS, ("svname", "scur"), haproxy.backend_name(host))
+        ingress.route(host, "successor")
+        assert held.result(PATIENCE_S).seen["name"] == "successor"

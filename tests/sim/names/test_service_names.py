@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from actors.network import followed, last_instances, service_names
+from actors.network import absence, followed, service_names
 from actors.replica.messages import Propose
 from brain import commands
 from fleet.container.section import PrivateNetwork
@@ -259,7 +259,7 @@ def test_connections_are_reset_for_a_lost_machine_only(world: World) -> None:
 def test_the_last_instance_on_a_lost_machine_is_not_kept_for_ever(
     world: World, monkeypatch: pytest.MonkeyPatch, end: str
 ) -> None:
-    monkeypatch.setattr(last_instances, "KEPT_S_MAX", 10.0 if end == "the limit" else 1000.0)
+    monkeypatch.setattr(absence, "KEPT_S_MAX", 10.0 if end == "the limit" else 1000.0)
     site = Site(world)
     site.run(db=on("m3"))
     site.resolve("a1", "db")

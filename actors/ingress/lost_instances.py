@@ -1,0 +1,43 @@
+"""Keeps the last instances of a route while their machine is lost; see docs/decisions/93-last-instances.md."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from fleet.ingress.table import RouteTable
+from fleet.records import EndpointRecord
+
+from ..network.absence import Absence
+from ..store_client import StoreClient
+
+
+class LostInstances:
+    """An instance that leaves unannounced gets requests again once the store has confirmed that its machine is lost."""
+
+    def __init__(self, owner: StoreClient, table: RouteTable, on_change: Callable[[list[str]], None]) -> None:
+        """``on_change`` gets the routes that have lost a kept instance, and expect another."""
+        self._owner = owner
+        self._table = table
+        self._on_change = on_change
+        self._absences: dict[str, Absence] = {}
+
+    def note(self, before: EndpointRecord | None, after: EndpointRecord | None) -> None:
+        """An endpoint has changed in the table."""
+        if before is not None and after is None and self._table.remember(before):
+            machine = before.machine
+            if machine not in self._absences:
+                self._absences[machine] = Absence(self._owner, machine, partial(self._on_absence, machine))
+
+    def _on_absence(self, machine: str) -> None:
+        if self._absences[machine].is_over:
+            self._absences.pop(machine).close()
+            self._on_change(self._table.forget(machine))
+        else:
+            self._table.set_lost(machine)
+            self._on_change([])
+
+    def stop(self) -> None:
+        """Stop following."""
+        while self._absences:
+            self._absences.popitem()[1].close()
