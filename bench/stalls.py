@@ -6,16 +6,24 @@ manager on each machine; where Argosy's host process is paused, its engine is pa
 
 from __future__ import annotations
 
+import os
 import ssl
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
+from datetime import datetime
 from functools import partial
+from http.client import HTTPException
 from pathlib import Path
 from typing import NamedTuple
+from unittest import mock
 
+from docker.errors import NotFound
+
+from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import kv as kv_verbs
 from actors.operator.verbs import storage as storage_verbs
 from cli import examples
@@ -26,12 +34,14 @@ from cli.demo.lab.network import in_network
 from cli.demo.stage import STEP_S, Stage
 from cli.demo.wordpress.blog import Blog, Post
 from cli.demo.wordpress.readers import Readers
-from cli.demo.wordpress.steps import SERVICES, STORAGE_BYTES, Steps, packages_of
+from cli.demo.wordpress.steps import APP, SERVICES, STORAGE_BYTES, Steps, packages_of
 from cli.session import ClientSession
+from fleet.cluster.leases import LEASE_S
 from kernel.errors import ArgosyError
+from tests import docker_compose
 
 from .lab import QUICK, Lab, MissingError
-from .storage.machines import processes, stopped
+from .storage.machines import processes, send, stopped
 from .table import Row
 from .waiting import until
 
@@ -41,6 +51,11 @@ AFTERMATH_S, RECOVERY_S = 10.0, 300.0
 _HOST, _ENGINE = r".*python.* start --name=", r"(\S*/)?dockerd "
 #: The labels of each system's containers.
 _LABELS = {"argosy": "argosy.unit", "swarm": "com.docker.swarm.service.name"}
+_DATABASE, _WEB = "blog-db.service", "blog-web@1.service"
+#: The unit whose machine loses power, and whether that machine leads.
+_CUTS = ((_WEB, False), (_WEB, True), (_DATABASE, False), (_DATABASE, True))
+#: Seconds within which a stateless unit must run again.
+FAILOVER_S = 5.0
 
 
 class Fault(NamedTuple):
@@ -54,28 +69,36 @@ class Fault(NamedTuple):
 
 
 def stalls(lab: Lab) -> list[Row]:
-    """Paused hosts, frozen and slow disks, packet loss and a partition under WordPress."""
+    """Paused hosts, frozen and slow disks, packet loss, a partition and power cuts under WordPress."""
     lab.need("strace")
     if reason := machines.missing() or machines.missing_for_storage():
         raise MissingError(reason)
     with _blog(lab) as site:
-        home, share = site.home_of_database(), 1 / 4 if lab.effort.rounds <= QUICK.rounds else 1
-        others = [machine for machine in site.machines if machine is not home]
-        loss, cut = partial(site.dropping, "numgen random mod 100 < 20"), partial(site.dropping, "")
-        faults = [
-            Fault("the database's host is paused", 60 * share, *_pauses([home])),
-            Fault("the two other hosts are paused", 300 * share**2, *_pauses(others)),
-            Fault("the database's data disk is frozen", 30 * share**0.5, partial(_frozen, home)),
-            Fault("syncs take 1 s on all voters", 60 * share, site.slow_syncs),
-            Fault("20 % of all packets are lost", 60 * share, loss, loss, may_fail_requests=True),
-            Fault("all machines are cut off from each other", 10, cut, cut, may_fail_requests=True),
-        ]
+        faults = _faults(site, is_quick=lab.effort.losses <= QUICK.losses)
         rows = [site.measure(fault) for fault in faults]
-        with site.swarm():
-            for row, fault in zip(rows, faults, strict=True):
-                if fault.peer is not None:
-                    row.peer = f"Docker Swarm: {site.endure('swarm', fault.peer, fault.seconds)} of 6 ended"
-        return rows
+        cuts = [site.cut_power(unit, is_leader) for unit, is_leader in _CUTS]
+        site.start_swarm()
+        for row, fault in zip(rows, faults, strict=True):
+            if fault.peer is not None:
+                row.peer = site.measure_swarm(fault.peer, fault.seconds)
+        peer = site.cut_power_of_swarm()
+        for row in cuts:
+            row.peer = f"Docker Swarm, without a volume: {peer:.1f} s"
+        return rows + cuts
+
+
+def _faults(site: _Site, is_quick: bool) -> list[Fault]:
+    home, minute = site.home_of(_DATABASE), 20 if is_quick else 60
+    others = [machine for machine in site.machines if machine is not home]
+    loss, cut = partial(site.dropping, "numgen random mod 100 < 20"), partial(site.dropping, "")
+    return [
+        Fault("the database's host is paused", minute, *_pauses([home])),
+        Fault("the two other hosts are paused", minute if is_quick else 300, *_pauses(others)),
+        Fault("the database's data disk is frozen", 30, partial(_frozen, home)),
+        Fault("syncs take 1 s on all voters", minute, site.slow_syncs),
+        Fault("20 % of all packets are lost", minute, loss, loss, may_fail_requests=True),
+        Fault("all machines are cut off from each other", 10, cut, cut, may_fail_requests=True),
+    ]
 
 
 def _pauses(victims: Sequence[Machine]) -> list[Callable[[], AbstractContextManager[object]]]:
@@ -105,24 +128,27 @@ class _Site(NamedTuple):
     """The blog, and the machines that serve it."""
 
     lab: Lab
+    cluster: machines.Cluster
     machines: list[Machine]
     session: ClientSession
     blogs: list[Blog]
     post: Post
 
-    def home_of_database(self) -> Machine:
-        return next(one for one in self.machines if _running(one, "argosy.unit=blog-db.service"))
+    def home_of(self, unit: str) -> Machine:
+        return next(one for one in self.machines if _running(one, f"argosy.unit={unit}"))
 
-    def _containers(self, system: str) -> set[str]:
-        return {container for machine in self.machines for container in _running(machine, _LABELS[system])}
+    def _starts(self, label: str) -> set[float]:
+        """When each running container began, which also tells a restarted one from its previous run."""
+        return {start for machine in self.machines if machine.is_on for start in _running(machine, label)}
 
     def endure(self, system: str, fault: Callable[[], AbstractContextManager[object]], seconds: float) -> int:
         """How many of a system's containers a fault ends."""
-        before = self._containers(system)
+        before = self._starts(_LABELS[system])
+        assert before, f"{system} has no containers"
         with fault():
             time.sleep(seconds)  # the measurement itself
         time.sleep(AFTERMATH_S)
-        return len(before - self._containers(system))
+        return len(before - self._starts(_LABELS[system]))
 
     def measure(self, fault: Fault) -> Row:
         until("a healthy site", self._is_whole, RECOVERY_S, 1.0)
@@ -135,8 +161,35 @@ class _Site(NamedTuple):
         is_met = not ended and (fault.may_fail_requests or not failed)
         return Row(work, result, goal=goal, met=is_met, note="".join(readers.failures[:1]))
 
+    def cut_power(self, unit: str, is_leader: bool) -> Row:
+        until("a healthy site", self._is_whole, RECOVERY_S, 1.0)
+        victim = self.home_of(unit)
+        leader = next(one.name for one in self.machines if (one is victim) == is_leader)
+        if self.session.call(cluster_verbs.STATUS())["leader"] != leader:
+            self.session.call(cluster_verbs.TRANSFER(to=leader))
+            time.sleep(LEASE_S)  # a new leader has given all leases their full time
+        seconds = self._failover_s(victim, f"argosy.unit={unit}")
+        self.cluster.restore_power(victim.name)
+        work = f"WordPress: {'the leader' if is_leader else 'a follower'} loses power -> its {unit} runs elsewhere"
+        self.lab.say(f"{work}: {seconds:.1f} s")
+        if unit == _DATABASE:
+            return Row(work, f"{seconds:.1f} s", note="the row storage-power has the goal")
+        return Row(work, f"{seconds:.1f} s", goal=f"<= {FAILOVER_S:g} s", met=seconds <= FAILOVER_S)
+
+    def _failover_s(self, victim: Machine, label: str) -> float:
+        """By the engine's own record, so that polling adds nothing."""
+        before = self._starts(label)
+        victim.ok("ip", "link", "set", "eth0", "down")
+        begun = time.time()
+        self.cluster.cut_power(victim.name)
+        until("a replacement", lambda: bool(self._starts(label) - before), RECOVERY_S, 2.0)
+        return min(self._starts(label) - before) - begun
+
     def _is_whole(self) -> bool:
-        with suppress(ArgosyError, OSError):
+        with suppress(ArgosyError, OSError, HTTPException):
+            instances = self.session.try_call(app_verbs.STATUS(APP), 5.0)["instances"]
+            if any(row["health"] != "passing" for row in instances):
+                return False
             is_healthy = self.session.try_call(storage_verbs.STATUS(), 5.0)["state"] == "healthy"
             return is_healthy and all(blog.read_page(self.post) for blog in self.blogs)
         return False
@@ -163,7 +216,7 @@ class _Site(NamedTuple):
                 (host,) = processes(machine, _HOST)
                 threads = [f"--attach={task.name}" for task in (host / "task").iterdir() if task.name != host.name]
                 stack.callback(machine.spawn("strace", *delay, *threads).wait)
-                stack.callback(lambda one=machine: one.run("kill", *(p.name for p in processes(one, "strace "))))  # type: ignore[misc]
+                stack.callback(send, machine, "TERM", "strace ")
             is_over: list[bool] = []
             writer = stack.enter_context(ThreadPoolExecutor(1)).submit(self._write_until, is_over)
             try:
@@ -182,8 +235,7 @@ class _Site(NamedTuple):
             taken.append(time.monotonic() - begun)
         return taken
 
-    @contextmanager
-    def swarm(self) -> Iterator[None]:
+    def start_swarm(self) -> None:
         """Three managers with two containers each."""
         first, *others = self.machines
         first.ok("docker", "swarm", "init", "--advertise-addr", first.address)
@@ -195,13 +247,37 @@ class _Site(NamedTuple):
                 engine.import_image_from_file(str(_bases()["web"]), repository="localhost/idle")
         options = ("--detach", "--no-resolve-image", "--replicas=6", "--stop-grace-period=1s", "--name=idle")
         first.ok("docker", "service", "create", *options, "localhost/idle", "busybox", "sleep", "100000")
-        until("Swarm's containers", lambda: len(self._containers("swarm")) == 6, RECOVERY_S, 1.0)
-        yield
+
+    def _await_swarm(self) -> None:
+        """Swarm moves nothing back by itself, so its containers are spread again."""
+        first, label = self.machines[0], _LABELS["swarm"]
+        nodes = partial(first.run, "docker", "node", "ls", "--format={{.Status}}")
+        until("Swarm's machines", lambda: nodes().stdout.split() == ["Ready"] * 3, RECOVERY_S, 1.0)
+        until("Swarm's containers", lambda: len(self._starts(label)) == 6, RECOVERY_S, 1.0)
+        if not all(_running(machine, label) for machine in self.machines):
+            for count in (0, 6):
+                first.ok("docker", "service", "scale", "--detach", f"idle={count}")
+                until("Swarm's containers", lambda: len(self._starts(label)) == count, RECOVERY_S, 1.0)  # noqa: B023
+
+    def measure_swarm(self, fault: Callable[[], AbstractContextManager[object]], seconds: float) -> str:
+        self._await_swarm()
+        result = f"Docker Swarm: {self.endure('swarm', fault, seconds)} of 6 ended"
+        self.lab.say(result)
+        return result
+
+    def cut_power_of_swarm(self) -> float:
+        self._await_swarm()
+        return self._failover_s(self.machines[-1], _LABELS["swarm"])
 
 
-def _running(machine: Machine, label: str) -> list[str]:
+def _running(machine: Machine, label: str) -> list[float]:
+    """The times at which the running containers with a label have started."""
+    starts = []
     with closing(machine.engine()) as engine:
-        return [one["Id"] for one in engine.containers(filters={"label": label})]
+        for one in engine.containers(filters={"label": label}):
+            with suppress(NotFound):
+                starts.append(datetime.fromisoformat(engine.inspect_container(one)["State"]["StartedAt"]).timestamp())
+    return starts
 
 
 def _run(*words: str | Path) -> str:
@@ -229,6 +305,7 @@ def _blog(lab: Lab) -> Iterator[_Site]:
     cluster = machines.Cluster(folder)
     hosts = [cluster.machines[name] for name in machines.NAMES]
     with ExitStack() as stack:
+        stack.enter_context(mock.patch.dict(os.environ, ARGOSY_COMPOSE=str(docker_compose.program())))
         stack.callback(cluster.remove)
         cluster.power_on()
         devices = {}
@@ -253,4 +330,4 @@ def _blog(lab: Lab) -> Iterator[_Site]:
             steps.deploy()
             post = steps.write_post()
         trust = ssl.create_default_context(cadata=steps.authority)
-        yield _Site(lab, hosts, stage.session, [Blog(machine.address, trust) for machine in hosts], post)
+        yield _Site(lab, cluster, hosts, stage.session, [Blog(machine.address, trust) for machine in hosts], post)
