@@ -318,7 +318,8 @@ def _blog(lab: Lab) -> Iterator[_Site]:
             stack.callback(_run, "umount", "--lazy", data)
             stack.callback(machine.power_off)
             (data / "lost+found").rmdir()
-            machine.ok("mount", "-n", disk, str(data))
+            for user in (machine, cluster.workstation):  # which reads the first host's context
+                user.ok("mount", "-n", disk, str(data))
         stack.callback(cluster.save_logs)
         stack.enter_context(in_network(cluster.workstation.process))
         stage = Stage(ClientSession(str(cluster.context), cluster.endpoints, STEP_S))
