@@ -370,7 +370,7 @@ def volume_dump(session: ClientSession, name: str, repository: str | None, snaps
 @_source_option
 @click.option("--overwrite", is_flag=True, help="With --machine: replace files that are in the volume's place there.")
 @no_keep_option
-@click.option("--yes", "-y", is_flag=True, help="In a terminal, do not ask before another volume's backup is restored.")
+@click.option("--yes", "-y", is_flag=True, help="In a terminal, do not ask for confirmation after a warning.")
 @no_block_option
 @answers
 @pass_session
@@ -396,7 +396,8 @@ def volume_restore(
     this volume's part of it.
     """
     request = RestoreArguments(name, repository or "", snapshot, machine or "", source, overwrite, no_keep=no_keep)
-    row = volume_progress.read(session.call(volume_verbs.RESTORE.of(_announced(session, request, yes))))
+    request, said = _announced(session, request, yes)
+    row = volume_progress.read(session.call(volume_verbs.RESTORE.of(request)))
     if row.kept_as:
         how = f"'argosy volume restore {name} --snapshot {row.kept_as}' brings it back"
         warn(f"the present data is kept for {KEPT_S / 86400:g} days: {how}")
@@ -406,29 +407,32 @@ def volume_restore(
         )
     if row.dependents:
         warn(f"the services that depend on it are restarted too: {', '.join(row.dependents)}")
-    _warn_of(row)
+    _warn_of(replace(row, warnings=tuple(one for one in row.warnings if one not in said)))
     if no_block:
         return _begun(row)
     return _ended(volume_progress.follow(session, row), [f"{name} is restored"])
 
 
-def _announced(session: ClientSession, request: RestoreArguments, yes: bool) -> RestoreArguments:
-    """Say whose data a restore brings, and of when, before it begins; returns the request for exactly that data."""
+def _announced(session: ClientSession, request: RestoreArguments, yes: bool) -> tuple[RestoreArguments, list[str]]:
+    """Say whose data a restore brings, and of when; returns the request for exactly that data, and the warnings."""
     try:
         found = session.try_call(volume_verbs.PLAN_RESTORE.of(request), REPOSITORY_S)
     except RemoteError as error:
         if not is_unknown_verb(error):
             die(f"{error}; the data is unchanged", outcome_of(error).exit)
-        return request
+        return request, []
     except (ClientTimeout, UnreachableError) as error:
         die(f"the backup could not be looked up: {error}", UNREACHABLE)
     what = request.snapshot if is_name(request.snapshot) else f"backup {found['snapshot'][:8]}"
     warn(f"{what} has the data of {found['volume']} as of {_utc(found['time'])}")
+    warnings = list(found["warnings"])
     if found["volume"] != request.volume:
-        warn(f"warning: that is another volume's data, and it will replace that of {request.volume}")
-        if not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
-            die("nothing was restored", FAILED)
-    return request if request.snapshot == "latest" else replace(request, snapshot=found["snapshot"])
+        warnings.insert(0, f"that is another volume's data, and it will replace that of {request.volume}")
+    for warning in warnings:
+        warn(f"warning: {warning}")
+    if warnings and not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
+        die("nothing was restored", FAILED)
+    return request if request.snapshot == "latest" else replace(request, snapshot=found["snapshot"]), warnings
 
 
 def _warn_of(row: OperationRow) -> None:

@@ -344,7 +344,7 @@ async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
         canceled=operation.canceled,
         cleaning=_is_cleaning(fleet, operation),
         starting=tuple(await in_short(call, starting[:_EXPLAINED_MAX])),
-        warnings=_second_copies(fleet, operation) + _ended_copies(fleet, operation),
+        warnings=second_copies(fleet, operation) + _ended_copies(fleet, operation),
         failing=tuple(await in_short(call, failing[:_EXPLAINED_MAX])),
         is_waiting=operations.is_waiting(operation),
         kept_as=snapshots.label_of(conversions.kept_as(operation)),
@@ -369,7 +369,7 @@ def _ended_copies(fleet: FleetMirror, operation: VolumeOperation) -> tuple[str, 
     )
 
 
-def _second_copies(fleet: FleetMirror, operation: VolumeOperation) -> tuple[str, ...]:
+def second_copies(fleet: FleetMirror, operation: VolumeOperation) -> tuple[str, ...]:
     """A warning if units may still be running on the lost machine whose data a restore replaces."""
     if operation.kind != "restore" or is_in_place(operation) or fleet.is_alive(operation.source):
         return ()

@@ -24,7 +24,14 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs.volume import RestoreArguments
 from .volume_backups import read_snapshots, repository_of
-from .volume_operations import OperationRow, begin_operation, draft_operation, draft_replicated, require_mounter
+from .volume_operations import (
+    OperationRow,
+    begin_operation,
+    draft_operation,
+    draft_replicated,
+    require_mounter,
+    second_copies,
+)
 from .volumes import all_copies, find_copy
 
 
@@ -34,6 +41,7 @@ class RestoreSource(Struct, frozen=True):
     snapshot: str
     volume: str  # whose data it has
     time: float
+    warnings: tuple[str, ...] = ()
 
 
 async def plan(call: Call, args: RestoreArguments) -> RestoreSource:
@@ -47,7 +55,9 @@ async def plan(call: Call, args: RestoreArguments) -> RestoreSource:
         found = files_for(await read_snapshots(call, draft.target, draft.repository, False), args.volume, args.snapshot)
     except ValueError as error:
         raise Failed(str(error)) from None
-    return RestoreSource(found.id, found.volume, found.time)
+    copy = all_copies(call.fleet).get((args.volume, draft.source))
+    warnings = second_copies(call.fleet, replace(draft, units=tuple(copy.units))) if copy is not None else ()
+    return RestoreSource(found.id, found.volume, found.time, warnings)
 
 
 async def restore(call: Call, args: RestoreArguments) -> OperationRow:

@@ -183,3 +183,14 @@ def test_dependents_are_restarted(shell: Shell, folder: str, needs: str, restart
     case.restored("aaaa")
     assert {unit for unit, seconds in case.runs().items() if seconds < 60} == restarted
     assert shell.ask("app.status", {"name": "shop"})["state"] == "running"
+
+
+def test_a_unit_that_may_still_run_is_named_before_its_volume_is_restored_elsewhere(shell: Shell) -> None:
+    case = Case(shell, far=service(more="Affinity=machine=a1\n[Service]\nStateDirectory=other\n"))
+    case.volume = OTHER
+    shell.fleet.machines[1].crash(power=True)
+    shell.world.run(6)
+    request = {"volume": OTHER, "repository": "/backups", "snapshot": "bbbb", "machine": "m1"}
+    (warning,) = shell.ask("volume.plan-restore", request)["warnings"]
+    assert "shop-far.service still runs there" in warning
+    assert case.restored("bbbb", "--machine=m1", "--no-block").count(warning) == 1
