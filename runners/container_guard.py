@@ -16,6 +16,7 @@ import glob
 import http.client
 import json
 import os
+import select
 import signal
 import sys
 import threading
@@ -205,8 +206,6 @@ class Guard:
     def _request(self, method: str, path: str) -> Any:
         """The engine's answer, or None if it refuses; raises ``OSError`` if it does not answer."""
         seconds = ENGINE_S_MAX
-        if self._watches:  # nor a probe of the storage, or a refusal
-            seconds = min(seconds, max(self._lease.seconds_to_kill() - _DOUBT_S, EXPIRED_POLL_S))
         if self._stage is not Stage.KILL:  # an engine that hangs must not delay SIGKILL
             seconds = min(seconds, self._lease.seconds_to_kill())
             if seconds <= 0:
@@ -214,6 +213,7 @@ class Guard:
         connection = UnixConnection(self._engine_path, seconds)
         try:
             connection.request(method, path, headers={"Host": "engine"})
+            self._await_answer(connection, boottime() + seconds)
             response = connection.getresponse()
             data = response.read()
             if response.status >= 300:
@@ -223,6 +223,16 @@ class Guard:
             raise OSError(str(error)) from error
         finally:
             connection.close()
+
+    def _await_answer(self, connection: UnixConnection, deadline: float) -> None:
+        """A slow engine must delay neither a probe of the storage nor a refusal."""
+        answer = select.poll()
+        answer.register(connection.sock, select.POLLIN)
+        while (seconds := deadline - boottime()) > 0:
+            if answer.poll(1000 * min(seconds, EXPIRED_POLL_S)):
+                return
+            self._follow_storage()
+        raise TimeoutError
 
     def _poll_engine(self) -> None:
         """List the fenced containers; if the engine does not answer, keep the previous list."""

@@ -103,8 +103,9 @@ class Firewall:
             os.close(self._network)
             self._network = None
 
-    @staticmethod
-    def _load(network: int, rules: str) -> None:
+    def _load(self, network: int, rules: str) -> None:
+        """Each container has its own table, so that none lifts the refusal of another in its pod."""
+        rules = rules.replace("argosy_cut_off", f"argosy_cut_off_{self._pid}")
         argv = ["nsenter", f"--net=/proc/self/fd/{network}", "nft", "-f", "-"]
         path = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
         done = subprocess.run(

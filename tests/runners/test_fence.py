@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import os
 import signal
+import socket
 import subprocess
 import sys
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -143,6 +145,27 @@ def test_a_hanging_engine_does_not_delay_the_kill_of_containers(
         guard.run()
     assert list(signals) == [signal.SIGTERM, signal.SIGKILL]
     assert deadline <= signals[signal.SIGKILL] < deadline + 0.05
+
+
+def test_a_slow_engine_is_awaited_while_the_storage_is_watched(
+    clock: Clock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Only the engine knows an exclusive container that started as its host process froze."""
+    guard = container_guard.Guard(str(tmp_path / "engine.sock"), str(tmp_path / "no-lease"), "m")
+    ours, engine = socket.socketpair()
+
+    def connect(connection: container_guard.UnixConnection) -> None:
+        ours.settimeout(connection.timeout)
+        connection.sock = ours
+
+    def answer_late(*_: bool) -> None:
+        engine.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]")
+
+    monkeypatch.setattr(container_guard.UnixConnection, "connect", connect)
+    guard.running = {"db": FirstProcess(os.getpid(), start_time(os.getpid()), signal.SIGTERM)}
+    guard._watches = {"db": SimpleNamespace(must_end=answer_late)}
+    with ours, engine:
+        assert guard._request("GET", "/containers/json") == []
 
 
 @pytest.mark.parametrize("program", ["container_guard.py", "shim", "systemd"])

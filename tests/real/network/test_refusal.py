@@ -64,6 +64,11 @@ def test_open_and_new_connections_are_refused_until_the_refusal_is_lifted() -> N
         stack.callback(firewall.close)
         assert send("before") == "stored"
         firewall.refuse()
+        sibling = start("db", "print(flush=True); input()")  # in the same pod
+        sibling.stdout.readline()
+        other = Firewall(sibling.pid, lambda: True)
+        other.refuse()
+        other.lift()
         assert [send("open"), send("new")] == ["ConnectionResetError", "ConnectionRefusedError"]
         firewall.lift()
         assert send("after") == "stored"
