@@ -10,7 +10,9 @@ from msgspec.structs import replace
 
 from actors.stored_units import new_record
 from fleet.cluster.leases import LEASE_S
-from fleet.records import PLACES, UNITS, Desired, PlaceRecord, UnitRecord, key_of
+from fleet.ingress.records import RouteRecord
+from fleet.ingress.table import RouteTable
+from fleet.records import ENDPOINTS, PLACES, UNITS, Desired, EndpointRecord, PlaceRecord, UnitRecord, key_of
 from fleet.unitfile import readings
 from fleet.unitfile.dialect import unmarked
 from kernel.sim import Faults, World
@@ -109,6 +111,16 @@ def test_units_that_need_exclusivity_keep_it(site: Site, content: str) -> None:
     site.deploy(content)
     site.lose_quorum(LEASE_S - 0.3)
     assert not site.running()
+
+
+@pytest.mark.parametrize(("more", "is_kept"), [(KEEP, True), (BLOCK + KEEP, False)], ids=["local", "block"])
+def test_the_ingress_keeps_no_instance_that_is_about_to_lose_its_volume(site: Site, more: str, is_kept: bool) -> None:
+    site.deploy(text(more + "Port=http\nRoute=db.test"))
+    site.world.run(1)
+    (endpoint,) = (EndpointRecord.load(item.value) for key, item in site.live.items() if key.startswith(ENDPOINTS))
+    table = RouteTable("other", "192.0.2.1")
+    table.set_route("db.test", RouteRecord(endpoint.service))
+    assert table.remember(endpoint) == is_kept
 
 
 def test_a_paused_host_keeps_its_replicated_database(site: Site) -> None:
