@@ -35,6 +35,7 @@ from .ingress.floating_peers import FloatingPeers
 from .ingress.ingress import Ingress
 from .ingress.messages import FLOATING_ADDRESS, INGRESS
 from .ingress.route_keeper import RouteKeeper
+from .leader.clones import Clones
 from .leader.etcd_keys import EtcdKeys
 from .leader.file_collector import FileCollector
 from .leader.notifier import Notifier
@@ -161,6 +162,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     actors.timers = system.spawn(Timers, ports, raft, name="timers", limit=LIMIT)
     actors.rollouts = system.spawn(Rollouts, identity.id, ports, raft, router, name="rollouts", limit=LIMIT)
     system.spawn(Releases, identity.id, ports, raft, router, name="releases", limit=LIMIT)
+    system.spawn(Clones, ports, raft, name="clones", limit=LIMIT)
     system.spawn(VolumeOperations, identity.id, ports, raft, router, name="volume-operations", limit=LIMIT)
     if ports.proxy is not None:
         system.spawn(RouteKeeper, ports, raft, name="routes", limit=LIMIT)

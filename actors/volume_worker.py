@@ -73,11 +73,14 @@ Action = Literal[
     "clone",
     "set-aside",
     "abandon",
+    "capture",
+    "fork",
+    "copy-snapshot",
 ]
 #: The actions on the mount of a replicated volume.
-_ON_MOUNT = ("copy-live", "copy-local", "copy-staged", "copy-back", "keep", "roll-back", "put-back")
+_ON_MOUNT = ("copy-live", "copy-local", "copy-staged", "copy-back", "keep", "roll-back", "put-back", "copy-snapshot")
 #: The actions on a replicated volume that need no mount.
-_ON_STORAGE = ("mount", "unmount", "clone", "set-aside", "abandon")
+_ON_STORAGE = ("mount", "unmount", "clone", "set-aside", "abandon", "fork")
 #: The actions that need the volume's units to have stopped here, and those that belong to the stream of one ticket.
 _EXCLUSIVE = ("send", "switch", "undo", "delete", "rename", "borrow", "set-aside", *_ON_MOUNT[1:])
 _OF_STREAM = ("send", "stage", "finish")
@@ -119,6 +122,7 @@ class Step(Struct, frozen=True, tag=True):
     stamp: str = ""
     new_name: str = ""
     mounted: Mounted | None = None
+    copies: dict[str, str] = {}  # of a capture: the original of each volume
 
 
 class StreamPiece(Struct, frozen=True, tag=True):
@@ -395,11 +399,24 @@ class VolumeWorker(Actor):
             elif step.action == "set-aside":  # what the units have not synced belongs in the snapshot
                 if not await self.ask(self.system.find(MOUNTER), Settle(mounted.volume, mounted.stored), HOLD_S):
                     raise VolumeError(f"volume {mounted.volume} is still in use")
+            elif step.action == "copy-snapshot":
+                await self._copy_snapshot(step, mounted)
             elif step.action in _ON_STORAGE:
                 await self.ask(self.system.find(MOUNTER), Connect(), HOLD_S)
             job.outcome = await self._on_storage(lambda port: _execute_on_mount(self._volumes, port, step, mounted))
         except Exception as error:
             job.outcome = error
+
+    async def _copy_snapshot(self, step: Step, mounted: Mounted) -> None:
+        """Fill a mounted volume from a snapshot of the volume ``copy_of``."""
+        source = await self.ask(self.system.find(MOUNTER), Hold(step.copy_of, step.operation, step.snapshot), HOLD_S)
+        try:
+            await self._on_storage(lambda port: port.relax(mounted.stored))
+            await self._on_storage(
+                lambda port: self._volumes.copy_mount(step.volume, source, port.path(mounted.stored))
+            )
+        finally:
+            await self.ask(self.system.find(MOUNTER), Release(step.copy_of, step.operation, step.snapshot), HOLD_S)
 
     async def _on_storage(self, work: Callable[[Replicated], T]) -> T:
         if (port := self._replicated) is None:
@@ -451,6 +468,8 @@ def _execute(volumes: Volumes, step: Step) -> Progress:
             volumes.fetch(volume, operation, step.repository, step.snapshot)
         case "duplicate":
             volumes.duplicate(volume, operation, step.copy_of, step.stamp)
+        case "capture":
+            volumes.capture(step.copies, operation, step.units)
         case "switch":
             volumes.switch(volume, operation, step.room.replaces)
         case "borrow":
@@ -491,6 +510,8 @@ def _execute_on_mount(volumes: Volumes, storage: Replicated, step: Step, mounted
             storage.take_snapshot(stored, mounted.kept_as)
         case "clone":
             storage.clone(stored._replace(snapshot=step.snapshot), mounted.clone)
+        case "fork":
+            storage.fork(stored._replace(snapshot=step.snapshot), mounted.clone)
         case "abandon":
             storage.abandon(Stored(mounted.clone))
         case "roll-back":

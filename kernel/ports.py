@@ -7,7 +7,7 @@ real; ``kernel/sim.py`` implements them with virtual time and drawn faults.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 from kernel.errors import ArgosyError
@@ -195,6 +195,17 @@ class Volumes(Protocol):
 
     def duplicate(self, volume: str, operation: str, source: str, stamp: str) -> None:
         """As :meth:`fetch`, from another volume of this machine, which must be unused and keep its stamp."""
+
+    def capture(self, copies: Mapping[str, str], operation: str, units: tuple[str, ...]) -> None:
+        """Stage one instant of volumes that are in use here; ``copies`` has the original of each prepared volume.
+
+        ``units`` are paused for the end of the copy.  The first volume in sorted order stands for the whole work.
+        """
+        raise VolumeError("this host cannot copy volumes that are in use")
+
+    def copy_mount(self, volume: str, source: str, target: str) -> None:
+        """Give the mount of a replicated volume the files of a mounted snapshot."""
+        raise VolumeError("this host cannot copy snapshots")
 
     def fetched(self, volume: str) -> int:
         """At once: the bytes that :meth:`fetch` has written."""

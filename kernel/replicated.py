@@ -200,6 +200,13 @@ class Replicated(Protocol):
     def clone(self, snapshot: Stored, name: str) -> None:
         """Make a :func:`successor` of a block volume, with the data of a snapshot.  Nothing else is written."""
 
+    def fork(self, snapshot: Stored, name: str) -> None:
+        """Make an independent block volume that shares a snapshot's blocks until it overwrites them.
+
+        The snapshot may be deleted at once, but its volume only after the new one.
+        """
+        raise StorageError("this storage cannot clone volumes")
+
     def abandon(self, clone: Stored) -> None:
         """Delete a clone that has not replaced its volume, and never will."""
 

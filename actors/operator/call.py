@@ -27,12 +27,14 @@ from kernel.errors import BadRequest, Missing
 from kernel.task import Wait
 from transport.router import Router
 
+from ..pace import Pace
 from ..ports import Ports
 from ..replica.messages import TIMED_OUT, Propose, Query, ReplicaError, ReplicaStatus, Status
 from ..store_client import StoreClient
 from .access import ADMINISTRATOR, Forbidden, Principal
 from .arguments import Arguments
 from .audit import Logged
+from .clone_guard import guard
 from .command import Command
 from .fleet_mirror import FleetMirror
 
@@ -78,6 +80,7 @@ class HostInfo:
     router: Router
     authority: Authority | None  # None in a cluster without TLS
     snapshots: dict[str, list[bytes]] = field(default_factory=dict)  # saved for operators who fetch them
+    copied_clones: set[str] = field(default_factory=set)  # the ids of those that it is copying now
 
 
 class Call:
@@ -166,6 +169,7 @@ class Call:
             if self._authorize is None:
                 raise Forbidden("only administrators change the store")
             command = await self._authorize(self, commands.Command(command))
+        command = await guard(self.fleet, Pace(self.actor), commands.Command(command))
         logged = self.logged if self.logged is not None and not self.logged.is_stored else None
         joined = logged.joined(command) if logged is not None else None
         result = await self.ask(self.actor.raft_ref, Propose(joined or command))

@@ -28,6 +28,7 @@ from .access import EtcdRequest, FromToken, FromUser, Principal
 from .arguments import Arguments
 from .audit import AuditLog
 from .call import Authority, Call, Definition, HostInfo, plain
+from .clone_guard import with_clones
 from .command import Command
 from .fleet_mirror import MIRRORED, FleetMirror
 from .verb import unknown_verb
@@ -161,7 +162,7 @@ class Control(StoreClient):
         """Check the caller's role, execute the command, and log it if it changes something."""
         definition, arguments = self._read(command)
         await self._wait_for_mirrors(command)
-        right = definition.required(arguments)
+        right, who = definition.required(arguments), with_clones(who, self.fleet)
         with _names_checked():
             rights.check(who.access, command.verb, right, arguments, self.fleet.stored_units, self.fleet.states_of)
         if not definition.logs(arguments) or self._audit.covers(who, command, self.fleet.wall()):

@@ -9,6 +9,7 @@ from typing import Any, Protocol, TypeVar, cast
 
 from brain.keyspace import count_between
 from brain.store import Item, prefix_end
+from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, RELEASES
 from fleet.cluster.leases import LEASE_S
 from fleet.cluster.stalls import STALLS
@@ -79,6 +80,7 @@ MIRRORED = (
     VOLUMES,
     VOLUME_OPERATIONS,
     RELEASES,
+    CLONES,
     REPLICATED,
     CLUSTER,
     SNAPSHOTS,

@@ -84,10 +84,13 @@ from .commands import (
     volume_storage,
     volumes,
 )
+from .commands.clones import api as clones
+from .commands.clones import removal as clone_removal
 from .verb import A, Verb
 from .verbs import access as access_verbs
 from .verbs import (
     actor,
+    app_clone,
     app_service,
     blob,
     certificate,
@@ -183,7 +186,7 @@ _ROWS = (
     _define(app_verbs.PLAN_DATA_ROLLBACK, ADMINISTER, app_rollbacks.plan, is_logged=False),
     _define(app_verbs.DATA_ROLLBACK, ADMINISTER, app_rollbacks.begin),
     _define(app_verbs.RESTART, OPERATE, apps.restart),
-    _define(app_verbs.REMOVE, OPERATE, apps.remove),
+    _define(app_verbs.REMOVE, OPERATE, clones.remove),
     _define(app_verbs.LIST, LOOK, apps.list_apps),
     _define(app_verbs.STATUS, READ, apps.show_status),
     _define(app_verbs.RELEASES, READ, apps.list_releases),
@@ -204,6 +207,15 @@ _ROWS = (
     _define(app_service.COPY, ENTER, app_sessions.copy),
     _define(app_service.FORWARD, ENTER, app_sessions.forward),
     _define(app_service.OPEN_HERE, ADMINISTER, app_sessions.open_here),
+    # clones of applications
+    _define(app_clone.CREATE, OPERATE, clones.create),
+    _define(app_clone.SHOW, READ, clones.show),
+    _define(app_clone.DEPLOY, OPERATE, clones.deploy),
+    _define(app_clone.PUT_SECRET, ADMINISTER, clones.put_secret, is_logged=False),
+    _define(app_clone.FILL, ADMINISTER, clones.fill, is_logged=False),
+    _define(app_clone.FAIL, ADMINISTER, clones.fail, is_logged=False),
+    _define(app_clone.TEND, ADMINISTER, clone_removal.tend, is_logged=False),
+    _define(app_clone.COPYING_HERE, ADMINISTER, clone_removal.is_copying_here, is_logged=False),
     # backups of applications
     _define(app_backup_verbs.BACKUP, ADMINISTER, app_backups.back_up),
     _define(app_backup_verbs.PLAN_TAKEOVER, ADMINISTER, app_backups.plan_takeover, is_logged=False),

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from brain import commands
 from brain.commands import Command, Operation
 from fleet.apps.backups import tasks
+from fleet.apps.clones.records import CLONES, CloneRecord
 from fleet.apps.project import scoped
 from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, Phase, owner_of
 from fleet.deploy.restart import RESTARTS
@@ -195,6 +196,13 @@ async def _release(change: _Change, key: bytes, value: bytes | None) -> None:
         change.texts |= {unit: part.content for unit, part in new.parts.items()}
 
 
+async def _clone(change: _Change, key: bytes, value: bytes | None) -> None:
+    """The record gives the operators of the source the clone, unless that is restricted."""
+    record = CloneRecord.load(value) if value is not None else None
+    if record is None or record.is_restricted or record.source not in change.call.applications:
+        change.require_application(name_in(CLONES, key))
+
+
 async def _new_volume(change: _Change, key: bytes, value: bytes | None) -> None:
     """A release says where its new volumes belong; its files were checked for their names."""
     if value is None or await change.call.read(lambda store: key in store.live, linearizable=False):
@@ -239,6 +247,7 @@ _RULES: dict[bytes, _Rule] = {
     RESTARTS: _restart,
     APPS: _application,
     RELEASES: _release,
+    CLONES: _clone,
     VOLUMES: _new_volume,
     REPLICATED: _new_volume,
     files.ARCHIVES: _archive,

@@ -6,12 +6,22 @@ effect whose cause another one lacks.  A single volume needs no pause.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 
-from fleet.storage.volumes import ReplicatedVolume
+from brain.store import Item
+from fleet.records import ALIVE, MACHINES, MachineRecord, key_of
+from fleet.storage.volumes import CLIENTS, Clients, ReplicatedVolume
 
 from ..volume_pauses import PAUSE_S, Quiesce, Resume
 from ..volume_worker import LIST_S, ChangeSnapshots, Workers
+
+
+def users_of(items: Callable[[bytes], Mapping[bytes, Item]], records: Iterable[ReplicatedVolume]) -> dict[str, str]:
+    """The names of the live machines that have any of these volumes mounted, by their ids."""
+    stored = (items(CLIENTS).get(key_of(CLIENTS, record.name)) for record in records)
+    found = {one.machine for item in stored if item is not None for one in Clients.load(item.value).entries}
+    alive = (machine for machine in sorted(found) if key_of(ALIVE, machine) in items(ALIVE))
+    return {machine: MachineRecord.load(items(MACHINES)[key_of(MACHINES, machine)].value).name for machine in alive}
 
 
 async def take(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import ClassVar
 
@@ -13,14 +13,14 @@ from brain import commands
 from brain.store import Item
 from fleet.apps import release_history, way_back
 from fleet.apps.records import APPS, AppRecord, Phase
-from fleet.records import ALIVE, MACHINES, VOLUME_OPERATIONS, MachineRecord, VolumeOperation, key_of, name_in
+from fleet.records import ALIVE, MACHINES, VOLUME_OPERATIONS, VolumeOperation, key_of, name_in
 from fleet.sizes import format_size
 from fleet.storage import pressure, snapshots
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.ledger import Ledger
 from fleet.storage.pressure import Victim
 from fleet.storage.snapshots import SNAPSHOTS, Snapshots, VolumeSnapshot
-from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, Clients, ReplicatedVolume
+from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, ReplicatedVolume
 from fleet.volumes.kept import Reclamation
 from kernel.actor import Ref
 from kernel.errors import Failed
@@ -143,7 +143,7 @@ class VolumeUpkeep(LeaderActor):
 
     async def _take(self, key: bytes, began: float, name: str, records: dict[str, ReplicatedVolume]) -> str:
         known, spent_s = self._attempted.pop(key, (began, 0.0))
-        spent_s, started, users = spent_s * (known == began), self.now(), self._users(records.values())
+        spent_s, started, users = spent_s * (known == began), self.now(), moments.users_of(self.items, records.values())
         try:
             return await moments.take(self._workers, self._taker(), name, records, users, spent_s < _ATTEMPTS_S)
         except Exception:
@@ -233,14 +233,6 @@ class VolumeUpkeep(LeaderActor):
         """Those, and each volume's latest from a release."""
         of_releases = ([one for one in kept.entries if one.release] for kept in ledger.snapshots.values())
         return self._needed(ledger) | {entries[-1].name for entries in of_releases if entries}
-
-    def _users(self, records: Iterable[ReplicatedVolume]) -> dict[str, str]:
-        items = (self.items(CLIENTS).get(key_of(CLIENTS, record.name)) for record in records)
-        found = {one.machine for item in items if item is not None for one in Clients.load(item.value).entries}
-        alive = (machine for machine in sorted(found) if key_of(ALIVE, machine) in self.items(ALIVE))
-        return {
-            machine: MachineRecord.load(self.items(MACHINES)[key_of(MACHINES, machine)].value).name for machine in alive
-        }
 
     def _taker(self) -> str:
         """The machine that is asked to change snapshots."""

@@ -54,9 +54,14 @@ def follow(session: ClientSession, name: str, number: int, is_quiet: bool) -> di
         die(f"interrupted; {goes_on}; 'argosy app rollback {name}' rolls it back", INTERRUPTED)
 
 
-def _follow(session: ClientSession, name: str, number: int, is_quiet: bool, goes_on: str) -> dict[str, Any]:
+def deadline_of(session: ClientSession) -> float:
+    """The monotonic time at which an explicit ``--timeout`` ends; infinite without one."""
     source = click.get_current_context().find_root().get_parameter_source("timeout")
-    deadline = time.monotonic() + session.timeout if source is click.core.ParameterSource.COMMANDLINE else float("inf")
+    return time.monotonic() + session.timeout if source is click.core.ParameterSource.COMMANDLINE else float("inf")
+
+
+def _follow(session: ClientSession, name: str, number: int, is_quiet: bool, goes_on: str) -> dict[str, Any]:
+    deadline = deadline_of(session)
     token, has_failed, warning, slow = "", False, "", set[str]()
     with _display(is_quiet) as display:
         while True:

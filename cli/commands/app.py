@@ -66,9 +66,10 @@ def _more() -> Iterator[click.Command]:
 
     yield from COMMANDS
     from .app_backups import app_backup, app_backups, app_restore
+    from .app_clone import app_clone
     from .logs import app_logs
 
-    yield from (app_backup, app_backups, app_logs, app_restore)
+    yield from (app_backup, app_backups, app_clone, app_logs, app_restore)
 
 
 @click.group(cls=LazyGroup, load=_more)
@@ -426,7 +427,7 @@ def app_remove(session: ClientSession, name: str, volumes: bool, secrets: bool, 
     """Destroy an application with its units and releases.
 
     Its volumes and secrets are kept, and a new deployment of the same name uses them.  Its schedule of backups ends;
-    the backups themselves are kept.
+    the backups themselves are kept.  A clone is always removed with its volumes and secrets.
     """
     command = app_verbs.REMOVE(name, within=session.timeout, no_block=no_block, volumes=volumes, secrets=secrets)
     answer = session.call(command, session.timeout + 5)

@@ -59,7 +59,9 @@ _KEPT = {
     "X-Fleet": frozenset(("MachineID", "MachineMetadata", "Conflicts", "Global")),
     "X-Argosy": frozenset(("Route", "HealthCheck", "Announce", "Keys", "Priority", "Affinity", "External")),
 }
-#: Those of them that reach keys in the store.
+#: The lines with which the scheduler and the kernel serve a unit last; anybody may write them.
+YIELDING = (("Service", "OOMScoreAdjust", "1000"), ("Service", "CPUWeight", "10"), ("X-Argosy", "Priority", "0"))
+#: The kept keys that reach keys in the store.
 _OF_STORE = ("Announce", "Keys")
 #: Keys with names that are checked; only the instance may vary in them, so they mean the same on every machine.
 _NAMING = (
@@ -113,7 +115,7 @@ def problem(
         return f"only administrators write [{instances.SECTION}{min(own_texts)}]"
     own = {name for name in units if not any(sample in name for sample in _SAMPLES)}
     try:
-        for name in _variants(unit, text):
+        for name in variants(unit, text):
             if found := _of_lines(name, text, stored, is_restored):
                 return found
             if found := _of_unit(application, name, text, stored, own, is_restored):
@@ -131,7 +133,7 @@ def problem_of_copy(application: str, unit: str, text: str, originals: Iterable[
     had = {
         one for spec in originals for one in (*_reach(application, spec), f"the unit {spec.name.full} in MachineOf=")
     }
-    for name in _variants(unit, text):
+    for name in variants(unit, text):
         for found in (one for one in _reach(application, parser.load_shared(name, text)) if one not in had):
             return f"{_without_samples(found, '%i')} does not belong to {application}"
     return ""
@@ -148,7 +150,7 @@ def chosen_applications(unit: str, text: str) -> Iterator[tuple[str, str]]:
     if "%" in text and unit.endswith(".service"):
         with suppress(ValueError):  # it cannot run
             specs = (parser.load_shared(name, text) for name in (unit, sample_of(names.parse(unit).template)))
-            own, any_other = (list(_named(spec, spec.container or ContainerSpec())) for spec in specs)
+            own, any_other = (list(named_resources(spec, spec.container or ContainerSpec())) for spec in specs)
             fixed = {name.partition(".")[0] for _, name in any_other}
             for kind, name in own:
                 scope, dot, _ = name.partition(".")
@@ -176,7 +178,7 @@ def written_storage(spec: UnitSpec) -> set[Storage]:
 def written_by_file(unit: str, text: str) -> set[Storage]:
     """The same for all containers of a file."""
     found: set[Storage] = set()
-    for name in _variants(unit, text) if unit.endswith(".service") else ():
+    for name in variants(unit, text) if unit.endswith(".service") else ():
         with suppress(ValueError):  # it cannot run
             found |= written_storage(parser.load_shared(name, text))
     return found
@@ -200,13 +202,13 @@ def written_volumes(unit: str, text: str) -> set[str]:
 def synced_volumes(unit: str, text: str) -> set[tuple[str, str]]:
     """Likewise, the volumes that get the edits of a folder, each with the version of that."""
     found: set[tuple[str, str]] = set()
-    for name in _variants(unit, text) if unit.endswith(".service") else ():
+    for name in variants(unit, text) if unit.endswith(".service") else ():
         with suppress(ValueError):
             found.update(synced_versions(parser.load_shared(name, text)))
     return {(_without_samples(volume, "*"), version) for volume, version in found}
 
 
-def _variants(unit: str, text: str) -> list[str]:
+def variants(unit: str, text: str) -> list[str]:
     """The names under which a file is checked."""
     if not names.parse(unit).is_template:
         return [unit]
@@ -239,6 +241,8 @@ def _is_allowed(setting: Setting, is_approved: bool) -> bool:
     section, key = setting.section.partition(" ")[0], setting.key
     if section == "Build" and setting.section.endswith(".build"):
         return True  # the client builds
+    if (section, key, setting.value) in YIELDING:
+        return True
     if key in _KEPT.get(section, ()):
         return is_approved
     is_fixed = key not in _VARYING or not _VARYING[key].search(setting.value)
@@ -267,7 +271,7 @@ def _foreign(application: str, spec: UnitSpec, units: Collection[str]) -> Iterat
     for key, others in (*spec.related.items(), ("MachineOf", spec.machine_of)):
         yield from (f"the unit {other} in {key}=" for other in others if other not in units)
     yield from _ports(spec)
-    yield from (kind.format(name) for kind, name in _named(spec, inner) if not name.startswith(prefix))
+    yield from (kind.format(name) for kind, name in named_resources(spec, inner) if not name.startswith(prefix))
     if may_be_id(inner.image):
         yield f"an image whose id begins with {inner.image} (a name needs its tag, as in web:latest)"
     if spec.container is not None and ("bridge" in inner.networks or not (inner.networks or inner.private_networks)):
@@ -288,7 +292,8 @@ def _mounts(inner: ContainerSpec) -> list[tuple[str, bool]]:
     return [(source, not is_read_only or target in inner.chowned) for source, target, is_read_only in mounts]
 
 
-def _named(spec: UnitSpec, inner: ContainerSpec) -> Iterator[tuple[str, str]]:
+def named_resources(spec: UnitSpec, inner: ContainerSpec) -> Iterator[tuple[str, str]]:
+    """The volumes, secrets and networks of a unit: pairs of a format that describes the use, and the name."""
     for source, is_written in _mounts(inner):
         yield "the volume {}", source
         if is_written:

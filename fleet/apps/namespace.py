@@ -110,7 +110,7 @@ class Namespace:
     def volume(self, source: str) -> str:
         """The name of a volume; paths and the names of files stay as they are."""
         is_name = re.match(r"[A-Za-z0-9]|%[iIjJpPnNH]", source) and "/" not in source
-        return scoped(self._application, source) if is_name and not source.endswith(".volume") else source
+        return self._name(source) if is_name and not source.endswith(".volume") else source
 
     def _value(self, setting: Setting) -> str:
         section, key, value = setting.section.partition(" ")[0], setting.key, setting.value
@@ -143,9 +143,12 @@ class Namespace:
 
     def _unit(self, word: str) -> str:
         """A name or pattern; one that means no unit of the project means a unit of the cluster."""
+        return self.file_name(word) if self._is_own(word) else word
+
+    def _is_own(self, word: str) -> bool:
         is_own = _prefix(word) in self._prefixes and not word.endswith(tuple({*names.FOREIGN} - {".pod"}))
         is_pattern = not word.startswith(("*", "?", "[")) and any(fnmatchcase(unit, word) for unit in self._units)
-        return self.file_name(word) if is_own or is_pattern else word
+        return is_own or is_pattern
 
     def _secret(self, value: str) -> str:
         name, *options = value.split(",")

@@ -79,6 +79,7 @@ def lines_of(spec: UnitSpec, content: str, options: RunOptions, machine: str) ->
         if not (machine and section == "X-Fleet"):
             lines.append((section, key, value))
     lines += [*given, ("Container", "HealthCmd", "none"), ("Service", "Type", "oneshot")]
+    lines += [("X-Argosy", "Priority", "0")] * (spec.container is not None and spec.container.is_sealed)
     if options.is_detached:
         lines += [("X-Argosy", "OneOff", "detached"), ("X-Argosy", "RemoveAfter", "10s")]
     else:  # its output may be a dump, which belongs in no log

@@ -121,11 +121,12 @@ class Release(Record, frozen=True, omit_defaults=True):
     relapse: str = ""  # it has failed, and this is how the live release fails, until that recovers
     reading: Reading | None = None  # hosts before 0.5.0 drop it
     interrupted: tuple[str, ...] = ()  # the jobs whose runs it has ended, because they outlasted its deadline
+    clone_of: str = ""  # of a clone's first release: the application in which it was live
 
     @property
     def is_proven(self) -> bool:
         """Whether its contents were live before, so that it needs neither its jobs nor canaries."""
-        return bool(self.restores or self.backup)
+        return bool(self.restores or self.backup or self.clone_of)
 
     @property
     def undone(self) -> set[str]:

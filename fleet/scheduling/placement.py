@@ -644,9 +644,14 @@ def preempt(spec: UnitSpec, state: Placements) -> Eviction:
             return Eviction(machine, [])  # an eviction is in progress
         victims = _victims(spec, candidate, state)
         if victims:
-            highest = max(state.units[unit].priority for unit in victims)
+            highest = max(_rank(state.units[unit]) for unit in victims)
             found.append((highest, len(victims), Eviction(machine, victims)))
     return min(found)[2] if found else Eviction("", [])
+
+
+def _rank(spec: UnitSpec) -> int:
+    """A sealed container with Priority=0, as in a clone, gives way even to other units with that priority."""
+    return spec.priority or -PREEMPT_BY * (spec.container is not None and spec.container.is_sealed)
 
 
 def _victims(spec: UnitSpec, machine: Candidate, state: Placements) -> list[str]:
@@ -654,9 +659,9 @@ def _victims(spec: UnitSpec, machine: Candidate, state: Placements) -> list[str]
     lower = [
         unit
         for unit in state.on.get(machine.id, ())
-        if (s := state.units.get(unit)) is not None and not s.is_global and s.priority + PREEMPT_BY <= spec.priority
+        if (s := state.units.get(unit)) is not None and not s.is_global and _rank(s) + PREEMPT_BY <= _rank(spec)
     ]
-    lower.sort(key=lambda unit: (state.units[unit].priority, unit))
+    lower.sort(key=lambda unit: (_rank(state.units[unit]), unit))
     chosen: list[str] = []
     for unit in lower:
         chosen.append(unit)

@@ -11,7 +11,7 @@ import re
 from collections.abc import Collection, Iterable
 from enum import StrEnum
 
-from kernel.replicated import Kind, Stored
+from kernel.replicated import Kind, Stored, lineage
 
 from ..records import Record
 from ..sizes import format_size
@@ -28,6 +28,8 @@ REPLICATED_MAX = 1_000
 #: The most characters of :attr:`VolumeUsage.refusal`.
 REFUSAL_CHARS_MAX = 300
 _STEM_CHARS_MAX = 70
+#: Ends the name in the storage of a clone's volume.
+_YIELDS = ".clone"
 
 
 class VolumeState(StrEnum):
@@ -58,6 +60,11 @@ class ReplicatedVolume(Record, frozen=True):
     def is_active(self) -> bool:
         """Whether units have their data in it."""
         return self.state is VolumeState.ACTIVE
+
+    @property
+    def yields(self) -> bool:
+        """Whether it is a clone's.  No room is promised to it: the clone is evicted when others need that."""
+        return lineage(self.name)[0].endswith(_YIELDS)
 
     @property
     def is_deleted(self) -> bool:
@@ -108,9 +115,17 @@ def new_volume(volume: str, unique: str, kind: Kind = "block", size: int = 0, sy
     return ReplicatedVolume(f"{stem}-{suffix}", kind, size or DEFAULT_SIZE, sync)
 
 
+def yielding_volume(volume: str, unique: str, like: ReplicatedVolume) -> ReplicatedVolume:
+    """As :func:`new_volume`, for a clone.  It has the kind and the size of another record, and does not grow."""
+    name = new_volume(volume[: _STEM_CHARS_MAX - len(_YIELDS)], f"{unique} {volume}").name + _YIELDS
+    return ReplicatedVolume(name, like.kind, like.size, like.sync)
+
+
 def free_room(cluster: StorageCluster, volumes: Iterable[ReplicatedVolume], snapshots: Iterable[Snapshots]) -> int:
     """The bytes that are promised to no volume and no snapshot."""
-    return max(0, cluster.room - sum(one.size for one in volumes) - sum(one.size for one in snapshots))
+    return max(
+        0, cluster.room - sum(one.size for one in volumes if not one.yields) - sum(one.size for one in snapshots)
+    )
 
 
 def creation_refusal(

@@ -11,6 +11,7 @@ import logging
 import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack, closing
+from functools import partial
 from pathlib import Path
 
 from fleet.volumes.backup_jobs import NotCaptured, Unsafe
@@ -20,7 +21,7 @@ from ..volumes.paths import VolumeDirectory, size_of
 from .mirror import Mirror, Pass
 from .pause import only_pause, paused
 from .processes import all_processes, mapped_inodes
-from .scratch import Scratch
+from .scratch import Scratch, check_room
 
 logger = logging.getLogger("argosy.backup")
 
@@ -53,7 +54,7 @@ def capture(
     for name, volume in volumes.items():
         try:
             copies[name] = cleanup.enter_context(closing(Scratch(base, volume)))
-            mirrors[name] = _first_pass(volume, copies[name])
+            mirrors[name] = _first_pass(volume.folder, copies[name].folder, copies[name].check_room)
         except (NotCaptured, OSError, RecursionError) as error:
             abandon([name], error)
     try:
@@ -69,9 +70,19 @@ def capture(
     return {**copies, **failures}
 
 
-def _first_pass(volume: VolumeDirectory, scratch: Scratch) -> Mirror:
-    scratch.check_room(size_of(volume.folder))
-    mirror = Mirror(volume.folder, scratch.folder, scratch.check_room)
+def capture_into(base: Path, folders: Mapping[str, tuple[int, int]], writers: Writers, limit: float) -> None:
+    """As :func:`capture`, from each volume's open directory into an empty one; the first failure is raised."""
+    mirrors = {name: _first_pass(*pair, partial(check_room, pair[1])) for name, pair in folders.items()}
+    with only_pause(base):
+        _catch_up(mirrors)
+        _complete(base, mirrors, writers, limit)
+    for mirror in mirrors.values():
+        mirror.finish()
+
+
+def _first_pass(source: int, target: int, require_room: Callable[[int], None]) -> Mirror:
+    require_room(size_of(source))
+    mirror = Mirror(source, target, partial(require_room, 0))
     mirror.update(Pass(WRITE_S, mapped_inodes(all_processes())))
     return mirror
 

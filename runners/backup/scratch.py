@@ -50,19 +50,24 @@ class Scratch:
 
     def check_room(self, size: int = 0) -> None:
         """Raise :class:`NotCaptured` unless the disk has its reserve, and ``size`` bytes more."""
-        disk = os.fstatvfs(self.folder)
-        free = disk.f_bavail * disk.f_frsize
-        reserve = min(int(disk.f_blocks * disk.f_frsize * RESERVE), RESERVE_BYTES_MAX)
-        if free < reserve + size:
-            needs = f"the copy needs {format_size(size)}; " if size else ""
-            left = f"{format_size(free)} are free, and {format_size(reserve)} must stay free"
-            raise NotCaptured(Unsafe.NO_ROOM, needs + left)
-        if disk.f_favail < disk.f_files * RESERVE:
-            raise NotCaptured(Unsafe.NO_ROOM, f"only {disk.f_favail} inodes are free")
+        check_room(self.folder, size)
 
     def close(self) -> None:
         """Delete the directory; can be repeated."""
         self._undo.close()
+
+
+def check_room(folder: int, size: int = 0) -> None:
+    """As :meth:`Scratch.check_room`, for any open directory."""
+    disk = os.fstatvfs(folder)
+    free = disk.f_bavail * disk.f_frsize
+    reserve = min(int(disk.f_blocks * disk.f_frsize * RESERVE), RESERVE_BYTES_MAX)
+    if free < reserve + size:
+        needs = f"the copy needs {format_size(size)}; " if size else ""
+        left = f"{format_size(free)} are free, and {format_size(reserve)} must stay free"
+        raise NotCaptured(Unsafe.NO_ROOM, needs + left)
+    if disk.f_favail < disk.f_files * RESERVE:
+        raise NotCaptured(Unsafe.NO_ROOM, f"only {disk.f_favail} inodes are free")
 
 
 def sweep(base: Path) -> None:

@@ -205,6 +205,11 @@ class SimReplicated(Replicated):
         found = self._find(snapshot)
         self._reach().setdefault(name, SimVolume(found.size, found.snapshots[snapshot.snapshot], found.snapshots))
 
+    def fork(self, snapshot: Stored, name: str) -> None:
+        _check_name(name)
+        found = self._find(snapshot)
+        self._reach().setdefault(name, SimVolume(found.size, found.snapshots[snapshot.snapshot]))
+
     def abandon(self, clone: Stored) -> None:
         self._reach().pop(clone.name, None)
 

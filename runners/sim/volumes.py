@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import TypeVar
 
@@ -111,6 +111,17 @@ class SimVolumes(Volumes):
         if self._data.get(source, b"").hex() != stamp:
             raise VolumeError(f"volume {source} was changed meanwhile")
         self._data[f"{operation}:{volume}:new"] = self._data[source]
+
+    def capture(self, copies: Mapping[str, str], operation: str, units: tuple[str, ...]) -> None:
+        for volume, original in copies.items():
+            self.measure(original)
+            self._data[f"{operation}:{volume}:new"] = self._data[original]
+
+    def copy_mount(self, volume: str, source: str, target: str) -> None:
+        snapshot = self._mounted(source)
+        data = self._storage.volumes[snapshot.name].snapshots[snapshot.snapshot]
+        if not self._storage.write(self._machine.name, self._mounted(target), data):
+            raise VolumeError("rsync: Input/output error")
 
     def copy_to(self, volume: str, operation: str, mount: str, is_live: bool = False) -> None:
         data = self._data[f"{operation}:{volume}:new" if operation else volume]

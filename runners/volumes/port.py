@@ -14,9 +14,9 @@ import tempfile
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, TypeVar
@@ -30,6 +30,8 @@ from kernel.backups import Repository, Snapshot
 from kernel.findings import Findings, Question
 from kernel.ports import Room, Space, VolumeError
 
+from ..backup import live_copy
+from ..backup.mirror import TREE
 from ..containers import engine_volumes, folders
 from ..containers.engine import Engine, EngineUnavailable, Refused
 from ..restic import layout
@@ -345,6 +347,29 @@ class MachineVolumes:
                 raise VolumeError(f"volume {source} was changed meanwhile; stop what writes to it, and try again")
             fetch.is_sealing = True
             staging.seal(part)
+
+    def capture(self, copies: Mapping[str, str], operation: str, units: tuple[str, ...]) -> None:
+        if self._base is None:
+            raise VolumeError("this host cannot pause units")
+        with self._fetching(min(copies)) as fetch, ExitStack() as stack:
+            folders, parts = {}, []
+            for volume, original in sorted(copies.items()):
+                self._refuse_missing(original)
+                staging = stack.enter_context(self._staging(volume, operation))
+                parts.append((staging, part := staging.begin(uuid4().hex)))
+                source = stack.enter_context(
+                    self._locator.open(original)
+                )  # unlocked, so that nothing waits for a clone
+                folders[original] = source.folder, stack.enter_context(staging.entry(part))
+            live_copy.copy(
+                live_copy.Order(str(self._base.absolute()), folders, units), lambda: not fetch.is_interrupted
+            )
+            for staging, part in parts:
+                staging.seal(f"{part}/{TREE}")
+
+    def copy_mount(self, volume: str, source: str, target: str) -> None:
+        with self._fetching(volume) as fetch:
+            mirror(source, target, fetch.reached)
 
     def copy_to(self, volume: str, operation: str, mount: str, is_live: bool = False) -> None:
         with self._fetching(volume) as fetch, self._open(volume) as directory:

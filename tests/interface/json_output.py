@@ -42,6 +42,7 @@ FILES = {
     "shop.service": _SERVICE.format(1) + "[X-Argosy]\nRoute=shop.test\nRoute=own.test\n",
     "blog/db.service": _SERVICE.format(1) + "[X-Argosy]\nUpdate=monitor 0s\n",
     "next/blog/db.service": _SERVICE.format(2) + "[X-Argosy]\nUpdate=monitor 0s\n",
+    "box/db.container": "[Container]\nImage=x:1\nPull=never\nNetwork=none\n[X-Argosy]\nUpdate=monitor 0s\n",
     "app/job.service": _SERVICE.format(1),
     "unplaced.service": _SERVICE.format(1) + "[X-Fleet]\nMachineMetadata=zone=none\n",
     "invalid.service": "[Service]\nExecStrat=/bin/serve\n",
@@ -86,6 +87,10 @@ app stop blog
 app start blog
 app scale blog db=1
 app remove blog
+app deploy box
+app clone box trial
+app remove trial
+app remove box
 machine drain m3
 machine undrain m3
 cluster rebalance
@@ -256,6 +261,7 @@ def _equip(shell: Shell, folder: Path) -> None:
     """Give the machines slots for releases, a network and storage, and the first one a certificate authority."""
     Publisher(shell.fleet, folder)
     SimCeph(shell.fleet)
+    shell.fleet.has_engines = True
     shell.fleet.images_of = lambda machine: SimImages(machine, Disk(folder / machine.name / "images"), SimEngine())
     for machine in shell.fleet.machines:
         (folder / machine.name / "slots").mkdir(parents=True)

@@ -25,6 +25,7 @@ from ..verbs.app_backup import BackupArguments, RepositoryArguments, RestoreArgu
 from . import app_tasks
 from .app_exports import live_inventory
 from .app_records import catch_up
+from .clones.records import refuse_clone
 from .volume_backups import read_snapshots
 from .volume_operations import cut_off_warnings
 from .volumes import all_copies
@@ -36,7 +37,7 @@ CHECKED_MAX = 16
 async def back_up(call: Call, args: BackupArguments) -> Task:
     """Check that a backup can be made, create the repository if needed, and begin one."""
     fleet, name = call.fleet, args.name
-    address = await _repository(call, args)
+    address = await repository_of(call, args)
     if args.policy != PolicyChange():
         fleet.require(HAS_BACKUP_POLICIES)
     before, is_extra = _task_before(fleet, args, address)
@@ -60,7 +61,7 @@ async def back_up(call: Call, args: BackupArguments) -> Task:
 
 async def plan_takeover(call: Call, args: BackupArguments) -> Takeover:
     """Count the backups that ``app.backup`` would delete with these arguments."""
-    address = await _repository(call, args)
+    address = await repository_of(call, args)
     listed = await read_snapshots(call, call.host.machine, address, False)
     before, _ = _task_before(call.fleet, args, address)
     try:
@@ -100,13 +101,13 @@ def _changed_task(
 
 async def list_backups(call: Call, args: RepositoryArguments) -> list[AppBackup]:
     """An application's backups, the newest last."""
-    address = await _repository(call, args)
+    address = await repository_of(call, args)
     return catalog.backups_of(await read_snapshots(call, call.host.machine, address, False), args.name)
 
 
 async def plan_restore(call: Call, args: RestoreArguments) -> RestorePlan:
     """The backup that a restore would take, and the data that it would replace."""
-    address = await _repository(call, args)
+    address = await repository_of(call, args)
     try:
         backups.check_snapshot(args.snapshot)
     except ValueError:
@@ -141,7 +142,7 @@ async def restore(call: Call, args: RestoreArguments) -> Task:
     """Begin a restore, or find the same one under way."""
     fleet, name, key, unit = call.fleet, args.name, key_of(RESTORES, args.name), tasks.restore_unit(args.name)
     machine = fleet.find_machine(args.machine) if args.machine else ""
-    backup, address = (await plan_restore(call, args)).backup, await _repository(call, args)
+    backup, address = (await plan_restore(call, args)).backup, await repository_of(call, args)
     await _check_others(call, address, [machine] if machine else [])
     texts = await app_tasks.checked(call, {unit: tasks.restore_file(name, address)})
     item = await call.read(lambda store: store.live.get(key))
@@ -163,10 +164,11 @@ def _stored_task(fleet: FleetMirror, name: str, is_extra: bool = False) -> Backu
     return BackupTask.of_unit(record.content) if record is not None else None
 
 
-async def _repository(call: Call, args: RepositoryArguments) -> str:
+async def repository_of(call: Call, args: RepositoryArguments) -> str:
     """The repository that was named, or else the one that the application is backed up to."""
     await catch_up(call, args.name)
     call.fleet.require(BACKS_UP_APPLICATIONS)
+    refuse_clone(call.fleet, args.name, "backed up or restored")
     stored = _stored_task(call.fleet, args.name)
     if not (address := args.repository or (stored.repository if stored is not None else "")):
         raise Missing(f"no backups of {args.name} are set up in this cluster: name the repository")

@@ -19,6 +19,7 @@ from ..call import Call
 from ..verbs.app import DeployArguments
 from .app_records import catch_up, contents
 from .app_tasks import refuse_during_restore, refuse_half_restored
+from .clones import sealing
 from .edits import (
     CheckedFiles,
     check_files,
@@ -30,9 +31,20 @@ from .edits import (
 
 
 async def read_deployed(call: Call, args: DeployArguments, is_plan: bool = False) -> tuple[CheckedFiles, Contents]:
-    """Check the files of a release."""
+    """Check the files of a release; those for a clone are sealed first."""
+    await catch_up(call, args.name)
+    if (clone := sealing.target_of(call, args)) is None:
+        return await read_files(call, args, is_plan)
+    _refuse_many_files(len(args.files), args.size)
+    args, notes = await sealing.sealed(call, args, clone.source, args.name)
+    files, new = await read_files(call, args, is_plan)
+    files.warnings.extend(notes)
+    return files, sealing.without_timers(files, new)
+
+
+async def read_files(call: Call, args: DeployArguments, is_plan: bool) -> tuple[CheckedFiles, Contents]:
+    """Check the files of a release as they are."""
     name = args.name
-    await catch_up(call, name)
     refuse_during_restore(call.fleet, name)  # before the client sets secrets or imports data
     refuse_half_restored(call.fleet, name)
     _refuse_many_files(len(args.files), args.size)

@@ -9,11 +9,13 @@ from brain import commands
 from brain.commands import Compare, Operation
 from fleet.apps import adoption, precautions, storage
 from fleet.apps.adoption import Adopter, Adoption, Survey
+from fleet.apps.clones.records import CLONES
 from fleet.apps.data_search import Search
 from fleet.apps.records import Contents
 from fleet.apps.replication import Replicator, share_excess
 from fleet.records import VOLUMES, VolumeCopy, key_of
 from fleet.storage.ledger import Ledger
+from fleet.storage.volumes import yielding_volume
 from fleet.unitfile import limits, parser
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import GUARDS_DATA, is_older
@@ -42,10 +44,12 @@ async def plan_data(
     """What a release does to data; raises whatever prevents that.  Without ``search``, no machine is asked."""
     fleet, specs, live = call.fleet, await _specs(call, new), await _specs(call, old)
     wanted, untied, survey = adoption.new_uses(specs, live), adoption.untied_uses(specs, live), Survey({})
+    if is_clone := key_of(CLONES, name) in fleet.items(CLONES):
+        search = None  # what it adopted would be deleted with it
     if search is not None:
         search = _checked(call, name, search)
         if wanted or untied or (search.projects and not live):
-            survey = await _survey(call, adoption.question(search, wanted, untied))
+            survey = await survey_machines(call, adoption.question(search, wanted, untied))
             for machine in (one for one in search.machines if one not in survey.answers):
                 raise Failed(f"--adopt-from: {fleet.machine_name(machine)} could not be searched; see 'argosy doctor'")
     state = placements(fleet.items, {}, call.wall())
@@ -61,6 +65,8 @@ async def plan_data(
     found = {volume for answer in survey.answers.values() for volume, one in answer.found.items() if not one.is_empty}
     unique = call.host.ports.rng.token() if ledger.cluster is not None else ""
     result.replication = replication = Replicator(specs, ledger, state.volumes, found).decide(unique)
+    for volume in sorted(replication.records.keys() - ledger.volumes.keys()) if is_clone else ():
+        replication.records[volume] = yielding_volume(volume, unique, replication.records[volume])
     if call.keeps_rights and (excess := share_excess(name, replication, ledger)):
         raise Forbidden(excess)
     shared = {volume for volume, one in {**ledger.volumes, **replication.records}.items() if one.kind == "shared"}
@@ -69,7 +75,8 @@ async def plan_data(
     result.warnings += replication.warnings
     result.refusals += replication.refusals
     existing = {volume for spec in live for volume in spec.volumes if state.volumes.copies(volume)}
-    result.precautions = precautions.of_release(specs, live, ledger, existing)
+    if not is_clone:  # its data is disposable, and snapshots would take room from production
+        result.precautions = precautions.of_release(specs, live, ledger, existing)
     if result.refusals:
         raise Failed("\n".join(limits.shortened(result.refusals, MESSAGES_MAX)))
     result.warnings = limits.shortened(storage.warnings(specs, live, state.volumes) + result.warnings, MESSAGES_MAX)
@@ -108,7 +115,8 @@ def _checked(call: Call, name: str, search: Search) -> Search:
     return replace(search, machines=tuple(map(call.fleet.find_machine, search.machines)))
 
 
-async def _survey(call: Call, question: Question) -> Survey:
+async def survey_machines(call: Call, question: Question) -> Survey:
+    """Ask every machine with an engine."""
     fleet = call.fleet
     machines = {machine: record for machine, record in fleet.machines().items() if record.engine}
     older = {machine for machine, record in machines.items() if is_older(record.argosy, GUARDS_DATA)}

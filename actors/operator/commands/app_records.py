@@ -8,6 +8,7 @@ from functools import lru_cache
 from msgspec.structs import replace
 
 from fleet.apps import one_off, replicas
+from fleet.apps.clones.records import CLONES, CloneRecord
 from fleet.apps.project import ProjectError, check_name
 from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, Part, Phase, owner_of, release_key
 from kernel.errors import BadRequest, Missing
@@ -32,6 +33,8 @@ async def catch_up(call: Call, name: str) -> None:
 def find_app(fleet: FleetMirror, name: str) -> AppRecord:
     """The record of an application that must exist."""
     record = fleet.find(AppRecord, APPS, name)
+    if record is None and (clone := fleet.find(CloneRecord, CLONES, name)) is not None:
+        raise Missing(clone.unavailable(name))
     if record is None:
         raise Missing(f"unknown application {name[:80]}; 'argosy app list' shows them")
     return record

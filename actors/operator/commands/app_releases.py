@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from brain import commands
 from fleet.apps import relapses, release_history
 from fleet.apps.backups.tasks import RestoreRecord
+from fleet.apps.clones.records import CloneRecord
 from fleet.apps.data_search import Search
 from fleet.apps.records import APPS, AppRecord, Change, Checkout, Contents, Moment, Phase, Reading, Release, release_key
 from fleet.records import VolumeOperation, VolumePhase, key_of
@@ -128,6 +129,14 @@ async def begin_restored(call: Call, name: str, saved: Contents, request: Restor
     return await _begin(call, name, await files_of(call, saved), saved, request=request)
 
 
+async def begin_cloned(call: Call, name: str, sealed: Contents, clone: CloneRecord) -> AppPlan:
+    """Begin the first release of a clone."""
+    await require_stored(call, sealed.texts())
+    source = call.fleet.find(AppRecord, APPS, clone.source)
+    reading = source.reading_of(clone.release) if source is not None else None
+    return await _begin(call, name, await files_of(call, sealed), sealed, reading=reading, clone=clone)
+
+
 def _earlier(fleet: FleetMirror, name: str, record: AppRecord, to: int) -> int:
     """The release to return to.  Repeated rollbacks go further back, not to and fro, and pass over equal releases."""
     good = {one.number: one for one in record.releases if one.ended and not one.failure}
@@ -167,6 +176,7 @@ async def _begin(
     backed_up: str = "",
     data: DataRestores | None = None,
     reading: Reading | None = None,
+    clone: CloneRecord | None = None,
 ) -> AppPlan:
     replaces_data = request is not None or data is not None  # then what is replaced is kept instead
     for _ in range(EDIT_TRIES):
@@ -191,6 +201,8 @@ async def _begin(
             entry = replace(entry, before=Moment(local=local))
         if request is not None:
             entry = replace(entry, who=request.who, backup=request.backup, before=_moment(_restored(call.fleet, name)))
+        if clone is not None:
+            entry = replace(entry, who=clone.who, clone_of=clone.source)
         if data is not None:
             entry = replace(entry, undoes=data.undoes, before=_moment(data.operations))
         rolling_back = [unit for unit, one in draft.seen.items() if one.active is not None and not one.is_foreign]

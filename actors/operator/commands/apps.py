@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable
 from contextlib import suppress
+from typing import TypeVar
 
 import msgspec
 from msgspec import Struct
@@ -14,6 +15,7 @@ from brain import commands
 from brain.store import prefix_end
 from fleet.apps import way_back
 from fleet.apps.backups import tasks
+from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
 from fleet.apps.parts import Seen
 from fleet.apps.project import scoped
 from fleet.apps.records import (
@@ -43,6 +45,7 @@ from ...replica.messages import ReplicaError
 from ..access import Forbidden
 from ..arguments import Arguments
 from ..call import Call
+from ..clone_guard import all_clones
 from ..fleet_mirror import FleetMirror
 from ..troubles.survival import Survival, of_units
 from ..verbs import volume as volume_verbs
@@ -70,15 +73,23 @@ LOG_LINES = 10
 _BACKUP_UNITS_MAX = 100
 
 
-class AppRow(Struct):
+class _CloneFields(Struct, kw_only=True):
+    clone_of: str | None = None  # the source, if the application is a clone
+    expires: float | None = None
+
+
+class AppRow(_CloneFields):
     """An application.  ``units``: how many it should run; ``healthy``: those that are well, or have completed."""
 
     app: str
     release: int  # the live one; 0 if there is none
-    state: str  # running, degraded, stopped, failed, deploying, rolling-back, removing or unknown
+    state: str  # running, degraded, stopped, failed, deploying, rolling-back, removing or unknown; copying or removed
     units: int
     healthy: int
     detail: str
+
+
+_Row = TypeVar("_Row", bound=AppRow)
 
 
 class ServiceRow(Struct):
@@ -131,9 +142,12 @@ class AppStatus(AppRow):
 async def list_apps(call: Call, _: Arguments) -> list[AppRow]:
     """All applications."""
     fleet, found = call.fleet, []
-    for name in sorted(name_in(APPS, key) for key in fleet.items(APPS)):
+    clones = {name: one for name, one in all_clones(fleet).items() if one.phase is not ClonePhase.ENDED}
+    for name in sorted({*clones, *(name_in(APPS, key) for key in fleet.items(APPS))}):
         if (record := fleet.find(AppRecord, APPS, name)) is not None:
             found.append(_summary(fleet, name, record, _services(fleet, name, record)))
+        elif name in clones:
+            found.append(_of_clone(fleet, AppRow(name, 0, "", 0, 0, "")))
         await call.actor.sleep(0)
     return found
 
@@ -141,6 +155,8 @@ async def list_apps(call: Call, _: Arguments) -> list[AppRow]:
 async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     """An application; with ``since``, as soon as something has changed."""
     fleet, name = call.fleet, args.name
+    if key_of(APPS, name) not in fleet.items(APPS) and key_of(CLONES, name) in fleet.items(CLONES) and not args.since:
+        return _of_clone(fleet, AppStatus(name, 0, "", 0, 0, "", [], [], [], ""))
 
     def progress() -> tuple[AppRecord, list[ServiceRow], str]:
         record = find_app(fleet, name)
@@ -163,7 +179,8 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     status = AppStatus(
         name, row.release, row.state, row.units, row.healthy, row.detail, services, instances, history, token
     )
-    if record.releases[-1].failure and record.current:
+    status.clone_of, status.expires = row.clone_of, row.expires
+    if record.releases[-1].failure and record.current and not row.clone_of:
         status.way_back = "{}: '{}'".format(*way_back.advice(name, record, call.wall()))
     status.schedules = schedules(fleet, filter(is_timer, units))
     if cpus := [one.cpu for one in instances if one.cpu is not None]:
@@ -349,7 +366,17 @@ def _summary(fleet: FleetMirror, name: str, record: AppRecord, services: list[Se
         )
     else:
         state = "running"
-    return AppRow(name, record.current, state, units, healthy, detail)
+    return _of_clone(fleet, AppRow(name, record.current, state, units, healthy, detail))
+
+
+def _of_clone(fleet: FleetMirror, row: _Row) -> _Row:
+    """The row with what the record of a clone adds, if the application is one."""
+    if (clone := fleet.find(CloneRecord, CLONES, row.app)) is not None:
+        row.clone_of, row.expires = clone.source, clone.expires
+        row.detail = "; ".join(filter(None, (clone.summary(fleet.wall()), row.detail)))
+        if clone.phase is not ClonePhase.READY:
+            row.state = "removed" if clone.phase is ClonePhase.ENDED else clone.phase.value
+    return row
 
 
 # -- restarting and removing -------------------------------------------------------------------------

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from brain.store import Store, prefix_end
+from fleet.apps.clones.records import CLONES, CloneRecord
 from fleet.container.powers import way_to_machine
 from fleet.container.service import machine_commands
 from fleet.images import names
@@ -97,6 +98,8 @@ async def _check_operator(call: Call, named: Named, image: ImageRecord, before: 
         raise Forbidden(f"{named.unit} has root's rights on its machine: only administrators change its image")
     stored = call.fleet.stored_units().spec(named.unit)
     own = {named.spec.application} & {*call.applications, stored.application if stored is not None else ""}
+    if (clone := call.fleet.find(CloneRecord, CLONES, named.spec.application)) is not None:
+        own |= {clone.source} & {*call.applications}
     fixed = [one for one in before if names.is_reserved(one)]  # a tag may have been written before it was pushed
     chosen = await call.read(lambda store: [find_pushed(store, one) for one in fixed], linearizable=False)
     allowed = {"", *own, *(application for found in chosen if found for application in found[1].applications)}

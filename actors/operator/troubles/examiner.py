@@ -6,6 +6,7 @@ from collections import Counter
 from typing import NamedTuple
 
 from fleet.apps.backups import tasks
+from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord, owner_of
 from fleet.cluster.stalls import STALLS
 from fleet.ingress.claims import claims_of, family
@@ -71,6 +72,11 @@ class Examiner:
 
     def examine(self, key: bytes, now: float) -> Verdict:
         """The troubles of a state or a placement by the key of the state, a unit, a machine, or a release."""
+        verdict = self._examine(key, now)
+        is_of_clone = any(key_of(CLONES, one.app) in self._fleet.items(CLONES) for one in verdict.troubles if one.app)
+        return _FINE if is_of_clone else verdict  # clones exist so that things can fail in them
+
+    def _examine(self, key: bytes, now: float) -> Verdict:
         if key.startswith(STATES):
             return self._of_copy(*names_in(STATES, key), now)
         if key.startswith(UNITS):

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from itertools import chain
 
 from fleet.apps.backups import storage, tasks
+from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS
 from fleet.container.database_ports import exposed_database
 from fleet.ingress.claims import family
@@ -148,7 +149,8 @@ async def without_backup(call: Call, services: Services) -> tuple[list[Problem],
     for key, item in list(fleet.items(VOLUMES).items()):
         volume, copy = names_in(VOLUMES, key)[1], VolumeCopy.load(item.value)
         is_used = any(unit not in INGRESS_UNITS and fleet.unit(unit) is not None for unit in copy.units)
-        if is_used and covered.isdisjoint(_with_parents(volume)):
+        is_disposable = key_of(CLONES, volume.partition(".")[0]) in fleet.items(CLONES) and "." in volume
+        if is_used and not is_disposable and covered.isdisjoint(_with_parents(volume)):
             homes.setdefault(volume, []).append(copy.machine)
             apps[volume] = _app_using(fleet, volume, copy)
         await pace.spend(len(item.value))

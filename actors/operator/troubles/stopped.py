@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord, Part
-from fleet.records import Desired, name_in
+from fleet.records import Desired, key_of, name_in
 from fleet.troubles.report import Check, Problem, some
 from fleet.troubles.trouble import argosy, deploy_again
 from fleet.troubles.units import NAMED_MAX
@@ -19,7 +20,7 @@ async def stopped_services(call: Call) -> list[Problem]:
     fleet, pace, problems = call.fleet, Pace(call.actor), []
     for app in sorted(name_in(APPS, key) for key in fleet.items(APPS)):
         record = fleet.find(AppRecord, APPS, app)
-        if record is None or record.deployment is not None:
+        if record is None or record.deployment is not None or key_of(CLONES, app) in fleet.items(CLONES):
             continue
         for name, part in contents(fleet, app, record.current).parts.items():
             if not part.is_job and (problem := _problem(fleet, app, name, part)):

@@ -10,8 +10,9 @@ from typing import Literal
 
 from msgspec import Struct
 
+from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord
-from fleet.records import UNITS, name_in
+from fleet.records import UNITS, key_of, name_in
 from fleet.scheduling.reserve import stranded
 from fleet.storage.status import STATUS
 from fleet.troubles.report import Check, Problem, some
@@ -127,7 +128,7 @@ async def unreplicated(call: Call) -> list[Problem]:
     """The applications with local volumes that have not opted out; for clusters with storage."""
     fleet, found = call.fleet, []
     for app in sorted(name_in(APPS, key) for key in fleet.items(APPS)):
-        if (record := fleet.find(AppRecord, APPS, app)) is None:
+        if (record := fleet.find(AppRecord, APPS, app)) is None or key_of(CLONES, app) in fleet.items(CLONES):
             continue
         stored, parts = fleet.stored_units(), contents(fleet, app, record.current).parts
         ties = await _ties(call, [unit for part in parts for unit in stored.all_instances(part) or [part]])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from fleet.apps.backups.manifest import Inventory
 from fleet.apps.clones.records import TTL_S, CloneRecord
 
 from ..verb import Verb
@@ -25,6 +26,34 @@ class ShowArguments(AppArguments, frozen=True):
     within: float = 0.0
 
 
+class JobArguments(AppArguments, frozen=True):
+    """``id``: that of the clone's record."""
+
+    id: str
+
+
+class SecretArguments(JobArguments, frozen=True):
+    """A secret of a backup, by the name under which the source had stored it."""
+
+    secret: str
+    value: bytes
+
+
+class FillArguments(JobArguments, frozen=True):
+    """What a backup holds.  ``backups``: the id of each volume's part of it."""
+
+    inventory: Inventory
+    repository: str
+    backups: dict[str, str]
+
+
+class FailArguments(JobArguments, frozen=True):
+    """Why a backup cannot be used.  ``is_unreadable``: the fault is the backup's, not the cluster's."""
+
+    reason: str
+    is_unreadable: bool = False
+
+
 class Clone(Struct, frozen=True):
     """A clone and its name."""
 
@@ -37,3 +66,10 @@ CREATE = Verb("app.clone", CloneArguments)
 SHOW = Verb("app.clone-status", ShowArguments)
 #: As ``app.deploy`` onto the clone ``name``, but the files are those that were prepared for its source.
 DEPLOY = Verb("app.clone-deploy", DeployArguments)
+
+#: Sent by the leader, and by the job that reads a backup.
+TEND = Verb("app.clone-tend", AppArguments)
+COPYING_HERE = Verb("host.clone-copying", JobArguments)
+PUT_SECRET = Verb("app.clone-secret", SecretArguments)
+FILL = Verb("app.clone-fill", FillArguments)
+FAIL = Verb("app.clone-fail", FailArguments)

@@ -1,4 +1,4 @@
-"""``python -m cli.apps.backups --base=DATA_DIR backup|restore APP``; the repository is that of restic's variables."""
+"""``python -m cli.apps.backups --base=DATA_DIR backup|restore|clone APP``; restic's variables name the repository."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from transport.local import SOCKET_NAME
 
 from ...session import FAILED
 from .backup import back_up
+from .clone import supply_clone
 from .restore import restore
 from .session import PatientSession
 
@@ -23,7 +24,7 @@ def main() -> int:
     """Run one backup or restore; returns the exit status."""
     parser = argparse.ArgumentParser(PROGRAM)
     parser.add_argument("--base", required=True)
-    parser.add_argument("action", choices=("backup", "restore"))
+    parser.add_argument("action", choices=("backup", "restore", "clone"))
     parser.add_argument("application")
     parser.add_argument("--keep", type=int)
     parser.add_argument("--max-pause", type=float)
@@ -35,7 +36,7 @@ def main() -> int:
             policy = Policy.parse(text) if (text := os.environ.get(VARIABLE)) else None
             task = BackupTask(args.application, address, args.keep, args.max_pause, policy)
             return back_up(session, task, os.environ["ARGOSY_UNIT"])
-        restore(session, args.application, address)
+        (supply_clone if args.action == "clone" else restore)(session, args.application, address)
     except (ArgosyError, ValueError, KeyboardInterrupt) as error:
         print(f"error: {without_password(str(error)) or 'interrupted'}", file=sys.stderr)
         return FAILED

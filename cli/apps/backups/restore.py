@@ -16,8 +16,6 @@ from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import volume as volume_verbs
 from actors.operator.verbs.app_backup import Checked
 from fleet.apps import way_back
-from fleet.apps.backups import catalog, image_tags
-from fleet.apps.backups.manifest import Manifest
 from fleet.apps.backups.tasks import RestoreRecord
 from fleet.files.records import GRACE_S, owner_of
 from fleet.records import VolumePhase
@@ -25,12 +23,10 @@ from fleet.unitfile import secrets
 from fleet.version import ENCRYPTS_FILES, refusal
 from fleet.volumes.operations import STOP_WAIT_S
 from kernel.errors import ArgosyError, Failed
-from runners.backup import repository
 
 from ...files.shipping import send_archive
-from ...images.push import push
 from ...machine_versions import machines_lacking
-from .images import SavedImage
+from .opened import OpenedBackup
 from .session import PatientSession, answer, wait
 
 logger = logging.getLogger("argosy.backup")
@@ -78,23 +74,9 @@ class _Restore:
         self._name = name
         self._address = address
         self._request = request
-        self._backup = catalog.choose(repository.snapshots(), name, request.backup)
-        with repository.opened_dump(self._backup.id) as read:
-            self._manifest = Manifest.read(read)
-        self._saved = image_tags.for_restore(name, self._manifest.inventory, request.trust)
+        self._opened = opened = OpenedBackup(name, request.backup, request.trust)
+        self._backup, self._manifest, self._saved = opened.backup, opened.manifest, opened.inventory
         self._supplied_at, self._has_kept = -GRACE_S - 1, False
-        if not self._is_consistent():
-            raise Failed(f"backup {self._backup.id[:8]} does not match its manifest; choose another with --snapshot")
-
-    def _is_consistent(self) -> bool:
-        """Whether the inventory, which the cluster checks, names what was shown and what will be stored."""
-        saved, tags = self._saved, {tag for one in self._backup.parts for tag in one.tags}
-        return (
-            {volume for group in saved.volumes.values() for volume in group} == self._backup.volumes.keys()
-            and set(saved.secrets) == self._manifest.secrets.keys()
-            and set(saved.files) == self._manifest.files.keys()
-            and all(image.blobs and catalog.image_tag(image.digest) in tags for image in saved.images)
-        )
 
     def carry_out(self) -> int:
         """Returns the number of the release that has begun; 0 if only data was asked for."""
@@ -134,12 +116,7 @@ class _Restore:
         """Store the images, secrets and files; again before the cluster would remove them as unused."""
         if time.monotonic() - self._supplied_at < GRACE_S / 4:
             return
-        snapshots = {tag: one.id for one in self._backup.parts for tag in one.tags}
-        for image in self._saved.images:
-            tag = answer(self._session, verbs.IMAGE_TAG(image.digest, image.tag), str)
-            logger.info("restoring the image %s", tag)
-            with repository.opened_dump(snapshots[catalog.image_tag(image.digest)]) as read:
-                push(self._session, SavedImage(image, read), tag, "", shows_progress=False)
+        self._opened.push_images(self._session)
         self._supplied_at = time.monotonic()
         for name, value in self._manifest.secrets.items():
             if not self._session.call(verbs.PUT_SECRET(name, value)):

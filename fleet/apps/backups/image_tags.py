@@ -29,3 +29,9 @@ def for_restore(application: str, saved: Inventory, is_trusted: bool) -> Invento
         is_kept = is_trusted or names.application_of(image.tag) == application or image.digest not in used
         images.append(image if is_kept else replace(image, tag=names.canonical(names.borrowed(application, image.tag))))
     return replace(saved, images=images)
+
+
+def for_clone(clone: str, saved: Inventory) -> Inventory:
+    """An inventory whose images have tags of a clone, which are deleted with it."""
+    images = [replace(one, tag=names.canonical(names.borrowed(clone, one.tag))) for one in saved.images]
+    return replace(saved, images=images)

@@ -76,6 +76,11 @@ def restore_unit(application: str) -> str:
     return f"restore.{application}.service"
 
 
+def clone_unit(clone: str) -> str:
+    """The service that reads the backup from which a clone is made."""
+    return f"clone.{clone}.service"
+
+
 def is_unit_of(application: str, unit: str) -> bool:
     """Whether a name is that of a unit which backs an application up or restores it."""
     name = re.escape(application)
@@ -143,6 +148,11 @@ def restore_file(application: str, repository: str) -> str:
     backups.check_repository(repository)
     description = f"Restore of the application {application}"
     return _unit(description, repository, f"restore {application}", "Restart=on-abnormal") + "RemoveAfter=1d\n"
+
+
+def clone_file(clone: str, repository: str) -> str:
+    """The file of :func:`clone_unit`."""
+    return _unit(f"Backup for the clone {clone}", repository, f"clone {clone}", "Restart=on-abnormal")
 
 
 def _unit(description: str, repository: str, arguments: str, more: str) -> str:

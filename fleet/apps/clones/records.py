@@ -13,7 +13,7 @@ CLONES = b"/_argosy/app-clones/"
 TTL_S, TTL_S_MIN, TTL_S_MAX = 2 * 3600.0, 10.0, 7 * 24 * 3600.0
 #: The maximum number of clones in a cluster, and of one application.
 CLONES_MAX, OF_SOURCE_MAX = 50, 5
-#: The maximum number of volumes and of secrets in one clone.
+#: The maximum number of volumes, of secrets and of image tags in one clone.
 OWNED_MAX = 500
 #: How many records of ended clones are kept, and for how many seconds.
 ENDED_MAX, ENDED_S = 100, 7 * 24 * 3600.0
@@ -46,8 +46,11 @@ class CloneRecord(Record, frozen=True, omit_defaults=True):
     #: by the name of each volume that is copied: the id of the machine that makes the copy
     machines: dict[str, str] = {}
     secrets: tuple[str, ...] = ()
+    tags: tuple[str, ...] = ()  # of the images that were pushed for it
+    copier: str = ""  # the id of the voter that directs the copy; empty while a job reads the backup
     notes: tuple[str, ...] = ()  # what was left out
     reason: str = ""  # why the cluster has removed it; empty if a command has
+    copy_failed: bool = False  # the reason is that its data or its backup could not be read or written
     problem: str = ""  # why its removal is not complete
     ended: float = 0.0
 
@@ -55,3 +58,21 @@ class CloneRecord(Record, frozen=True, omit_defaults=True):
     def is_live(self) -> bool:
         """Whether its removal has not begun."""
         return self.phase in (ClonePhase.COPYING, ClonePhase.READY)
+
+    def summary(self, now: float) -> str:
+        """What it is, and how long it stays."""
+        what = f"clone of {self.source}" + f" (backup {self.backup[:8]})" * bool(self.backup)
+        if not self.is_live:
+            return "; ".join(filter(None, (what, self.reason, self.problem)))
+        hours, minutes = divmod(max(0, round((self.expires - now) / 60)), 60)
+        return f"{what}, expires in {hours}h{minutes:02d}m"
+
+    def unavailable(self, name: str) -> str:
+        """Why a command cannot use it in its present phase."""
+        why = f" ({self.reason})" * bool(self.reason)
+        if self.phase is ClonePhase.ENDED:
+            how = f"clone {self.source} again, or free the name with 'argosy app remove {name}'"
+            return f"the clone {name} is gone{why}; {how}"
+        if self.phase is ClonePhase.REMOVING:
+            return f"the clone {name} is being removed{why}" + f"; {self.problem}" * bool(self.problem)
+        return f"the clone {name} is still being copied; see 'argosy app status {name}'"

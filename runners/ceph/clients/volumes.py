@@ -254,6 +254,11 @@ class CephVolumes(Replicated):
         with self._about(snapshot, "cloned"):
             Lineage(self._helper, snapshot).clone(snapshot.snapshot, _checked(name))
 
+    def fork(self, snapshot: Stored, name: str) -> None:
+        with self._about(snapshot, "cloned"):
+            parent = self._holder(snapshot)
+            self._helper.do("block", "clone_for_good", parent, snapshot.snapshot, _checked(name), timeout_s=PROGRAM_S)
+
     def abandon(self, clone: Stored) -> None:
         with self._about(clone, "deleted"):
             self._helper.do("block", "delete", clone.name, timeout_s=10 * PROGRAM_S)

@@ -55,6 +55,8 @@ WRITERS = {
     "file.put": {"owner": "shop", "digest": archive.digest_of(len(DATA), HASHES), "number": 0, "data": DATA},
     "secret.keep-version": {"application": "shop", "name": "shop.token", "value": b"1"},
     "app.deploy": web(2),
+    "app.clone": SHOP | {"clone": "trial"},
+    "app.clone-deploy": web(3) | {"name": "trial"},
     "app.rollback": SHOP,
     "app.restart": SHOP | NOW,
     "app.restart-services": SHOP | NOW | {"services": ["web"]},

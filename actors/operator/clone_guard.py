@@ -1,0 +1,168 @@
+"""Keeps clones sealed, whichever command or client writes to the store (docs/decisions/97-clones.md).
+
+``Call.change`` passes every change through :func:`guard`, also those of administrators and hosts.  It refuses an
+unsealed unit in a clone, and a unit outside that uses anything of one.  It also adds what the change creates to the
+clone's record, in the same transaction.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Collection, Iterable
+
+from msgspec.structs import replace
+
+from brain import commands
+from brain.commands import Command, Operation
+from fleet.apps.clones import isolation
+from fleet.apps.clones.records import CLONES, OWNED_MAX, ClonePhase, CloneRecord
+from fleet.apps.confinement import variants
+from fleet.apps.records import RELEASES, Contents, owner_of
+from fleet.images.names import application_of
+from fleet.images.records import TAGS
+from fleet.records import SECRETS, UNITS, VERSIONS, key_of, load_versions, name_in, names_in
+from fleet.unitfile import names, parser, secrets
+from fleet.unitfile.spec import UnitSpec
+from kernel.errors import Failed
+
+from ..pace import Pace
+from ..stored_units import unit_record
+from .access import Principal
+from .fleet_mirror import FleetMirror
+
+
+def all_clones(fleet: FleetMirror) -> dict[str, CloneRecord]:
+    """The clones by name, including those that have ended."""
+    found = (name_in(CLONES, key) for key in fleet.items(CLONES))
+    return {name: record for name in found if (record := fleet.find(CloneRecord, CLONES, name)) is not None}
+
+
+def with_clones(who: Principal, fleet: FleetMirror) -> Principal:
+    """A caller whose applications include their clones, except for the restricted ones."""
+    if not (own := who.access.applications):
+        return who
+    more = [name for name, one in all_clones(fleet).items() if one.source in own and not one.is_restricted]
+    return dataclasses.replace(who, access=replace(who.access, applications=(*own, *more)))
+
+
+def owner_of_unit(fleet: FleetMirror, unit: str) -> str:
+    """The application of a stored unit, or of its template."""
+    records = (fleet.unit(name) for name in (names.parse(unit).template, unit) if name)
+    return next((owner_of(record) for record in records if record is not None), "")
+
+
+async def guard(fleet: FleetMirror, pace: Pace, command: Command) -> Command:
+    """The command to propose; raises :class:`Failed`."""
+    if commands.name_of(command) not in (commands.TXN, commands.PUT):
+        return command
+    is_txn = commands.name_of(command) == commands.TXN
+    txn = commands.TxnView(command if is_txn else commands.txn([], [Operation(command)]))
+    puts = [commands.PutView(one) for one in (*txn.success, *txn.failure) if commands.name_of(one) == commands.PUT]
+    if not (puts := [put for put in puts if put.key.startswith((UNITS, VERSIONS, RELEASES, SECRETS, TAGS))]):
+        return command
+    check = _Check(fleet, pace)
+    for put in puts:
+        await check.write(put.key, put.value or b"")
+    if not check.concerned:
+        return command
+    compares, steps = check.transaction()
+    return commands.txn([*txn.compares, *compares], [*txn.success, *steps], txn.failure)
+
+
+class _Check:
+    """One change of the store while it is checked."""
+
+    def __init__(self, fleet: FleetMirror, pace: Pace) -> None:
+        self._fleet = fleet
+        self._pace = pace
+        self._before = all_clones(fleet)
+        self._revisions = {key: item.mod for key, item in fleet.items(CLONES).items()}
+        self._clones = {name: one for name, one in self._before.items() if one.phase is not ClonePhase.ENDED}
+        #: the names whose clones must neither appear nor change before the write
+        self.concerned: set[str] = set()
+
+    def transaction(self) -> tuple[list[commands.Compare], list[Operation]]:
+        keys = [key_of(CLONES, name) for name in sorted(self.concerned)]
+        changed = {name: one for name, one in self._clones.items() if one != self._before[name]}
+        return (
+            [commands.modified_at(key, self._revisions.get(key, 0)) for key in keys],
+            [commands.put(key_of(CLONES, name), one.dump()) for name, one in changed.items()],
+        )
+
+    async def write(self, key: bytes, value: bytes) -> None:
+        if key.startswith(RELEASES):
+            self.concerned.add(application := names_in(RELEASES, key)[0])
+            if application in self._before:
+                self._record(application)
+            parts = Contents.load(value).parts if self._clones else {}
+            for name, part in parts.items():
+                await self._file(application, name, part.content, part.units, parts)
+        elif not self._clones:
+            return
+        elif key.startswith(UNITS):
+            await self._unit(name_in(UNITS, key), value)
+        elif key.startswith(VERSIONS):
+            unit = name_in(VERSIONS, key)
+            for version in load_versions(value)[-1:]:
+                await self._file(owner_of_unit(self._fleet, unit), unit, version.content)
+        elif key.startswith(TAGS):
+            if (clone := application_of(tag := name_in(TAGS, key))) in self._clones:
+                self._record(clone, tags=[tag])
+        elif "." in (secret := name_in(SECRETS, key)) and (clone := secret.partition(".")[0]) in self._clones:
+            if secrets.secret_of(secret) not in self._clones[clone].secrets:
+                self._record(clone, secret_names=[secrets.secret_of(secret)])
+
+    async def _unit(self, unit: str, value: bytes) -> None:
+        record, stored = unit_record(value), self._fleet.unit(unit)
+        owner = owner_of_unit(self._fleet, unit) or owner_of(record)
+        if owner in self._clones and stored is not None and record.set != stored.set:
+            raise Failed(f"{unit} belongs to the clone {owner}, and cannot be taken out of it")
+        if stored is None or stored.content != record.content:
+            await self._file(owner, unit, record.content)
+
+    async def _file(
+        self, owner: str, unit: str, text: str, started: Collection[str] = (), beside: Collection[str] = ()
+    ) -> None:
+        """``started``: its instances.  ``beside``: the other files of its release."""
+        if owner in self._clones and not unit.endswith(".service"):
+            raise Failed(f"{unit}: the clone {owner} cannot have timers")
+        may_matter = owner in self._clones or "%" in text or any(clone in text for clone in self._clones)
+        for name in (
+            dict.fromkeys([*variants(unit, text), *started]) if may_matter and unit.endswith(".service") else ()
+        ):
+            spec = parser.load_shared(name, text)
+            if owner not in self._clones:
+                self._outsider(unit, spec)
+            elif problem := isolation.problem_inside(owner, spec, lambda one: self._is_own(owner, one, beside)):
+                raise Failed(f"{unit} cannot run in the clone {owner}: {problem}")
+            else:
+                self._record(owner, volumes=spec.volumes if name == unit or name in started else ())
+            await self._pace.spend(len(text))
+
+    def _is_own(self, clone: str, unit: str, beside: Collection[str]) -> bool:
+        if unit in beside or self._fleet.unit(unit) is None:
+            return unit.startswith(f"{clone}-")
+        return owner_of_unit(self._fleet, unit) == clone
+
+    def _outsider(self, unit: str, spec: UnitSpec) -> None:
+        pod = spec.container.pod if spec.container is not None else ""
+        for clone in self._clones:
+            joins = f"the pod {pod}" if pod and owner_of_unit(self._fleet, pod) == clone else ""
+            if what := joins or isolation.used_from_outside(clone, spec):
+                raise Failed(f"{unit}: {what} belongs to the clone {clone}, which nothing outside may use")
+
+    def _record(
+        self, clone: str, volumes: Iterable[str] = (), secret_names: Iterable[str] = (), tags: Iterable[str] = ()
+    ) -> None:
+        if not self._before[clone].is_live:
+            raise Failed(self._before[clone].unavailable(clone))
+        record = self._clones[clone]
+        self.concerned.add(clone)
+        record = self._clones[clone] = replace(
+            record,
+            volumes=dict.fromkeys(volumes, "") | record.volumes,
+            secrets=tuple(sorted({*record.secrets, *secret_names})),
+            tags=tuple(sorted({*record.tags, *tags})),
+        )
+        if max(len(record.volumes), len(record.secrets), len(record.tags)) > OWNED_MAX:
+            raise Failed(f"clone_owned_max: a clone has at most {OWNED_MAX} volumes, secrets and image tags each")

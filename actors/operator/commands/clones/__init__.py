@@ -1,0 +1,1 @@
+"""Commands that create, tend and remove clones of applications."""

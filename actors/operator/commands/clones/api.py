@@ -1,0 +1,213 @@
+"""The commands about clones."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Iterable
+
+from msgspec.structs import replace
+
+from brain import commands
+from fleet.apps.backups import tasks
+from fleet.apps.clones import isolation
+from fleet.apps.clones.records import CLONES, TTL_S_MAX, TTL_S_MIN, ClonePhase, CloneRecord
+from fleet.apps.confinement import variants
+from fleet.apps.records import APPS
+from fleet.records import UNITS, Desired, key_of
+from fleet.unitfile import names as unit_names
+from fleet.unitfile import parser
+from fleet.unitfile.dialect import marked
+from fleet.unitfile.spec import UnitSpec
+from fleet.version import CLONES_APPLICATIONS
+from fleet.volumes import backups
+from kernel.errors import BadRequest, Failed
+
+from ....stored_units import new_record
+from ...access import Forbidden
+from ...call import Call
+from ...verbs.app import DeployArguments, RemoveArguments
+from ...verbs.app_backup import RestoreArguments
+from ...verbs.app_clone import (
+    Clone,
+    CloneArguments,
+    FailArguments,
+    FillArguments,
+    JobArguments,
+    SecretArguments,
+    ShowArguments,
+)
+from .. import app_backups, app_releases, app_tasks, apps
+from ..app_exports import live_inventory
+from ..app_plans import AppPlan
+from ..app_records import catch_up, find_app
+from ..edits import is_timer
+from . import names, planning, sealing, supplies
+from .copying import Copy
+from .records import as_host, begin_removal, confirm, find_clone, refuse_clone, update
+
+
+async def create(call: Call, args: CloneArguments) -> Clone:
+    """Check that a clone can be made, and record it; the cluster does the rest."""
+    fleet, now = call.fleet, round(call.wall(), 3)
+    for name in (args.name, args.clone):
+        await catch_up(call, name)
+    fleet.require(CLONES_APPLICATIONS)
+    if not TTL_S_MIN <= args.ttl <= TTL_S_MAX:
+        raise BadRequest(f"--ttl: a clone lives from {TTL_S_MIN:g} seconds to {TTL_S_MAX / 86400:g} days")
+    if args.repository and not args.backup:
+        raise BadRequest("--repository needs --from-backup")
+    if args.backup and call.keeps_rights:
+        raise Forbidden("only administrators clone a backup")
+    refuse_clone(fleet, args.name, "cloned")
+    key = key_of(CLONES, args.clone)
+    earlier = fleet.items(CLONES).get(key)
+    guards = [commands.modified_at(key, earlier.mod if earlier else 0), commands.absent(key_of(APPS, args.clone))]
+    await names.require_free(call, args.name, args.clone)
+    clone = Clone(
+        args.clone, CloneRecord(args.name, call.host.ports.rng.token()[:16], call.caller, now, now + args.ttl)
+    )
+    return await (_of_backup(call, clone, args, guards) if args.backup else _of_source(call, clone, guards))
+
+
+async def _of_source(call: Call, clone: Clone, guards: list[commands.Compare]) -> Clone:
+    source, host = clone.record.source, as_host(call)
+    if find_app(call.fleet, source).deployment is not None:
+        raise Failed(f"{source} is being changed; 'argosy app status {source}' shows how far it is")
+    plan = await planning.of_release(host, clone, await live_inventory(host, source))
+    is_restricted = _needs_administrator(call, source, plan.originals.values())
+    await planning.beside_source(host, clone, plan)
+    clone = Clone(clone.name, replace(_planned(call, clone.record, plan), is_restricted=is_restricted))
+    await _start(call, clone, _store(call, clone, guards), Copy(call, clone, plan))
+    return clone
+
+
+async def _of_backup(call: Call, clone: Clone, args: CloneArguments, guards: list[commands.Compare]) -> Clone:
+    """A job reads the backup's manifest, and continues with :func:`fill`."""
+    wanted = RestoreArguments(args.name, args.repository, args.backup)
+    backup, address = (
+        (await app_backups.plan_restore(call, wanted)).backup,
+        await app_backups.repository_of(call, wanted),
+    )
+    notes = tuple(filter(None, map(backups.warning, backup.volumes.values())))[:5]
+    clone = Clone(clone.name, replace(clone.record, backup=backup.id, is_restricted=True, notes=notes))
+    unit = tasks.clone_unit(clone.name)
+    text = (await app_tasks.checked(call, {unit: tasks.clone_file(clone.name, address)}))[unit]
+    await _store(
+        call,
+        clone,
+        guards,
+        commands.put(key_of(UNITS, unit), replace(new_record(text), desired=Desired.LAUNCHED).dump()),
+    )
+    return clone
+
+
+def _needs_administrator(call: Call, source: str, specs: Iterable[UnitSpec]) -> bool:
+    """Whether these units have data from outside their application; then it raises for an operator."""
+    foreign = next((what for spec in specs for what in isolation.foreign_data(source, spec)), "")
+    if foreign and call.keeps_rights:
+        raise Forbidden(f"only administrators clone {source}, because {foreign} does not belong to it")
+    return bool(foreign)
+
+
+def _planned(call: Call, record: CloneRecord, plan: planning.Plan) -> CloneRecord:
+    record = replace(record, release=plan.inventory.release, notes=(*record.notes, *plan.notes))
+    return replace(record, volumes=plan.volumes, machines=plan.machines, copier=call.host.machine)
+
+
+async def _store(call: Call, clone: Clone, guards: list[commands.Compare], *more: commands.Operation) -> None:
+    if not await call.transaction(guards, [commands.put(key_of(CLONES, clone.name), clone.record.dump()), *more]):
+        raise Failed(f"another command has just taken the name {clone.name}")
+    await call.actor.events_taken()
+
+
+async def _start(call: Call, clone: Clone, recording: Awaitable[None], copy: Copy) -> None:
+    """The leader asks for the copy as soon as it is recorded."""
+    call.host.copied_clones.add(clone.record.id)
+    try:
+        await recording
+    except Exception:
+        call.host.copied_clones.discard(clone.record.id)
+        raise
+    call.actor.start_task(copy.run())
+
+
+async def show(call: Call, args: ShowArguments) -> Clone:
+    """A clone, as soon as it is no longer being copied."""
+    await catch_up(call, args.name)
+
+    def is_copied() -> bool | None:
+        return find_clone(call.fleet, args.name).record.phase is not ClonePhase.COPYING or None
+
+    if args.within > 0:
+        await call.until(is_copied, min(args.within, apps.WAIT_S_MAX))
+    return find_clone(call.fleet, args.name)
+
+
+async def deploy(call: Call, args: DeployArguments) -> AppPlan:
+    """Deploy onto a clone what was prepared for its source, with copies of the files and secrets that this names."""
+    await catch_up(call, args.name)
+    clone, args = find_clone(call.fleet, args.name), replace(args, is_named=True)
+    sealing.target_of(call, args)
+    if (source := clone.record.source) not in call.applications and call.keeps_rights:
+        raise Forbidden(f"{source} is not your application")
+    renamed, _ = await sealing.sealed(call, args, source, source)
+    texts = {
+        unit_names.parse(file.name).full: marked(file.merged()[0]) for file in args.files if not is_timer(file.name)
+    }
+    specs = [parser.load_shared(name, text) for unit, text in texts.items() for name in variants(unit, text)]
+    if _needs_administrator(call, source, specs):
+        await update(call, clone, lambda record: replace(record, is_restricted=True))
+    secrets = {name for spec in specs for name in isolation.secrets_of(spec)}
+    files = {version for spec in specs for version in spec.file_versions.values()}
+    await supplies.copy_supplies(as_host(call), clone, secrets, files)
+    return await app_releases.deploy(call, renamed)
+
+
+async def remove(call: Call, args: RemoveArguments) -> apps.Removed:
+    """Remove an application.  A clone always loses its volumes and secrets too."""
+    await catch_up(call, name := args.name)
+    fleet = call.fleet
+    if key_of(CLONES, name) not in fleet.items(CLONES):
+        return await apps.remove(call, args)
+    clone = find_clone(fleet, name)
+    await begin_removal(call, clone, "")
+
+    def is_gone() -> bool | None:
+        record = fleet.find(CloneRecord, CLONES, name)
+        return record is None or record.id != clone.record.id or None
+
+    if not args.no_block:
+        await fleet.until(is_gone, args.within, lambda: find_clone(fleet, name).record.unavailable(name))
+    return apps.Removed(name, sorted(clone.record.volumes), [], list(clone.record.secrets))
+
+
+# -- the steps of the job that reads a backup ---------------------------------------------------------
+
+
+async def _of_job(call: Call, args: JobArguments) -> Clone:
+    await catch_up(call, args.name)
+    clone = find_clone(call.fleet, args.name)
+    if (clone.record.id, clone.record.phase) != (args.id, ClonePhase.COPYING):
+        raise Failed(f"the clone {args.name} no longer waits for its backup")
+    return clone
+
+
+async def put_secret(call: Call, args: SecretArguments) -> None:
+    """Store a secret of the backup under the clone's name for it."""
+    await supplies.put_secret(call, await _of_job(call, args), args.secret, args.value)
+
+
+async def fill(call: Call, args: FillArguments) -> None:
+    """Plan the clone of a backup whose images, secrets and files are stored, and begin to restore its volumes."""
+    clone = await _of_job(call, args)
+    if clone.record.copier:
+        return
+    plan = await planning.of_release(call, clone, args.inventory)
+    await planning.for_backup(call, clone, plan)
+    if not (await confirm(call, clone)).copier and args.id not in call.host.copied_clones:
+        recording = update(call, clone, lambda record: _planned(call, record, plan))
+        await _start(call, clone, recording, Copy(call, clone, plan, args.repository, args.backups))
+
+
+async def fail(call: Call, args: FailArguments) -> None:
+    """Remove a clone whose backup cannot be used."""
+    await begin_removal(call, await _of_job(call, args), f"it could not be made: {args.reason}", args.is_unreadable)

@@ -1,0 +1,198 @@
+"""Fills a recorded clone and begins its first release, in the background on the voter that has planned it.
+
+Whatever goes wrong, the clone is removed: by this task, or by the leader if this host is lost.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import partial
+
+from msgspec.structs import replace
+
+from brain import commands
+from fleet.apps.clones import room
+from fleet.apps.clones.records import ClonePhase
+from fleet.apps.records import APPS, release_key
+from fleet.records import VOLUMES, VolumeCopy, key_of
+from fleet.sizes import format_size
+from fleet.storage import snapshots
+from fleet.storage.volumes import CLIENTS, USAGE, Clients, ReplicatedVolume, VolumeState
+from fleet.volumes import writers
+from kernel.errors import Failed
+
+from ....images.messages import UNAVAILABLE
+from ....leader import storage_ledger
+from ....repositories import open_repository
+from ....storage import moments
+from ....volume_worker import LIST_S, Action, ChangeSnapshots, Mounted, Progress, Step
+from ...call import Call
+from ...verbs.app_clone import Clone
+from .. import app_releases
+from ..app_records import find_app
+from ..volumes import all_copies, is_replicated, refuse_busy, running_on
+from .planning import Plan, require_storage
+from .records import as_host, begin_removal, confirm, update
+from .steps import StepFailed, patiently, run_step, workers_of
+from .supplies import copy_supplies
+
+logger = logging.getLogger("argosy.clones")
+
+
+class Copy:
+    """The making of one clone.  From a backup, ``backups`` has the id of each of the source's volumes in it."""
+
+    def __init__(
+        self, call: Call, clone: Clone, plan: Plan, repository: str = "", backups: Mapping[str, str] | None = None
+    ) -> None:
+        self._call = as_host(call)
+        self._clone = clone
+        self._plan = plan
+        self._repository = repository
+        self._backups = backups or {}
+
+    async def run(self) -> None:
+        """Make the clone ready, or begin its removal."""
+        call, clone, plan = self._call, self._clone, self._plan
+        try:
+            if not self._repository:
+                await patiently(call, lambda: copy_supplies(call, clone, plan.inventory.secrets, plan.inventory.files))
+            # a stored release keeps its images, files and versions of secrets, however long the copy takes
+            await self._write(commands.put(release_key(clone.name, 1), plan.contents.dump()))
+            await (self._from_backup() if self._repository else self._from_source())
+            await patiently(call, self._release)
+        except UNAVAILABLE as error:
+            logger.warning("the clone %s could not be made: %s", clone.name, error)
+            with suppress(*UNAVAILABLE):  # then the leader finds that nobody is copying it
+                reason = f"it could not be made: {str(error) or 'there was no answer'}"
+                await begin_removal(call, clone, reason, isinstance(error, StepFailed))
+        finally:
+            call.host.copied_clones.discard(clone.record.id)
+
+    async def _release(self) -> None:
+        call, clone = self._call, self._clone
+        await confirm(call, clone)
+        if key_of(APPS, clone.name) not in call.fleet.items(APPS):
+            await app_releases.begin_cloned(call, clone.name, self._plan.contents, clone.record)
+        await update(call, clone, lambda record: replace(record, phase=ClonePhase.READY))
+
+    # -- from the present data ---------------------------------------------------------------------
+
+    async def _from_source(self) -> None:
+        plan, fleet, groups = self._plan, self._call.fleet, dict[str, dict[str, str]]()
+        for volume in sorted(plan.volumes.keys() - plan.replicated.keys()):
+            groups.setdefault(plan.machines[volume], {})[volume] = plan.volumes[volume]
+        for group in groups.values():
+            needed = 0
+            for volume, origin in group.items():
+                needed += (await self._run(replace(self._step(volume, "measure"), copy_of=origin))).size
+                await self._prepare(volume, needed)
+        if plan.replicated:
+            await self._from_snapshots()
+        for machine, group in groups.items():
+            specs = filter(None, map(fleet.stored_units().spec, sorted(fleet.units_on(machine))))
+            units = tuple(one.name.full for one in specs if any(map(partial(writers.writes_to, one), group.values())))
+            await self._run(replace(self._step(min(group), "capture"), copies=group, units=units))
+            for volume, origin in group.items():
+                refuse_busy(running_on(fleet, origin))
+                if (origin, machine) not in all_copies(fleet) or is_replicated(fleet, origin):
+                    raise Failed(f"the volume {origin} was moved during the copy")
+                await self._switch(volume)
+        source = find_app(fleet, self._clone.record.source)
+        if plan.volumes and (source.deployment is not None or source.current != plan.inventory.release):
+            raise Failed(
+                f"{self._clone.record.source} was deployed during the copy, so its data may not fit the release"
+            )
+
+    async def _from_snapshots(self) -> None:
+        """The snapshots are named like those of backups, which the leader deletes if this host cannot."""
+        call, plan, workers = self._call, self._plan, workers_of(self._call)
+        ledger, _ = await call.read(storage_ledger.read)
+        originals = {plan.volumes[one]: found for one in plan.replicated if (found := ledger.active(plan.volumes[one]))}
+        if len(originals) < len(plan.replicated):
+            raise Failed("a volume of the source is no longer replicated")
+        name = snapshots.name_for(snapshots.BACKUP, self._clone.record.id, self._clone.record.created)
+        taker, users = plan.machines[min(plan.replicated)], moments.users_of(call.fleet.items, originals.values())
+        try:
+            if problem := await moments.take(workers, taker, name, originals, users):
+                raise Failed(f"the snapshots are inconsistent: {problem}")
+            for volume, record in plan.replicated.items():
+                original = originals[plan.volumes[volume]]
+                used = ledger.usage.get(original.name)
+                await self._reserve(
+                    volume, record, *[commands.put(key_of(USAGE, record.name), used.dump())] if used else []
+                )
+                if record.kind == "block":
+                    mounted = Mounted(volume, original.stored, "", record.name)
+                    await self._run(replace(self._step(volume, "fork"), snapshot=name, mounted=mounted))
+                    # with this record, a missing image is an error instead of a new, empty volume
+                    await self._activate(volume, record, commands.put(key_of(CLIENTS, record.name), Clients().dump()))
+                else:
+                    await self._fill(
+                        record,
+                        replace(self._step(volume, "copy-snapshot"), snapshot=name, copy_of=plan.volumes[volume]),
+                    )
+        finally:  # Ceph keeps a deleted snapshot for as long as a clone reads it
+            deletions = [ChangeSnapshots(one.stored, delete=(name,), lists=False) for one in originals.values()]
+            await workers.ask_all([(taker, one) for one in deletions], LIST_S)
+
+    # -- from a backup -----------------------------------------------------------------------------
+
+    async def _from_backup(self) -> None:
+        call, plan = self._call, self._plan
+        repository = await open_repository(call.actor, self._repository)
+        for volume, origin in sorted(plan.volumes.items()):
+            find = replace(self._step(volume, "find"), repository=repository, snapshot=self._backups[origin])
+            await self._prepare(volume, size := (await self._run(find)).size)
+            await self._run(replace(find, action="fetch"))
+            if (record := plan.replicated.get(volume)) is None:
+                await self._switch(volume)
+                continue
+            ledger, _ = await call.read(storage_ledger.read)
+            record = replace(record, size=ledger.size_for(size, record.size))
+            require_storage(call.fleet, ledger, {volume: record})
+            await self._reserve(volume, record)
+            await self._fill(record, self._step(volume, "copy-staged"))
+            await self._run(self._step(volume, "delete"))  # the local volume in which the backup was staged
+
+    # -- steps -------------------------------------------------------------------------------------
+
+    async def _prepare(self, volume: str, needed: int) -> None:
+        machine = self._plan.machines[volume]
+        await self._run(self._step(volume, "prepare"))
+        space = (await patiently(self._call, lambda: workers_of(self._call).inspect(machine, volume))).space
+        if space.free - needed < (reserve := room.disk_reserve(space.size)):
+            raise Failed(
+                f"it needs {format_size(needed)} on {self._call.fleet.machine_name(machine)}, where "
+                f"{format_size(space.free)} are free and {format_size(reserve)} must stay free"
+            )
+
+    async def _switch(self, volume: str) -> None:
+        await self._run(self._step(volume, "switch"))
+        await self._run(self._step(volume, "clean"))
+        machine = self._plan.machines[volume]
+        home = VolumeCopy(self._call.fleet.machine_name(machine), ())
+        await self._write(commands.put(key_of(VOLUMES, machine, volume), home.dump()))
+
+    async def _reserve(self, volume: str, record: ReplicatedVolume, *more: commands.Operation) -> None:
+        await self._write(storage_ledger.put_volume(volume, replace(record, state=VolumeState.PENDING)), *more)
+
+    async def _fill(self, record: ReplicatedVolume, copy: Step) -> None:
+        copy = replace(copy, mounted=Mounted(copy.volume, record.stored, ""))
+        for step in (replace(copy, action="mount"), copy, replace(copy, action="unmount")):
+            await self._run(step)
+        await self._activate(copy.volume, record)
+
+    async def _activate(self, volume: str, record: ReplicatedVolume, *more: commands.Operation) -> None:
+        await self._write(storage_ledger.put_volume(volume, record), *more)
+
+    def _step(self, volume: str, action: Action) -> Step:
+        return Step(volume, self._clone.record.id, action)
+
+    async def _run(self, step: Step) -> Progress:
+        return await run_step(self._call, self._clone, self._plan.machines[step.volume], step)
+
+    async def _write(self, *steps: commands.Operation) -> None:
+        await patiently(self._call, lambda: update(self._call, self._clone, steps=steps))

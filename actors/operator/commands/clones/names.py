@@ -1,0 +1,119 @@
+"""Checks that a new clone's name means nothing else, so that nothing of others is exposed or deleted with it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+
+from brain.store import Store, prefix_end
+from fleet.apps.clones import isolation
+from fleet.apps.clones.records import CLONES_MAX, OF_SOURCE_MAX, ClonePhase
+from fleet.apps.confinement import variants
+from fleet.apps.project import image_prefix, scoped
+from fleet.apps.records import APPS, RELEASES, Contents
+from fleet.files.records import ARCHIVES
+from fleet.images.records import IMAGES, TAGS, ImageRecord
+from fleet.records import ACCESS, SECRETS, UNITS, Access, key_of, name_in
+from fleet.storage.volumes import REPLICATED
+from fleet.unitfile import parser
+from kernel.errors import Failed
+
+from ....leader.inventory import volume_operations
+from ....pace import Pace
+from ....replica.window import scan_items
+from ....stored_units import unit_record
+from ...access import matches
+from ...call import Call
+from ...clone_guard import all_clones
+from ..volumes import all_copies
+
+
+async def require_free(call: Call, source: str, name: str) -> None:
+    """Raise :class:`Failed` if the name is taken, or if there are too many clones."""
+    clones = all_clones(call.fleet)
+    present = [one.source for one in clones.values() if one.phase is not ClonePhase.ENDED]
+    if name in clones and (clones[name].phase is not ClonePhase.ENDED or clones[name].source != source):
+        raise Failed(f"{name} is already a clone of {clones[name].source}; 'argosy app remove {name}' removes it")
+    if len(present) >= CLONES_MAX or present.count(source) >= OF_SOURCE_MAX:
+        raise Failed(
+            f"clones_max: an application has at most {OF_SOURCE_MAX} clones, and a cluster {CLONES_MAX}; remove one"
+        )
+    user = next(_mirrored_users(call, source, name), "") or await call.read(
+        lambda store: next(_stored_users(store, name), "")
+    )
+    if call.keeps_rights and not user:
+        user = await call.read(lambda store: next(_foreign_images(store, source, name), ""))
+    if user := user or await _using_unit(call, name):
+        raise taken(name, user)
+
+
+async def refuse_wider_grants(call: Call, name: str, units: Mapping[str, str]) -> None:
+    """Raise :class:`Failed` if a grant includes a clone's unit, but not the original that ``units`` maps it to."""
+    for grant, access in await call.read(_grants):
+        if any(matches(access.units, new) and not matches(access.units, old) for new, old in units.items()):
+            raise taken(name, f"the grant {grant}")
+
+
+def taken(name: str, user: str) -> Failed:
+    """The error for a name that is in use."""
+    return Failed(f"the name {name} is used by {user}; choose another name for the clone")
+
+
+def _mirrored_users(call: Call, source: str, name: str) -> Iterator[str]:
+    fleet = call.fleet
+    for other in sorted({source, *(name_in(APPS, key) for key in fleet.items(APPS))}):
+        is_wider = name.startswith(f"{other}-") and not f"{source}-".startswith(f"{other}-")
+        if f"{other}-".startswith(f"{name}-") or (is_wider and call.keeps_rights and other not in call.applications):
+            yield f"the application {other}"
+    volumes = [volume for volume, _ in all_copies(fleet)] + [
+        name_in(REPLICATED, one) for one in fleet.items(REPLICATED)
+    ]
+    volumes += [one.volume for one in volume_operations(fleet.items) if not one.phase.is_over]
+    yield from (f"the volume {one}" for one in volumes if one.partition(".")[0] == name)
+
+
+def _foreign_images(store: Store, source: str, name: str) -> Iterator[str]:
+    """The images that the name would entitle an operator to, although their tags are gone."""
+    for _, item in store.range(IMAGES, prefix_end(IMAGES)):
+        owners = (image := ImageRecord.load(item.value)).applications if name.encode() in item.value else ()
+        if name in owners and source not in owners:
+            yield f"the image {image.name}"
+
+
+def _stored_users(store: Store, name: str) -> Iterator[str]:
+    for kind, below, start in (
+        *(("unit", UNITS, name + mark) for mark in "-.@"),
+        *(("unit", UNITS, f"{job}.{name}.") for job in ("backup", "restore", "clone")),
+        ("secret", SECRETS, scoped(name, "")),
+        ("shipped file", ARCHIVES, f"{name}/"),
+        ("image", TAGS, image_prefix(name)),
+    ):
+        prefix = key_of(below, start)
+        yield from (f"the {kind} {name_in(below, key)}" for key, _ in store.range(prefix, prefix_end(prefix), 0, 1))
+    for grant, access in _grants(store):
+        if name in access.applications or any(pattern.startswith(f"{name}-") for pattern in access.units):
+            yield f"the grant {grant}"
+
+
+def _grants(store: Store) -> list[tuple[str, Access]]:
+    return [(name_in(ACCESS, key), Access.load(item.value)) for key, item in store.range(ACCESS, prefix_end(ACCESS))]
+
+
+async def _using_unit(call: Call, name: str) -> str:
+    """A network exists only in unit files, among them those of the releases that a rollback may bring back."""
+    pace, files, wanted = Pace(call.actor), dict[tuple[str, str], None](), name.encode()
+    for key, item in scan_items(call.fleet.items(UNITS)):
+        if wanted in item.value or wanted in key:
+            files[name_in(UNITS, key), unit_record(item.value).content] = None
+        await pace.count()
+    for _, item in scan_items(call.fleet.items(RELEASES)):
+        parts = Contents.load(item.value).parts if wanted in item.value else {}
+        files |= {(unit, part.content): None for unit, part in parts.items() if name in part.content}
+        await pace.count()
+    for unit, text in files:
+        for variant in variants(unit, text) if unit.endswith(".service") else ():
+            with suppress(ValueError):  # it cannot run
+                if what := isolation.used_from_outside(name, parser.load_shared(variant, text)):
+                    return f"{what} of {unit}"
+            await pace.spend(len(text))
+    return ""

@@ -1,0 +1,164 @@
+"""Plans a clone: its release, and where the copy of each volume goes.  Nothing is written here."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from msgspec.structs import replace
+
+from fleet.apps.backups import storage
+from fleet.apps.backups.manifest import Inventory
+from fleet.apps.clones import isolation, room
+from fleet.apps.records import Contents
+from fleet.records import VolumeCopy
+from fleet.scheduling import placement
+from fleet.sizes import format_size
+from fleet.storage import choices, pressure
+from fleet.storage.ledger import Ledger
+from fleet.storage.status import STATUS, StorageStatus
+from fleet.storage.volumes import ReplicatedVolume, yielding_volume
+from fleet.unitfile import parser
+from fleet.unitfile.spec import UnitSpec
+from fleet.volumes import usage
+from kernel.errors import Failed
+from kernel.findings import Question
+
+from ....leader import storage_ledger
+from ...arguments import UnitFile
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ...fleet_view import view_of
+from ...verbs.app import DeployArguments
+from ...verbs.app_clone import Clone
+from .. import app_contents
+from ..app_data import survey_machines
+from ..app_exports import specs_of
+from ..volume_operations import require_mounter
+from ..volumes import refuse_busy, running_on
+from . import names, sealing
+
+
+@dataclass(slots=True)
+class Plan:
+    """What a clone is made of.  The tables are by the clone's names, and machines are ids."""
+
+    inventory: Inventory  # of the source
+    contents: Contents
+    notes: list[str]
+    specs: dict[str, UnitSpec] = field(default_factory=dict)
+    originals: dict[str, UnitSpec] = field(default_factory=dict)
+    #: of the volumes that get data: the source's volume, and the machine that makes the copy
+    volumes: dict[str, str] = field(default_factory=dict)
+    machines: dict[str, str] = field(default_factory=dict)
+    #: the records of those that are replicated
+    replicated: dict[str, ReplicatedVolume] = field(default_factory=dict)
+
+
+async def of_release(call: Call, clone: Clone, inventory: Inventory) -> Plan:
+    """A plan without machines; raises :class:`Failed` if the release cannot be sealed, or data would be missing."""
+    source, parts = clone.record.source, inventory.contents.parts
+    files = [UnitFile(name, part.content, name) for name, part in parts.items()]
+    replicas = {name: part.replicas for name, part in parts.items() if part.replicas is not None}
+    args, notes = await sealing.sealed(call, DeployArguments(files, clone.name, replicas), source, source)
+    if inventory.omitted:
+        raise Failed(f"the clone would lack data: {'; '.join(inventory.omitted[:5])}")
+    plan = Plan(inventory, sealing.without_timers(*await app_contents.read_files(call, args, is_plan=True)), notes)
+    saved = {volume for group in inventory.volumes.values() for volume in group}
+    for spec in await specs_of(call, plan.contents):
+        unit = spec.name.full
+        if problem := isolation.problem_inside(clone.name, spec, lambda other: other.startswith(f"{clone.name}-")):
+            raise Failed(f"{unit} cannot be sealed: {problem}")
+        name, part = (source + one.removeprefix(clone.name) for one in (unit, spec.name.template))
+        original = parser.load_shared(name, parts[name if name in parts else part].content)
+        plan.specs[unit], plan.originals[unit] = spec, original
+        for new, old in zip(usage.mounted(spec), usage.mounted(original), strict=False):
+            if old in saved and plan.volumes.setdefault(new, old) != old:
+                raise Failed(f"the volumes {plan.volumes[new]} and {old} would have the same name in the clone")
+    await names.refuse_wider_grants(call, clone.name, {new: old.name.full for new, old in plan.originals.items()})
+    if all_volumes := tuple(sorted({volume for spec in plan.specs.values() for volume in spec.volumes})):
+        for machine, findings in (await survey_machines(call, Question(all_volumes))).answers.items():
+            for volume in findings.found:  # the cluster does not know it, so it is not the clone's to delete
+                raise names.taken(clone.name, f"the volume {volume} on {call.fleet.machine_name(machine)}")
+    return plan
+
+
+async def beside_source(call: Call, clone: Clone, plan: Plan) -> None:
+    """Put each copy where its original is; raises :class:`Failed` if there is no room."""
+    fleet, (ledger, _) = call.fleet, await call.read(storage_ledger.read)
+    homes = {one: fleet.find_machine(machine) for machine, group in plan.inventory.volumes.items() for one in group}
+    used = dict(ledger.usage)
+    for volume, origin in plan.volumes.items():
+        refuse_busy(running_on(fleet, origin))
+        record = ledger.active(origin)
+        plan.machines[volume] = require_mounter(fleet) if record is not None else homes[origin]
+        if record is not None:
+            plan.replicated[volume] = own = yielding_volume(volume, clone.record.id, record)
+            used |= {own.name: used[record.name]} if record.name in used else {}
+    if len({"" if volume in plan.replicated else machine for volume, machine in plan.machines.items()}) > 1:
+        plan.notes.append("the local volumes of each machine are copied at a different instant than the other volumes")
+    require_storage(fleet, dataclasses.replace(ledger, usage=used), plan.replicated)
+    await _require_capacity(call, plan)
+
+
+async def for_backup(call: Call, clone: Clone, plan: Plan) -> None:
+    """Choose machines for the volumes of a backup.  Only shared ones take room in the replicated storage."""
+    specs, (ledger, _) = list(plan.specs.values()), await call.read(storage_ledger.read)
+    users = choices.users_of(specs) if ledger.cluster is not None else {}
+    for volume in plan.volumes:
+        if (choice := choices.for_new(volume, users, ledger.cluster)) is not None and choice.kind == "shared":
+            like = ReplicatedVolume("", "shared", choice.size, choice.sync)  # it gets its size from the backup
+            plan.replicated[volume] = yielding_volume(volume, clone.record.id, like)
+            plan.machines[volume] = require_mounter(call.fleet)
+    local = {origin: volume for volume, origin in plan.volumes.items() if volume not in plan.replicated}
+    groups = {name: [local[one] for one in group if one in local] for name, group in plan.inventory.volumes.items()}
+    async with view_of(call) as view:
+        plan.machines |= storage.homes(view.state, specs, groups, "")
+    await _require_capacity(call, plan)
+
+
+def require_storage(fleet: FleetMirror, ledger: Ledger, new: Mapping[str, ReplicatedVolume]) -> None:
+    """Raise :class:`Failed` unless the replicated storage can spare the room for these volumes."""
+    if not new:
+        return
+    before = room.spare_storage(ledger)
+    if (after := room.spare_storage(dataclasses.replace(ledger, volumes={**ledger.volumes, **new}))) < 0:
+        needed, spare = format_size(before - after), format_size(max(0, before))
+        raise Failed(
+            f"the clone may need {needed} of replicated storage, and {spare} are spare; "
+            "remove another clone, or use --from-backup"
+        )
+    if why := ledger.creation_refusal(new.values()) or disk_shortage(fleet):
+        raise Failed(why)
+
+
+def disk_shortage(fleet: FleetMirror) -> str:
+    """Why the disks of the replicated storage are too full for clones; empty if they are not."""
+    item = fleet.items(STATUS).get(STATUS)
+    return pressure.backup_shortage(StorageStatus.load(item.value)) if item is not None else ""
+
+
+async def _require_capacity(call: Call, plan: Plan) -> None:
+    """Place the units on trial, and expect each to use as much memory as its original does now."""
+    fleet, demands = call.fleet, []
+    started = [plan.specs[unit] for part in plan.contents.parts.values() for unit in part.units if not part.is_job]
+    async with view_of(call) as view:
+        state = view.state
+        for volume in plan.volumes.keys() - plan.replicated.keys():
+            state.volumes.set(volume, plan.machines[volume], VolumeCopy(fleet.machine_name(plan.machines[volume]), ()))
+        for spec in sorted(started, key=lambda one: not one.volumes):
+            unit, original = spec.name.full, plan.originals[spec.name.full].name.full
+            local = tuple(one for one in spec.volumes if state.volumes.copies(one))
+            state.set_spec(unit, tried := replace(spec, machine_of=[], volumes=local, volume_storage=[]))
+            machine, refusals = placement.choose(tried, state)
+            if not machine:
+                reasons = "; ".join(f"{fleet.machine_name(one)}: {why}" for one, why in list(refusals.items())[:3])
+                raise Failed(f"no machine has room for {unit}: {reasons}")
+            state.place(unit, machine)
+            measured = (fleet.figures.unit(one, original).memory_bytes or 0 for one in fleet.machines_of(original))
+            demands.append(room.Demand(max([spec.memory, *measured]), unit, fleet.machine_name(machine)))
+            await call.actor.sleep(0)
+    figures = {one.name: found for key, one in fleet.machines().items() if (found := fleet.figures.machine(key))}
+    if why := room.memory_shortage(demands, figures):
+        raise Failed(f"there is not enough memory for the clone: {why}")

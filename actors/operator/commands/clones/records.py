@@ -1,0 +1,73 @@
+"""Reads and changes the record of a clone."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from msgspec.structs import replace
+
+from brain import commands
+from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
+from fleet.records import key_of
+from kernel.errors import Failed, Missing
+
+from ...call import Call
+from ...fleet_mirror import FleetMirror
+from ...verbs.app_clone import Clone
+from ..app_records import catch_up
+from ..edits import EDIT_TRIES
+
+#: The maximum length of a stored reason.
+REASON_CHARS_MAX = 1_000
+
+
+def find_clone(fleet: FleetMirror, name: str) -> Clone:
+    """A clone that must exist."""
+    if (record := fleet.find(CloneRecord, CLONES, name)) is None:
+        raise Missing(f"there is no clone {name[:80]}; 'argosy app list' shows them")
+    return Clone(name, record)
+
+
+def refuse_clone(fleet: FleetMirror, name: str, action: str) -> None:
+    """Raise :class:`Failed` if an application is a clone."""
+    if (record := fleet.find(CloneRecord, CLONES, name)) is not None:
+        raise Failed(f"{name} is a clone of {record.source}, and a clone cannot be {action}")
+
+
+def as_host(call: Call) -> Call:
+    """A context with the cluster's own rights, for copying once the caller's have been checked."""
+    return Call(call.actor, call.host, call.fleet)
+
+
+async def confirm(call: Call, clone: Clone) -> CloneRecord:
+    """The present record; raises :class:`Failed` unless a quorum agrees that the clone is still in the same phase."""
+    await catch_up(call, clone.name)
+    record = call.fleet.find(CloneRecord, CLONES, clone.name)
+    if record is None or (record.id, record.phase) != (clone.record.id, clone.record.phase):
+        raise Failed(record.unavailable(clone.name) if record else f"the clone {clone.name} was removed")
+    return record
+
+
+async def update(
+    call: Call,
+    clone: Clone,
+    change: Callable[[CloneRecord], CloneRecord | None] = lambda record: record,
+    steps: Sequence[commands.Operation] = (),
+) -> None:
+    """Change or delete the record, in one transaction with ``steps``, while the clone is in the same phase."""
+    key = key_of(CLONES, clone.name)
+    for _ in range(EDIT_TRIES):
+        after = change(before := await confirm(call, clone))
+        own = [commands.put(key, after.dump()) if after is not None else commands.delete(key)] * (after != before)
+        if not own and not steps:
+            return
+        if await call.transaction([commands.modified_at(key, call.fleet.items(CLONES)[key].mod)], [*own, *steps]):
+            await catch_up(call, clone.name)
+            return
+    raise Failed(f"the clone {clone.name} is changing too fast; try again")
+
+
+async def begin_removal(call: Call, clone: Clone, reason: str, copy_failed: bool = False) -> None:
+    """Have the cluster delete a clone.  With a reason, its record stays for a while."""
+    why = reason[:REASON_CHARS_MAX]
+    await update(call, clone, lambda one: replace(one, phase=ClonePhase.REMOVING, reason=why, copy_failed=copy_failed))

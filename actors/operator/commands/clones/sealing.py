@@ -1,0 +1,63 @@
+"""Turns the files of a deployment into those of a clone."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from fleet.apps.clones import isolation
+from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
+from fleet.apps.clones.renaming import Renaming
+from fleet.apps.confinement import variants
+from fleet.apps.records import Contents
+from fleet.unitfile import limits, names, parser
+from fleet.unitfile.dialect import marked
+from kernel.errors import BadRequest, Failed
+
+from ....pace import Pace
+from ...arguments import UnitFile
+from ...call import Call
+from ...verbs.app import DeployArguments
+from ..edits import MESSAGES_MAX, CheckedFiles, is_timer
+
+
+def target_of(call: Call, args: DeployArguments) -> CloneRecord | None:
+    """The clone that a deployment is for, if any; raises an error if that takes none now."""
+    record = call.fleet.find(CloneRecord, CLONES, args.name)
+    if record is not None and record.phase is not ClonePhase.READY:
+        raise Failed(record.unavailable(args.name))
+    if record is not None and not args.is_named:
+        raise BadRequest(
+            f"{args.name} is a clone of {record.source}; '--name {args.name}' deploys this project onto it"
+        )
+    return record
+
+
+async def sealed(call: Call, args: DeployArguments, source: str, origin: str) -> tuple[DeployArguments, list[str]]:
+    """A deployment with the names of the clone ``args.name`` instead of those of ``origin``, and what it has lost."""
+    if excess := limits.of_command(len(args.files), args.size):
+        raise BadRequest(excess)
+    pace, texts, refusals = Pace(call.actor), dict[str, str](), dict[str, None]()
+    for file in args.files:
+        unit, (text, _) = names.parse(file.name), file.merged()
+        texts[unit.full] = text
+        for name in () if is_timer(unit.full) else variants(unit.full, text):
+            if why := isolation.obstacle(parser.load_shared(name, marked(text))):
+                refusals[f"the service {unit.prefix.removeprefix(f'{origin}-')} cannot be sealed: {why}"] = None
+            await pace.spend(len(text))
+    if refusals:
+        raise Failed("\n".join(limits.shortened(list(refusals), MESSAGES_MAX)))
+    renaming, files = Renaming(source, args.name, origin, texts), []
+    for name, text in texts.items():
+        files.append(UnitFile(renamed := renaming.file_name(name), renaming.rewrite(text), renamed))
+        await pace.spend(len(text))
+    replicas = {renaming.file_name(name): count for name, count in args.replicas.items()}
+    notes = [f"left out of the clone: {', '.join(sorted(renaming.dropped)[:MESSAGES_MAX])}"] * bool(renaming.dropped)
+    return replace(args, files=files, replicas=replicas), notes
+
+
+def without_timers(files: CheckedFiles, new: Contents) -> Contents:
+    """Drop the timers of a checked release.  Their jobs stay, and run only on request."""
+    for timer in files.timers:
+        del files.texts[timer]
+    files.timers.clear()
+    return Contents({name: part for name, part in new.parts.items() if name in files.texts})

@@ -1,0 +1,62 @@
+"""Has machines carry out steps on a clone's volumes.  No step here ever has a source's volume as its target."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from kernel.errors import BadRequest, Failed, code_of
+from kernel.ports import VolumeError
+
+from ....images.messages import UNAVAILABLE
+from ....leader.volume_work import ANSWER_S
+from ....volume_worker import Progress, Step, TakeTicket, Workers
+from ...call import Call
+from ...verbs.app_clone import Clone
+from .records import confirm
+
+T = TypeVar("T")
+#: The attempts at work whose machine or quorum does not answer, and the seconds between two.
+_ATTEMPTS, _RETRY_S = 5, 2.0
+
+
+class StepFailed(Failed):
+    """A machine has answered that a step has failed."""
+
+
+def workers_of(call: Call) -> Workers:
+    """The volume workers of all machines."""
+    return Workers(call.actor, call.host.router, call.host.machine)
+
+
+async def patiently(call: Call, work: Callable[[], Awaitable[T]]) -> T:
+    """Repeat work through an election or a lost message, but not after a definite failure."""
+    for _ in range(_ATTEMPTS - 1):
+        try:
+            return await work()
+        except UNAVAILABLE as error:
+            if code_of(error) in (Failed.code, BadRequest.code, VolumeError.code):
+                raise
+        await call.actor.sleep(_RETRY_S)
+    return await work()
+
+
+async def run_step(call: Call, clone: Clone, machine: str, step: Step) -> Progress:
+    """Run a step to its end.  A quorum confirms it after the ticket is taken, so a late one cannot undo a removal."""
+
+    async def attempt() -> Progress:
+        workers, progress = workers_of(call), Progress(is_done=False)
+        await confirm(call, clone)  # or it would take the ticket away from the removal
+        request = replace(step, ticket=await workers.ask(machine, TakeTicket(step.volume), str, ANSWER_S))
+        while not progress.is_done:
+            await confirm(call, clone)
+            progress = await workers.ask(machine, request, Progress, ANSWER_S)
+        return progress
+
+    try:
+        return await patiently(call, attempt)
+    except UNAVAILABLE as error:
+        kind = StepFailed if code_of(error) == VolumeError.code else Failed
+        raise kind(f"{step.volume} on {call.fleet.machine_name(machine)}: {str(error) or 'no answer'}") from None

@@ -1,0 +1,84 @@
+"""The command that clones an application."""
+
+from __future__ import annotations
+
+import time
+
+import click
+
+from actors.operator.verbs import app_clone as verbs
+from actors.operator.verbs.app_clone import Clone
+from fleet.apps.clones.records import TTL_S, ClonePhase
+from fleet.unitfile import syntax
+
+from ..apps import progress
+from ..apps.backups.session import answer
+from ..output import show
+from ..output.show import Answer
+from ..output.volume_progress import INTERRUPTED
+from ..session import FAILED, TIMED_OUT, USAGE, ClientSession, die, warn
+from . import complete
+from .app_backups import ANSWER_S, REPOSITORY_S
+from .options import answers, no_block_option, pass_session
+
+#: Seconds for which a host holds back its answer while the copy goes on.
+_POLL_S = 2.0
+
+
+@click.command("clone")
+@click.argument("name", metavar="APP", shell_complete=complete.applications)
+@click.argument("clone")
+@click.option("--from-backup", "backup", default="", metavar="ID", help="Clone a backup: its id, or 'latest'.")
+@click.option(
+    "--repository", default="", help="The repository with that backup; default: the one that APP is backed up to."
+)
+@click.option(
+    "--ttl", default=f"{TTL_S / 3600:g}h", show_default=True, help="Delete the clone after this time; at most 7d."
+)
+@no_block_option
+@answers
+@pass_session
+def app_clone(
+    session: ClientSession, name: str, clone: str, backup: str, repository: str, ttl: str, no_block: bool
+) -> Answer:
+    """Start a sealed copy of an application, with its release, secrets and data.
+
+    The clone's services reach only each other.  Use it with 'app exec', 'cp', 'logs' and 'forward', or deploy onto it
+    with 'app deploy --name CLONE'.  It is deleted with its data when it expires, or when production needs the room.
+    """
+    try:
+        seconds = syntax.duration(ttl)
+    except ValueError:
+        die(f"--ttl {ttl!r}: expected a duration, such as 30min, 2h or 1d", USAGE)
+    made = answer(session, verbs.CREATE(name, clone, seconds, backup, repository), Clone, REPOSITORY_S)
+    if no_block:
+        return _answer(made, f"{clone} is being created; 'argosy app status {clone}' shows how far it is")
+    made = _await_copy(session, made)
+    if not made.record.is_live:
+        die(show.cell(f"{clone}: {made.record.reason or 'it was removed meanwhile'}"), FAILED)
+    is_quiet = click.get_current_context().params["as_json"]
+    if reason := progress.follow(session, clone, 1, is_quiet=is_quiet)["reason"]:
+        how = f"it keeps its data until it expires, so 'argosy app deploy --name {clone}' can try other files"
+        die(show.cell(f"{name} does not start inside the seal of {clone}: {reason}; {how}"), FAILED)
+    return _answer(made, f"{clone} is running: {made.record.summary(time.time())}")
+
+
+def _await_copy(session: ClientSession, made: Clone) -> Clone:
+    """The cluster ends the copy by itself, so only an explicit ``--timeout`` limits the wait."""
+    goes_on = f"the cluster goes on copying; 'argosy app remove {made.name}' ends that"
+    deadline = progress.deadline_of(session)
+    warn(f"copying {f'backup {made.record.backup[:8]}' if made.record.backup else 'the data'} of {made.record.source}")
+    try:
+        while made.record.phase is ClonePhase.COPYING:
+            if time.monotonic() > deadline:
+                die(f"timed out; {goes_on}", TIMED_OUT)
+            made = answer(session, verbs.SHOW(made.name, _POLL_S), Clone, _POLL_S + ANSWER_S)
+    except KeyboardInterrupt:
+        die(f"interrupted; {goes_on}", INTERRUPTED)
+    return made
+
+
+def _answer(made: Clone, outcome: str) -> Answer:
+    record = made.record
+    row = {"app": made.name, "clone_of": record.source, "backup": record.backup or None, "expires": record.expires}
+    return Answer({**row, "notes": list(record.notes)}, *(show.cell(f"note: {note}") for note in record.notes), outcome)

@@ -1,0 +1,67 @@
+"""Whether there is room for a clone, and when it must give that room back.  Pure.
+
+A clone is admitted with twice the reserve at which it is evicted, so that it does not evict itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from ...figures.values import MachineFigures
+from ...sizes import format_size
+from ...storage.ledger import Ledger
+from ...volumes.kept import low_mark
+
+#: Clones are evicted when a machine has less available memory than both this share and these bytes.
+_MEMORY_SHARE, _MEMORY_BYTES_MAX = 0.05, 1 << 30
+
+
+class Demand(NamedTuple):
+    """The memory that a unit is expected to use, and the name of the machine that its volumes tie it to, if any."""
+
+    memory: int
+    unit: str
+    machine: str
+
+
+def memory_shortage(demands: Iterable[Demand], machines: Mapping[str, MachineFigures]) -> str:
+    """Why these units do not fit into the available memory; empty if they do, or if that was not measured."""
+    spare = {name: found for name, one in machines.items() if (found := _spare_memory(one, 2)) is not None}
+    for memory, unit, home in sorted(demands, key=lambda one: (not one.machine, -one.memory)):
+        if (machine := home or max(spare, key=spare.__getitem__, default="")) in spare:
+            if memory > spare[machine]:
+                return (
+                    f"{unit} needs {format_size(memory)}, and {machine} can spare {format_size(max(0, spare[machine]))}"
+                )
+            spare[machine] -= memory
+    return ""
+
+
+def pressure(figures: MachineFigures) -> str:
+    """What a machine is running out of; empty if nothing."""
+    if (_spare_memory(figures, 1) or 0) < 0:
+        return "memory"
+    disks = (disk for disk in figures.disks if {"volumes", "engine"}.intersection(disk.uses))
+    return next((f"space on {one.path}" for one in disks if one.free_bytes < disk_reserve(one.size_bytes) // 2), "")
+
+
+def disk_reserve(size: int) -> int:
+    """The bytes of a disk that a new clone leaves free.  Clones are evicted before the data that restores have kept."""
+    return 4 * low_mark(size)
+
+
+def spare_storage(ledger: Ledger) -> int:
+    """The replicated storage that is left for further clones; negative if production needs what they have.
+
+    A copy-on-write clone may fill its own size, and keeps whatever its source overwrites.
+    """
+    own = (one for one in ledger.volumes.values() if one.yields and not one.is_deleted)
+    return ledger.spare - sum(one.size + ledger.used(one) * (one.kind == "block") for one in own)
+
+
+def _spare_memory(figures: MachineFigures, reserves: int) -> int | None:
+    total, used = figures.memory_total_bytes, figures.memory_bytes
+    if total is None or used is None:
+        return None
+    return total - used - reserves * min(int(total * _MEMORY_SHARE), _MEMORY_BYTES_MAX)

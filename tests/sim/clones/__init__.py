@@ -1,0 +1,1 @@
+"""Clones of applications in the simulator."""

@@ -1,0 +1,154 @@
+"""Whatever reaches a clone is sealed, nothing outside uses it, and its name and its operator gain nothing."""
+
+from __future__ import annotations
+
+import pytest
+
+from fleet.records import SECRETS, UNITS, key_of
+from fleet.unitfile import parser
+from fleet.unitfile.dialect import unmarked
+from kernel.errors import ArgosyError
+
+from .site import CloneSite, container, release, with_volume
+
+JOB = container("[Service]\nType=oneshot\nRestart=no")
+OUTSIDER = "[Container]\nImage=r.example/app:1\n{}\n"
+NETWORK = "Network=n.network\n[Network n.network]\nNetworkName={}.default"
+
+
+def submit(site: CloneSite, unit: str, text: str, verb: str = "unit.submit") -> None:
+    site.ask(verb, files=[{"name": f"{unit}.service", "content": text}], replace=True)
+
+
+def test_a_clone_has_no_timers_and_no_relations_to_other_units(site: CloneSite) -> None:
+    site.run(mail="")
+    web = container("[Unit]\nWants=mail.service shop-db.service\n[X-Argosy]\nPort=http\nAnnounce=/web\nPriority=90")
+    site.deploy({"db": container(), "web@": web, "bill": JOB, "bill.timer": "[Timer]\nOnActiveSec=1d\n"})
+    assert site.clone()["notes"] == ("left out of the clone: Announce=, the relation to mail.service, timers",)
+    assert {one for one in site.running() if "trial" in one} == {"trial-db", "trial-web@1", "trial-web@2"}
+    assert key_of(UNITS, "trial-bill.timer") not in site.live
+    spec = parser.load_shared("trial-web@1.service", site.text("trial-web@1"))
+    assert (spec.container.is_sealed, spec.priority, spec.related) == (True, 0, {"Wants": ["trial-db.service"]})
+
+
+def test_services_that_cannot_be_sealed_are_named(site: CloneSite) -> None:
+    process = "[Service]\nExecStart=/bin/serve\n[X-Argosy]\nApplication=shop\nUpdate=monitor 0s\n"
+    site.deploy(
+        {"db": container(), "vpn": container(network="host"), "files": container("Volume=/srv:/srv"), "cron": process}
+    )
+    with pytest.raises(ArgosyError) as refusal:
+        site.clone()
+    assert sorted(line.split(":")[0] for line in str(refusal.value).splitlines()) == [
+        f"the service {name} cannot be sealed" for name in ("cron", "files", "vpn")
+    ]
+    assert (site.clone_record(), site.traces()) == (None, [])
+
+
+def test_no_command_unseals_a_clone(site: CloneSite) -> None:
+    site.deploy({"db": container()})
+    site.clone()
+    stored = site.text("trial-db")
+    text = unmarked(stored)
+    for changed, why in {
+        text.replace("Sealed=yes", ""): "it lacks Sealed=yes",
+        text + "Priority=50\n": "it lacks Priority=0",
+        text + "[Container]\nVolume=shop.data:/data\n": "the volume shop.data is not the clone's",
+        text + "[Unit]\nConflicts=shop-db.service\n": "the unit shop-db.service is not the clone's",
+        text + "[Container]\nNetwork=\n" + NETWORK.format("shop"): "the network shop.default is not the clone's",
+    }.items():
+        for verb in ("unit.submit", "unit.update"):
+            with pytest.raises(ArgosyError, match=why):
+                submit(site, "trial-db", changed, verb)
+    with pytest.raises(ArgosyError, match="the service db cannot be sealed"):
+        site.deploy({"db": container(network="host", app="trial")}, "trial")
+    with pytest.raises(ArgosyError, match="cannot be sealed"):
+        site.ask("app.run", name="trial", service="db", options={"is_detached": True, "volumes": ["/srv:/srv"]})
+    with pytest.raises(ArgosyError, match="'--name trial' deploys this project onto it"):
+        site.ask("app.deploy", **release({"db": container(app="trial")}, "trial"), is_named=False)
+    for verb in ("app.backup", "app.restore", "app.clone"):
+        with pytest.raises(ArgosyError, match="trial is a clone of shop, and a clone cannot be"):
+            site.ask(verb, name="trial", clone="other")
+    assert site.text("trial-db") == stored
+
+
+def test_everyday_commands_work_in_a_clone_and_stay_sealed(site: CloneSite) -> None:
+    site.deploy({"db": container()})
+    site.token = site.ask("access.grant", name="ci", role="operator", applications=["shop"])["token"]
+    site.clone()
+    site.deploy({"db": container("Sealed=no", "2", "trial"), "new": container(app="trial")}, "trial")
+    assert "Sealed=no" not in site.text("trial-db") and "Sealed=yes" in site.text("trial-new")
+    site.ask("app.rollback", name="trial")
+    site.settle("trial")
+    site.ask("app.scale", name="trial", replicas={"db": 2})
+    site.ask("app.run", name="trial", service="db", options={"is_detached": True})
+    site.until("shop-db", "trial-db", "trial-db@2", "trial-db-run-1")
+    for unit in site.running() - {"shop-db"}:
+        assert parser.load_shared(f"{unit}.service", site.text(unit)).container.is_sealed
+    site.ask("app.remove", name="trial")
+    assert site.traces() == []
+
+
+def test_a_release_that_was_prepared_for_the_source_changes_only_what_differs(site: CloneSite) -> None:
+    site.deploy({"db": container(), "web": container()})
+    site.token = site.ask("access.grant", name="ci", role="operator", applications=["shop"])["token"]
+    site.clone("shop-trial")
+    version = site.ask("secret.keep-version", application="shop", name="shop.key", value=b"new")
+    web = container(f"Secret=shop.key,target=key\n[X-Argosy]\nSecretVersion={version}")
+    plan = site.ask("app.clone-deploy", **release({"db": container(), "web": web}) | {"name": "shop-trial"})
+    assert [row["change"] for row in plan["rows"]] == ["none", "update"]
+    site.settle("shop-trial")
+    assert key_of(SECRETS, version.replace("shop.", "shop-trial.")) in site.live
+    assert site.app("shop").current == 1
+
+
+def test_nothing_outside_uses_a_clone(site: CloneSite) -> None:
+    site.deploy({"db": container()})
+    site.clone()
+    for lines in (NETWORK.format("trial"), "Volume=trial.data:/d", "Secret=trial.key", "[X-Argosy]\nApplication=trial"):
+        with pytest.raises(ArgosyError, match="belongs to the clone trial, which nothing outside may use"):
+            submit(site, "other", OUTSIDER.format(lines))
+    with pytest.raises(ArgosyError, match="belongs to the clone trial"):
+        site.deploy({"db": container("Volume=trial.data:/d")})
+    submit(site, "other", OUTSIDER.format("Environment=HOST=trial.example.com"))
+
+
+def test_a_name_that_is_in_use_is_refused(site: CloneSite) -> None:
+    site.deploy({"db": with_volume("local")})
+    site.write("shop-db", "shop.data", b"rows")
+    site.deploy({"db": container("Volume=gone.files:/d", app="gone")}, "gone")
+    site.ask("app.remove", name="gone")
+    site.ask("secret.set", name="vault.key", value=b"x")
+    submit(site, "mail-relay", OUTSIDER.format(NETWORK.format("lan")))
+    site.ask("access.grant", name="ci", role="operator", applications=["granted"], units=["wide*"])
+    site.fleet.data["m1"]["stray.data"] = b"not the cluster's"
+    site.clone()
+    for name, user in {
+        "shop": "the application shop",
+        "gone": "the volume gone.files",
+        "vault": "the secret vault.key",
+        "mail": "the unit mail-relay.service",
+        "lan": "the network lan.default of mail-relay.service",
+        "granted": "the grant ci",
+        "wider": "the grant ci",
+        "stray": "the volume stray.data on m1",
+        "trial": "already a clone of shop",
+        "Trial": "lower-case letters",
+    }.items():
+        with pytest.raises(ArgosyError, match=user):
+            site.clone(name)
+
+
+def test_an_operator_clones_only_what_it_can_read(site: CloneSite) -> None:
+    site.deploy({"db": with_volume("local", "outside")})
+    site.write("shop-db", "outside", b"rows")
+    site.clone()
+    site.token = site.ask("access.grant", name="ci", role="operator", applications=["shop"])["token"]
+    with pytest.raises(ArgosyError, match="only administrators clone shop, because the volume outside"):
+        site.clone("mine")
+    with pytest.raises(ArgosyError, match="only administrators clone a backup"):
+        site.clone("mine", backup="latest")
+    with pytest.raises(ArgosyError, match="blog is not your application"):
+        site.ask("app.clone", name="blog", clone="mine")
+    for verb in ("app.deploy", "app.clone-deploy", "app.remove"):
+        with pytest.raises(ArgosyError, match="trial is not your application"):
+            site.ask(verb, **release({"db": container(app="trial")}, "trial"))
