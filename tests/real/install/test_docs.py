@@ -36,10 +36,8 @@ ELSEWHERE = {
     "sudo make demo APP=wordpress": "tests/real/install/test_wordpress.py plays it",
     "DB_PASSWORD=": "needs machines with engines: tests/real/install/test_wordpress.py",
     "make test": "this is one of its tests",
-    "argosy volume": "needs a volume: tests/real/units/test_volumes.py",
     "argosy app deploy shop-2": "needs a release that fails: tests/real/storage/test_worst_day.py",
     "argosy app rollback shop --data": "needs replicated storage: tests/real/storage/test_worst_day.py",
-    "argosy secret set restic-password": "needs a volume: tests/real/units/test_volumes.py",
     "argosy ingress enable --acme": "needs an ACME server: tests/real/ingress/test_certificates.py",
     "argosy release": "needs a system image: tests/real/updates/test_release_commands.py",
     "argosy notify": "needs a recipient: tests/real/operating/test_notifications.py",
@@ -62,10 +60,10 @@ WITH_CLUSTER = {
     "certificates.md",
     "ci.md",
     "compatibility.md",
+    "deploying-units.md",
     "locks.md",
     "monitoring.md",
     "scheduling.md",
-    "secrets.md",
 }
 #: Pages that go on with the cluster of install.md, in this order.
 RUNBOOKS = [ROOT / "docs" / "guides" / name for name in ("machines.md", "recovery.md")]
