@@ -61,7 +61,8 @@ def untested(text: str) -> list[str]:
 
 
 def test_every_command_is_in_a_block_that_tests_read() -> None:
-    found = {page.name: lines for page in PAGES if (lines := untested(page.read_text()))}
+    for_users = (page for page in PAGES if page.parent.name != "internals")  # their diagrams contain commands
+    found = {page.name: lines for page in for_users if (lines := untested(page.read_text()))}
     assert not found, "use a console block; see 'Writing the manual' in CONTRIBUTING.md"
 
 
