@@ -57,7 +57,7 @@ from bench import (
 
 from .deploy import code, everyday, imports, pushes, releases, single
 from .lab import FULL, QUICK, Lab, MissingError
-from .storage import costs, faults, pauses, restores, service, visitors
+from .storage import clones, costs, faults, pauses, restores, service, visitors
 from .table import Row
 from .traffic import fleet, names, one_address, power, rollouts, speeds
 
@@ -92,6 +92,7 @@ WORKS: dict[str, Work] = {
     "backup-sqlite": backups.sqlite,
     "storage-enable": costs.enable,
     "storage-pgbench": costs.pgbench,
+    "storage-clone": clones.wordpress,
     "storage-idle": costs.idle,
     "storage-reboots": pauses.reboots,
     "storage-power": pauses.power_cuts,

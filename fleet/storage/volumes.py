@@ -143,7 +143,7 @@ def creation_refusal(
         return "the connected Ceph has no file system for shared volumes"
     if len(volumes) + len(new) > REPLICATED_MAX:
         return f"replicated_max: a cluster has at most {REPLICATED_MAX} replicated volumes"
-    needed, free = sum(one.size for one in new), free_room(cluster, volumes, snapshots)
+    needed, free = sum(one.size for one in new if not one.yields), free_room(cluster, volumes, snapshots)
     if needed > free:
         return (
             f"{format_size(needed)} of replicated storage are needed, and {format_size(free)} of "

@@ -10,7 +10,7 @@ from ...records import Record
 CLONES = b"/_argosy/app-clones/"
 
 #: The default, shortest and longest lifetime of a clone, in seconds.
-TTL_S, TTL_S_MIN, TTL_S_MAX = 2 * 3600.0, 10.0, 7 * 24 * 3600.0
+TTL_S, TTL_S_MIN, TTL_S_MAX = 2 * 3600.0, 2.0, 7 * 24 * 3600.0
 #: The maximum number of clones in a cluster, and of one application.
 CLONES_MAX, OF_SOURCE_MAX = 50, 5
 #: The maximum number of volumes, of secrets and of image tags in one clone.

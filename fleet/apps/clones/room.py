@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from ...figures.values import MachineFigures
 from ...sizes import format_size
-from ...storage.ledger import Ledger
+from ...storage.ledger import STEP_BYTES, Ledger
 from ...volumes.kept import low_mark
 
 #: Clones are evicted when a machine has less available memory than both this share and these bytes.
@@ -54,10 +54,10 @@ def disk_reserve(size: int) -> int:
 def spare_storage(ledger: Ledger) -> int:
     """The replicated storage that is left for further clones; negative if production needs what they have.
 
-    A copy-on-write clone may fill its own size, and keeps whatever its source overwrites.
+    A copy-on-write clone counts twice: it may overwrite all its data, and keeps whatever its source overwrites.
     """
     own = (one for one in ledger.volumes.values() if one.yields and not one.is_deleted)
-    return ledger.spare - sum(one.size + ledger.used(one) * (one.kind == "block") for one in own)
+    return ledger.spare - sum(max(ledger.used(one), STEP_BYTES) * (2 if one.kind == "block" else 1) for one in own)
 
 
 def _spare_memory(figures: MachineFigures, reserves: int) -> int | None:

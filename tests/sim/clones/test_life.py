@@ -120,7 +120,7 @@ def test_production_takes_the_replicated_storage_of_a_clone(site: CloneSite) -> 
     site.clone()
     site.ask("volume.resize", volume="shop.data", size=4 * GB)
     assert site.ended() == "it was evicted, because the replicated storage was running out of space"
-    with pytest.raises(ArgosyError, match=r"the clone may need 4.* of replicated storage"):
+    with pytest.raises(ArgosyError, match=r"the clone may need .* of replicated storage"):
         site.clone()
 
 

@@ -18,7 +18,6 @@ from fleet.apps.clones.records import ClonePhase
 from fleet.apps.records import APPS, release_key
 from fleet.records import VOLUMES, VolumeCopy, key_of
 from fleet.sizes import format_size
-from fleet.storage import snapshots
 from fleet.storage.volumes import CLIENTS, USAGE, Clients, ReplicatedVolume, VolumeState
 from fleet.volumes import writers
 from kernel.errors import Failed
@@ -27,7 +26,7 @@ from ....images.messages import UNAVAILABLE
 from ....leader import storage_ledger
 from ....repositories import open_repository
 from ....storage import moments
-from ....volume_worker import LIST_S, Action, ChangeSnapshots, Mounted, Progress, Step
+from ....volume_worker import Action, Mounted, Progress, Step
 from ...call import Call
 from ...verbs.app_clone import Clone
 from .. import app_releases
@@ -35,7 +34,7 @@ from ..app_records import find_app
 from ..volumes import all_copies, is_replicated, refuse_busy, running_on
 from .planning import Plan, require_storage
 from .records import as_host, begin_removal, confirm, update
-from .steps import StepFailed, patiently, run_step, workers_of
+from .steps import StepFailed, delete_snapshot, patiently, run_step, snapshot_name, workers_of
 from .supplies import copy_supplies
 
 logger = logging.getLogger("argosy.clones")
@@ -107,36 +106,32 @@ class Copy:
             )
 
     async def _from_snapshots(self) -> None:
-        """The snapshots are named like those of backups, which the leader deletes if this host cannot."""
         call, plan, workers = self._call, self._plan, workers_of(self._call)
         ledger, _ = await call.read(storage_ledger.read)
         originals = {plan.volumes[one]: found for one in plan.replicated if (found := ledger.active(plan.volumes[one]))}
         if len(originals) < len(plan.replicated):
             raise Failed("a volume of the source is no longer replicated")
-        name = snapshots.name_for(snapshots.BACKUP, self._clone.record.id, self._clone.record.created)
+        name = snapshot_name(self._clone)
         taker, users = plan.machines[min(plan.replicated)], moments.users_of(call.fleet.items, originals.values())
-        try:
-            if problem := await moments.take(workers, taker, name, originals, users):
-                raise Failed(f"the snapshots are inconsistent: {problem}")
-            for volume, record in plan.replicated.items():
-                original = originals[plan.volumes[volume]]
-                used = ledger.usage.get(original.name)
-                await self._reserve(
-                    volume, record, *[commands.put(key_of(USAGE, record.name), used.dump())] if used else []
+        if problem := await moments.take(workers, taker, name, originals, users):
+            raise Failed(f"the snapshots are inconsistent: {problem}")
+        for volume, record in plan.replicated.items():
+            original = originals[plan.volumes[volume]]
+            used = ledger.usage.get(original.name)
+            await self._reserve(
+                volume, record, *[commands.put(key_of(USAGE, record.name), used.dump())] if used else []
+            )
+            if record.kind == "block":
+                mounted = Mounted(volume, original.stored, "", record.name)
+                await self._run(replace(self._step(volume, "fork"), snapshot=name, mounted=mounted))
+                # with this record, a missing image is an error instead of a new, empty volume
+                await self._activate(volume, record, commands.put(key_of(CLIENTS, record.name), Clients().dump()))
+            else:
+                await self._fill(
+                    record, replace(self._step(volume, "copy-snapshot"), snapshot=name, copy_of=plan.volumes[volume])
                 )
-                if record.kind == "block":
-                    mounted = Mounted(volume, original.stored, "", record.name)
-                    await self._run(replace(self._step(volume, "fork"), snapshot=name, mounted=mounted))
-                    # with this record, a missing image is an error instead of a new, empty volume
-                    await self._activate(volume, record, commands.put(key_of(CLIENTS, record.name), Clients().dump()))
-                else:
-                    await self._fill(
-                        record,
-                        replace(self._step(volume, "copy-snapshot"), snapshot=name, copy_of=plan.volumes[volume]),
-                    )
-        finally:  # Ceph keeps a deleted snapshot for as long as a clone reads it
-            deletions = [ChangeSnapshots(one.stored, delete=(name,), lists=False) for one in originals.values()]
-            await workers.ask_all([(taker, one) for one in deletions], LIST_S)
+        for origin in originals:  # Ceph keeps a deleted snapshot for as long as a clone reads it
+            await delete_snapshot(call, self._clone, origin)
 
     # -- from a backup -----------------------------------------------------------------------------
 

@@ -20,6 +20,7 @@ from fleet.storage.volumes import REPLICATED, ReplicatedVolume, VolumeState
 from fleet.unitfile import secrets
 from kernel.errors import Failed
 
+from ....images.messages import UNAVAILABLE
 from ....leader import storage_ledger
 from ....volume_worker import Mounted, Step
 from ...call import Call
@@ -34,7 +35,7 @@ from ..app_tasks import task_of
 from ..volumes import all_copies, running_on
 from .planning import disk_shortage
 from .records import REASON_CHARS_MAX, begin_removal, find_clone, update
-from .steps import run_step
+from .steps import delete_snapshot, run_step
 
 logger = logging.getLogger("argosy.clones")
 
@@ -111,8 +112,8 @@ async def _remove(call: Call, clone: Clone) -> None:
     for volume in _volumes(call, clone):
         try:
             await _remove_volume(call, clone, volume)
-        except Failed as error:
-            problems.append(str(error))
+        except UNAVAILABLE as error:
+            problems.append(str(error) or "there was no answer")
     is_deleting = any(key_of(REPLICATED, volume) in call.fleet.items(REPLICATED) for volume in clone.record.volumes)
 
     def after(record: CloneRecord) -> CloneRecord | None:
@@ -180,6 +181,8 @@ async def _remove_volume(call: Call, clone: Clone, volume: str) -> None:
             call, clone, steps=[*steps, storage_ledger.put_volume(volume, replace(record, state=VolumeState.DELETING))]
         )
         homes = set()
+    if copier and not clone.record.backup:
+        await delete_snapshot(call, clone, clone.record.volumes[volume])
     for machine in sorted(homes.union([copier] if copier else [])):
         if (known := fleet.machines().get(machine)) is not None and known.engine:
             if not fleet.is_alive(machine):

@@ -1,4 +1,4 @@
-"""Has machines carry out steps on a clone's volumes.  No step here ever has a source's volume as its target."""
+"""Has machines carry out steps on a clone's volumes."""
 
 from __future__ import annotations
 
@@ -7,14 +7,17 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from fleet.storage import snapshots
+from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from kernel.errors import BadRequest, Failed, code_of
 from kernel.ports import VolumeError
 
 from ....images.messages import UNAVAILABLE
 from ....leader.volume_work import ANSWER_S
-from ....volume_worker import Progress, Step, TakeTicket, Workers
+from ....volume_worker import LIST_S, ChangeSnapshots, Progress, Step, TakeTicket, Workers
 from ...call import Call
 from ...verbs.app_clone import Clone
+from ..volume_operations import require_mounter
 from .records import confirm
 
 T = TypeVar("T")
@@ -60,3 +63,17 @@ async def run_step(call: Call, clone: Clone, machine: str, step: Step) -> Progre
     except UNAVAILABLE as error:
         kind = StepFailed if code_of(error) == VolumeError.code else Failed
         raise kind(f"{step.volume} on {call.fleet.machine_name(machine)}: {str(error) or 'no answer'}") from None
+
+
+def snapshot_name(clone: Clone) -> str:
+    """The snapshots of the source are named like those of backups, so that a forgotten one expires."""
+    return snapshots.name_for(snapshots.BACKUP, clone.record.id, clone.record.created)
+
+
+async def delete_snapshot(call: Call, clone: Clone, origin: str) -> None:
+    """Delete the snapshot that was taken of a source's volume for this clone, if there is one."""
+    if (record := call.fleet.find(ReplicatedVolume, REPLICATED, origin)) is not None and record.is_active:
+        request = ChangeSnapshots(record.stored, delete=(snapshot_name(clone),), lists=False)
+        await patiently(
+            call, lambda: workers_of(call).ask(require_mounter(call.fleet), request, snapshots.Snapshots, LIST_S)
+        )

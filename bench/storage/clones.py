@@ -1,0 +1,98 @@
+"""The time until a clone of WordPress on replicated storage is healthy, while readers load the original."""
+
+from __future__ import annotations
+
+import json
+import os
+import ssl
+import subprocess
+import time
+from contextlib import ExitStack
+from statistics import median
+from unittest import mock
+
+from actors.operator.verbs import storage as storage_verbs
+from cli import examples
+from cli.demo.lab import cluster as machines
+from cli.demo.lab.network import in_network
+from cli.demo.stage import STEP_S, Stage
+from cli.demo.wordpress.blog import Blog
+from cli.demo.wordpress.readers import Readers
+from cli.demo.wordpress.steps import APP, Steps
+from cli.session import ClientSession
+from tests import docker_compose
+
+from ..lab import QUICK, Lab, MissingError
+from ..stalls import _bases, _device
+from ..table import Row
+
+GOAL_S = 20.0
+#: The uploads are files of 50 MB.
+_FILE_BYTES, _FILES, _QUICK_FILES = 50_000_000, 100, 5
+_UPLOADS = "/usr/share/wordpress/wp-content/uploads"
+
+
+def wordpress(lab: Lab) -> list[Row]:
+    """A clone of WordPress with 5 GB on replicated storage."""
+    if reason := machines.missing() or machines.missing_for_storage():
+        raise MissingError(reason)
+    files = _QUICK_FILES if lab.effort.rounds <= QUICK.rounds else _FILES
+    (folder := lab.folder / "clones").mkdir()
+    cluster, bases, times, copies = machines.Cluster(folder), _bases(), [], []
+    with ExitStack() as stack:
+        stack.enter_context(mock.patch.dict(os.environ, ARGOSY_COMPOSE=str(docker_compose.program())))
+        devices = {name: _device(stack, folder / "ceph", 32 * 1024**3) for name in machines.NAMES}
+        stack.callback(cluster.remove)
+        cluster.power_on()
+        stack.enter_context(in_network(cluster.workstation.process))
+        stage = Stage(ClientSession(str(cluster.context), cluster.endpoints, STEP_S))
+        steps = Steps(stage, cluster)
+        steps.prepare(examples.folder() / "wordpress", bases)
+        steps.found_cluster()
+        with stage:
+            stage.session.call(storage_verbs.ENABLE(devices=devices, within=STEP_S), STEP_S + 10)
+            steps.deploy()
+            post = steps.write_post()
+        _fill(lab, steps, files)
+        trust = ssl.create_default_context(cadata=steps.authority)
+        with Readers([Blog(cluster.machines[name].address, trust) for name in machines.NAMES], post) as readers:
+            for _ in range(lab.effort.few):
+                begun = time.time()
+                _argosy(steps, "app", "clone", APP, "trial")
+                times.append(time.time() - begun)
+                copies.append(json.loads(_argosy(steps, "app", "releases", "trial", "--json"))[0]["began"] - begun)
+                lab.say(
+                    f"cloned in {times[-1]:.1f} s, {copies[-1]:.1f} s for the data; {len(readers.failures)} failures"
+                )
+                _argosy(steps, "app", "exec", "trial", "wordpress", "cmp", f"{_UPLOADS}/1", f"{_UPLOADS}/{files}")
+                _argosy(steps, "app", "remove", "trial")
+    failed, seconds = len(readers.failures), median(times)
+    return [
+        Row(
+            f"clone of WordPress with {files * _FILE_BYTES / 1e9:g} GB, until healthy",
+            f"{seconds:.1f} s; {failed} of {readers.answers.total() + failed:,} requests failed",
+            goal=f"<= {GOAL_S:g} s, none fails",
+            met=seconds <= GOAL_S and not failed,
+            note=f"its release began after {median(copies):.1f} s; load average {os.getloadavg()[0]:.1f}",
+            data={"s": times, "s until the release": copies, "failures": readers.failures[:5]},
+        )
+    ]
+
+
+def _fill(lab: Lab, steps: Steps, files: int) -> None:
+    lab.say(f"writing {files} files of uploads")
+    _argosy(steps, "volume", "resize", f"{APP}.uploads", "8G")
+    script = (
+        f"cd {_UPLOADS}; head -c {_FILE_BYTES} /dev/urandom > /tmp/noise; "
+        f"for n in $(busybox seq {files}); do cp /tmp/noise $n; sync $n; done"
+    )
+    _argosy(steps, "app", "exec", APP, "wordpress", "sh", "-ec", script)
+
+
+def _argosy(steps: Steps, *words: str) -> str:
+    done = subprocess.run(
+        [*steps.command_line, *words], stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
+    )
+    if done.returncode:
+        raise RuntimeError(f"argosy {' '.join(words)}: {done.stderr}")
+    return done.stdout

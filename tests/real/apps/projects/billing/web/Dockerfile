@@ -1,0 +1,3 @@
+FROM argosy.test/musl:1
+ARG VERSION
+RUN echo "$VERSION" > /version
