@@ -34,7 +34,7 @@ from ..store_client import StoreClient
 from .access import ADMINISTRATOR, Forbidden, Principal
 from .arguments import Arguments
 from .audit import Logged
-from .clone_guard import guard
+from .clone_guard import guard, with_clones
 from .command import Command
 from .fleet_mirror import FleetMirror
 
@@ -125,12 +125,12 @@ class Call:
     @property
     def access(self) -> Access:
         """The caller's role, and an operator's units."""
-        return self._who.access if self._who is not None else ADMINISTRATOR
+        return with_clones(self._who.access, self.fleet) if self._who is not None else ADMINISTRATOR
 
     @property
     def applications(self) -> tuple[str, ...]:
         """The applications of a caller who is an operator."""
-        return self._who.access.applications if self._who is not None else ()
+        return self.access.applications
 
     def wall(self) -> float:
         """The Unix time."""

@@ -7,7 +7,6 @@ clone's record, in the same transaction.
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Collection, Iterable
 
 from msgspec.structs import replace
@@ -16,18 +15,16 @@ from brain import commands
 from brain.commands import Command, Operation
 from fleet.apps.clones import isolation
 from fleet.apps.clones.records import CLONES, OWNED_MAX, ClonePhase, CloneRecord
-from fleet.apps.confinement import variants
 from fleet.apps.records import RELEASES, Contents, owner_of
 from fleet.images.names import application_of
 from fleet.images.records import TAGS
-from fleet.records import SECRETS, UNITS, VERSIONS, key_of, load_versions, name_in, names_in
-from fleet.unitfile import names, parser, secrets
+from fleet.records import SECRETS, UNITS, VERSIONS, Access, key_of, load_versions, name_in, names_in
+from fleet.unitfile import names, secrets
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import Failed
 
 from ..pace import Pace
 from ..stored_units import unit_record
-from .access import Principal
 from .fleet_mirror import FleetMirror
 
 
@@ -37,12 +34,12 @@ def all_clones(fleet: FleetMirror) -> dict[str, CloneRecord]:
     return {name: record for name in found if (record := fleet.find(CloneRecord, CLONES, name)) is not None}
 
 
-def with_clones(who: Principal, fleet: FleetMirror) -> Principal:
-    """A caller whose applications include their clones, except for the restricted ones."""
-    if not (own := who.access.applications):
-        return who
+def with_clones(access: Access, fleet: FleetMirror) -> Access:
+    """An access whose applications include their present clones, except for the restricted ones."""
+    if not (own := access.applications):
+        return access
     more = [name for name, one in all_clones(fleet).items() if one.source in own and not one.is_restricted]
-    return dataclasses.replace(who, access=replace(who.access, applications=(*own, *more)))
+    return replace(access, applications=(*own, *more))
 
 
 def owner_of_unit(fleet: FleetMirror, unit: str) -> str:
@@ -97,7 +94,7 @@ class _Check:
             parts = Contents.load(value).parts if self._clones else {}
             for name, part in parts.items():
                 await self._file(application, name, part.content, part.units, parts)
-        elif not self._clones:
+        elif not self._before:
             return
         elif key.startswith(UNITS):
             await self._unit(name_in(UNITS, key), value)
@@ -106,10 +103,10 @@ class _Check:
             for version in load_versions(value)[-1:]:
                 await self._file(owner_of_unit(self._fleet, unit), unit, version.content)
         elif key.startswith(TAGS):
-            if (clone := application_of(tag := name_in(TAGS, key))) in self._clones:
+            if (clone := application_of(tag := name_in(TAGS, key))) in self._before:
                 self._record(clone, tags=[tag])
-        elif "." in (secret := name_in(SECRETS, key)) and (clone := secret.partition(".")[0]) in self._clones:
-            if secrets.secret_of(secret) not in self._clones[clone].secrets:
+        elif "." in (secret := name_in(SECRETS, key)) and (clone := secret.partition(".")[0]) in self._before:
+            if secrets.secret_of(secret) not in self._before[clone].secrets:
                 self._record(clone, secret_names=[secrets.secret_of(secret)])
 
     async def _unit(self, unit: str, value: bytes) -> None:
@@ -126,17 +123,14 @@ class _Check:
         """``started``: its instances.  ``beside``: the other files of its release."""
         if owner in self._clones and not unit.endswith(".service"):
             raise Failed(f"{unit}: the clone {owner} cannot have timers")
-        may_matter = owner in self._clones or "%" in text or any(clone in text for clone in self._clones)
-        for name in (
-            dict.fromkeys([*variants(unit, text), *started]) if may_matter and unit.endswith(".service") else ()
-        ):
-            spec = parser.load_shared(name, text)
+        may_matter = owner in self._clones or any(clone in text or "%" in text for clone in self._clones)
+        for spec in isolation.runnable(unit, text, started) if may_matter else ():
             if owner not in self._clones:
                 self._outsider(unit, spec)
             elif problem := isolation.problem_inside(owner, spec, lambda one: self._is_own(owner, one, beside)):
                 raise Failed(f"{unit} cannot run in the clone {owner}: {problem}")
             else:
-                self._record(owner, volumes=spec.volumes if name == unit or name in started else ())
+                self._record(owner, volumes=spec.volumes if spec.name.full in (unit, *started) else ())
             await self._pace.spend(len(text))
 
     def _is_own(self, clone: str, unit: str, beside: Collection[str]) -> bool:

@@ -162,9 +162,9 @@ class Control(StoreClient):
         """Check the caller's role, execute the command, and log it if it changes something."""
         definition, arguments = self._read(command)
         await self._wait_for_mirrors(command)
-        right, who = definition.required(arguments), with_clones(who, self.fleet)
+        right, granted = definition.required(arguments), with_clones(who.access, self.fleet)
         with _names_checked():
-            rights.check(who.access, command.verb, right, arguments, self.fleet.stored_units, self.fleet.states_of)
+            rights.check(granted, command.verb, right, arguments, self.fleet.stored_units, self.fleet.states_of)
         if not definition.logs(arguments) or self._audit.covers(who, command, self.fleet.wall()):
             return await self._run(Call(self, self.host, self.fleet, who, None, authorize), definition, arguments)
         logged = self._audit.begin(who, command, self._name(), self.fleet.wall())

@@ -39,7 +39,8 @@ async def put(call: Call, args: SetArguments) -> bool:
         return True
     await check_value(call, name, value)
     stored = await call.ask(keys_actor(call), Encrypt(name, value), KEYS_S)
-    await call.change(commands.put(key_of(SECRETS, name), stored))
+    if not await call.transaction([], [commands.put(key_of(SECRETS, name), stored)]):  # see ``clone_guard.py``
+        raise ReplicaError(OVERLOADED, f"the clone that {name} belongs to is being changed right now; try again")
     return True
 
 

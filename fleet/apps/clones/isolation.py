@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 
 from ...container import seal
 from ...container.section import ContainerSpec
@@ -10,8 +11,16 @@ from ...files.records import owner_of
 from ...unitfile import parser
 from ...unitfile.spec import UnitSpec
 from ...volumes import usage
-from ..confinement import named_resources
+from ..confinement import named_resources, variants
 from ..project import scoped
+
+
+def runnable(unit: str, text: str, started: Iterable[str] = ()) -> Iterator[UnitSpec]:
+    """The services that stand for a stored file.  A name with which it cannot be parsed cannot run either."""
+    if unit.endswith(".service"):
+        for name in dict.fromkeys([*variants(unit, text), unit.replace("@.", "@1."), *started]):
+            with suppress(ValueError):
+                yield parser.load_shared(name, text)
 
 
 def obstacle(spec: UnitSpec) -> str:

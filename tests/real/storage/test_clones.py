@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from ..apps.billing import clone_under_load, deploy, remove_clone
+from ..apps.billing import app, clone_under_load, deploy, remove_clone
 from ..network.site import Site
 from .album import prepare
 from .site import ceph_config, missing, storage_site
@@ -33,3 +33,8 @@ def test_a_clone_shares_the_blocks_of_its_source_and_leaves_nothing_behind(tmp_p
         assert (kinds["trial.rows"], kinds["trial.uploads"]) == ("block", "shared")
         remove_clone(billing, "trial")
         assert (rbd(site, "ls"), rbd(site, "snap", "ls", "--all", original)) == (originals, [])
+
+        billing.run(0, "backup", str(tmp_path / "repository"))
+        app(site, "clone", "billing", "yesterday", "--from-backup=latest")
+        assert app(site, "exec", "yesterday", "web", "cat", "/uploads/file", "/archive/file") == "uploaded"
+        remove_clone(billing, "yesterday")

@@ -4,12 +4,20 @@ from __future__ import annotations
 
 import pytest
 
+from fleet.files.records import PIECES
+from fleet.images.records import IMAGES, TAGS, ImageRecord
 from fleet.records import SECRETS, UNITS, key_of
 from fleet.unitfile import parser
 from fleet.unitfile.dialect import unmarked
 from kernel.errors import ArgosyError
 
+from ...image_archives import noise
+from ..apps.test_rights import CONTAINER, deploy, yard
+from ..files.site import stored
+from ..images.yard import Yard
 from .site import CloneSite, container, release, with_volume
+
+__all__ = ["yard"]
 
 JOB = container("[Service]\nType=oneshot\nRestart=no")
 OUTSIDER = "[Container]\nImage=r.example/app:1\n{}\n"
@@ -47,8 +55,8 @@ def test_services_that_cannot_be_sealed_are_named(site: CloneSite) -> None:
 def test_no_command_unseals_a_clone(site: CloneSite) -> None:
     site.deploy({"db": container()})
     site.clone()
-    stored = site.text("trial-db")
-    text = unmarked(stored)
+    sealed = site.text("trial-db")
+    text = unmarked(sealed)
     for changed, why in {
         text.replace("Sealed=yes", ""): "it lacks Sealed=yes",
         text + "Priority=50\n": "it lacks Priority=0",
@@ -68,7 +76,7 @@ def test_no_command_unseals_a_clone(site: CloneSite) -> None:
     for verb in ("app.backup", "app.restore", "app.clone"):
         with pytest.raises(ArgosyError, match="trial is a clone of shop, and a clone cannot be"):
             site.ask(verb, name="trial", clone="other")
-    assert site.text("trial-db") == stored
+    assert site.text("trial-db") == sealed
 
 
 def test_everyday_commands_work_in_a_clone_and_stay_sealed(site: CloneSite) -> None:
@@ -110,6 +118,7 @@ def test_nothing_outside_uses_a_clone(site: CloneSite) -> None:
     with pytest.raises(ArgosyError, match="belongs to the clone trial"):
         site.deploy({"db": container("Volume=trial.data:/d")})
     submit(site, "other", OUTSIDER.format("Environment=HOST=trial.example.com"))
+    submit(site, "numbered@", OUTSIDER.format("PublishPort=80%i:80"))
 
 
 def test_a_name_that_is_in_use_is_refused(site: CloneSite) -> None:
@@ -152,3 +161,24 @@ def test_an_operator_clones_only_what_it_can_read(site: CloneSite) -> None:
     for verb in ("app.deploy", "app.clone-deploy", "app.remove"):
         with pytest.raises(ArgosyError, match="trial is not your application"):
             site.ask(verb, **release({"db": container(app="trial")}, "trial"))
+
+
+@pytest.mark.thorough
+def test_an_operator_previews_its_own_image_and_files_under_the_same_name_again(yard: Yard) -> None:
+    def project(app: str, version: int) -> dict[str, str]:
+        assert not yard.try_push(f"localhost/{app}/web", noise(version, 100)).exit_code
+        return {
+            "web.container": CONTAINER.format(f"localhost/{app}/web") + "[X-Argosy]\nFile=motto\n",
+            "motto": str(version),
+        }
+
+    yard.act_as(role="operator", applications=["shop"])
+    assert not deploy(yard, "shop", project("shop", 1))
+    before = stored(yard, PIECES).keys() | stored(yard, TAGS).keys()
+    for version in (2, 3):
+        assert "trial is running: clone of shop" in yard.run("app", "clone", "shop", "trial").output
+        assert not deploy(yard, "trial", project("trial", version))
+        assert not yard.run("app", "remove", "trial").exit_code
+        assert stored(yard, PIECES).keys() | stored(yard, TAGS).keys() == before
+        assert not any("trial" in ImageRecord.load(one).applications for one in stored(yard, IMAGES).values())
+    assert "not your application" in yard.try_push("localhost/trial/web", noise(4, 100)).output

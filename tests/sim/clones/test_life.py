@@ -43,6 +43,8 @@ def test_a_clone_has_its_own_copy_of_the_data_until_it_expires(site: CloneSite, 
     assert site.ask("app.status", name="trial")["detail"] == "clone of shop; it has expired"
     with pytest.raises(ArgosyError, match="the clone trial is gone"):  # it would not be sealed
         site.deploy({"db": container(app="trial")}, "trial")
+    with pytest.raises(ArgosyError, match="the clone trial is gone"):  # nothing would delete it
+        site.ask("secret.set", name="trial.late", value=b"x")
     site.clone()
     assert site.ask("app.remove", name="trial")["deleted_volumes"] == ["trial.data"]
     assert (site.clone_record(), site.traces()) == (None, [])

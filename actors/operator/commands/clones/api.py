@@ -10,11 +10,9 @@ from brain import commands
 from fleet.apps.backups import tasks
 from fleet.apps.clones import isolation
 from fleet.apps.clones.records import CLONES, TTL_S_MAX, TTL_S_MIN, ClonePhase, CloneRecord
-from fleet.apps.confinement import variants
 from fleet.apps.records import APPS
 from fleet.records import UNITS, Desired, key_of
 from fleet.unitfile import names as unit_names
-from fleet.unitfile import parser
 from fleet.unitfile.dialect import marked
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import CLONES_APPLICATIONS
@@ -39,7 +37,6 @@ from .. import app_backups, app_releases, app_tasks, apps
 from ..app_exports import live_inventory
 from ..app_plans import AppPlan
 from ..app_records import catch_up, find_app
-from ..edits import is_timer
 from . import names, planning, sealing, supplies
 from .copying import Copy
 from .records import as_host, begin_removal, confirm, find_clone, refuse_clone, update
@@ -73,7 +70,9 @@ async def _of_source(call: Call, clone: Clone, guards: list[commands.Compare]) -
     if find_app(call.fleet, source).deployment is not None:
         raise Failed(f"{source} is being changed; 'argosy app status {source}' shows how far it is")
     plan = await planning.of_release(host, clone, await live_inventory(host, source))
-    is_restricted = _needs_administrator(call, source, plan.originals.values())
+    parts = plan.inventory.contents.parts.items()
+    specs = (spec for unit, part in parts for spec in isolation.runnable(unit, part.content))
+    is_restricted = _needs_administrator(call, source, [*specs, *plan.originals.values()])
     await planning.beside_source(host, clone, plan)
     clone = Clone(clone.name, replace(_planned(call, clone.record, plan), is_restricted=is_restricted))
     await _start(call, clone, _store(call, clone, guards), Copy(call, clone, plan))
@@ -150,10 +149,8 @@ async def deploy(call: Call, args: DeployArguments) -> AppPlan:
     if (source := clone.record.source) not in call.applications and call.keeps_rights:
         raise Forbidden(f"{source} is not your application")
     renamed, _ = await sealing.sealed(call, args, source, source)
-    texts = {
-        unit_names.parse(file.name).full: marked(file.merged()[0]) for file in args.files if not is_timer(file.name)
-    }
-    specs = [parser.load_shared(name, text) for unit, text in texts.items() for name in variants(unit, text)]
+    texts = {unit_names.parse(file.name).full: marked(file.merged()[0]) for file in args.files}
+    specs = [spec for unit, text in texts.items() for spec in isolation.runnable(unit, text)]
     if _needs_administrator(call, source, specs):
         await update(call, clone, lambda record: replace(record, is_restricted=True))
     secrets = {name for spec in specs for name in isolation.secrets_of(spec)}

@@ -62,7 +62,7 @@ class Copy:
             await self._write(commands.put(release_key(clone.name, 1), plan.contents.dump()))
             await (self._from_backup() if self._repository else self._from_source())
             await patiently(call, self._release)
-        except UNAVAILABLE as error:
+        except Exception as error:  # nothing about a clone may end the control actor
             logger.warning("the clone %s could not be made: %s", clone.name, error)
             with suppress(*UNAVAILABLE):  # then the leader finds that nobody is copying it
                 reason = f"it could not be made: {str(error) or 'there was no answer'}"

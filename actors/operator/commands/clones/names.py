@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 
 from brain.store import Store, prefix_end
 from fleet.apps.clones import isolation
 from fleet.apps.clones.records import CLONES_MAX, OF_SOURCE_MAX, ClonePhase
-from fleet.apps.confinement import variants
 from fleet.apps.project import image_prefix, scoped
 from fleet.apps.records import APPS, RELEASES, Contents
 from fleet.files.records import ARCHIVES
-from fleet.images.records import IMAGES, TAGS, ImageRecord
+from fleet.images.records import TAGS
 from fleet.records import ACCESS, SECRETS, UNITS, Access, key_of, name_in
 from fleet.storage.volumes import REPLICATED
-from fleet.unitfile import parser
 from kernel.errors import Failed
 
 from ....leader.inventory import volume_operations
@@ -41,8 +38,6 @@ async def require_free(call: Call, source: str, name: str) -> None:
     user = next(_mirrored_users(call, source, name), "") or await call.read(
         lambda store: next(_stored_users(store, name), "")
     )
-    if call.keeps_rights and not user:
-        user = await call.read(lambda store: next(_foreign_images(store, source, name), ""))
     if user := user or await _using_unit(call, name):
         raise taken(name, user)
 
@@ -70,14 +65,6 @@ def _mirrored_users(call: Call, source: str, name: str) -> Iterator[str]:
     ]
     volumes += [one.volume for one in volume_operations(fleet.items) if not one.phase.is_over]
     yield from (f"the volume {one}" for one in volumes if one.partition(".")[0] == name)
-
-
-def _foreign_images(store: Store, source: str, name: str) -> Iterator[str]:
-    """The images that the name would entitle an operator to, although their tags are gone."""
-    for _, item in store.range(IMAGES, prefix_end(IMAGES)):
-        owners = (image := ImageRecord.load(item.value)).applications if name.encode() in item.value else ()
-        if name in owners and source not in owners:
-            yield f"the image {image.name}"
 
 
 def _stored_users(store: Store, name: str) -> Iterator[str]:
@@ -111,9 +98,8 @@ async def _using_unit(call: Call, name: str) -> str:
         files |= {(unit, part.content): None for unit, part in parts.items() if name in part.content}
         await pace.count()
     for unit, text in files:
-        for variant in variants(unit, text) if unit.endswith(".service") else ():
-            with suppress(ValueError):  # it cannot run
-                if what := isolation.used_from_outside(name, parser.load_shared(variant, text)):
-                    return f"{what} of {unit}"
+        for spec in isolation.runnable(unit, text):
+            if what := isolation.used_from_outside(name, spec):
+                return f"{what} of {unit}"
             await pace.spend(len(text))
     return ""

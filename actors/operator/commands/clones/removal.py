@@ -14,7 +14,7 @@ from fleet.apps.clones.records import ClonePhase, CloneRecord
 from fleet.apps.project import scoped
 from fleet.apps.records import APPS, RELEASES, AppRecord, Deployment, Phase
 from fleet.files.records import ARCHIVES, PIECES, SECRET_VERSIONS
-from fleet.images.records import TAGS
+from fleet.images.records import IMAGES, TAGS, ImageRecord
 from fleet.records import SECRETS, UNITS, VOLUMES, key_of, name_in
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume, VolumeState
 from fleet.unitfile import secrets
@@ -145,12 +145,23 @@ async def _remove_supplies(call: Call, clone: Clone) -> None:
         versions = [key_of(below, secrets.version_of(name, "")) for below in (SECRETS, SECRET_VERSIONS)]
         steps = [commands.delete_range(prefix, prefix_end(prefix)) for prefix in versions]
         await update(call, clone, steps=[commands.delete(key_of(SECRETS, name)), *steps])
+    if clone.record.tags:
+        await _disown_images(call, clone.name)
     for tag in clone.record.tags:
         await update(call, clone, steps=[commands.delete(key_of(TAGS, tag))])
     owned = [key_of(below, clone.name, "") for below in (RELEASES, ARCHIVES, PIECES)]
     left = await call.read(lambda store: [one for one in owned if any(store.range(one, prefix_end(one), 0, 1))])
     steps = [commands.delete_range(prefix, prefix_end(prefix)) for prefix in left]
     await update(call, clone, lambda record: replace(record, secrets=(), tags=()), steps)
+
+
+async def _disown_images(call: Call, name: str) -> None:
+    """Whoever takes the name next must not be entitled to the images that were pushed for it."""
+    for key, item in await call.read(lambda store: list(store.range(IMAGES, prefix_end(IMAGES)))):
+        if name.encode() in item.value and name in (image := ImageRecord.load(item.value)).applications:
+            after = replace(image, applications=tuple(one for one in image.applications if one != name))
+            if not await call.transaction([commands.modified_at(key, item.mod)], [commands.put(key, after.dump())]):
+                raise Failed(f"the image {image.name} is being changed right now")
 
 
 def _volumes(call: Call, clone: Clone) -> list[str]:

@@ -7,9 +7,8 @@ from msgspec.structs import replace
 from fleet.apps.clones import isolation
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
 from fleet.apps.clones.renaming import Renaming
-from fleet.apps.confinement import variants
 from fleet.apps.records import Contents
-from fleet.unitfile import limits, names, parser
+from fleet.unitfile import limits, names
 from fleet.unitfile.dialect import marked
 from kernel.errors import BadRequest, Failed
 
@@ -17,7 +16,7 @@ from ....pace import Pace
 from ...arguments import UnitFile
 from ...call import Call
 from ...verbs.app import DeployArguments
-from ..edits import MESSAGES_MAX, CheckedFiles, is_timer
+from ..edits import MESSAGES_MAX, CheckedFiles
 
 
 def target_of(call: Call, args: DeployArguments) -> CloneRecord | None:
@@ -40,8 +39,8 @@ async def sealed(call: Call, args: DeployArguments, source: str, origin: str) ->
     for file in args.files:
         unit, (text, _) = names.parse(file.name), file.merged()
         texts[unit.full] = text
-        for name in () if is_timer(unit.full) else variants(unit.full, text):
-            if why := isolation.obstacle(parser.load_shared(name, marked(text))):
+        for spec in isolation.runnable(unit.full, marked(text)):
+            if why := isolation.obstacle(spec):
                 refusals[f"the service {unit.prefix.removeprefix(f'{origin}-')} cannot be sealed: {why}"] = None
             await pace.spend(len(text))
     if refusals:
