@@ -60,6 +60,7 @@ from .operator.control import Control
 from .operator.table import COMMANDS
 from .ports import Ports
 from .raft_peer import RaftPeer
+from .rehearsals.rehearser import Rehearser
 from .replica.etcd_voter import EtcdVoter
 from .replica.messages import SnapshotChunk, StillMember
 from .replica.state import PeerSettings, Replica
@@ -178,6 +179,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     system.spawn(VolumeUpkeep, identity.id, ports, raft, router, name="volume-upkeep", limit=LIMIT)
     system.spawn(StandbyImages, identity.id, ports, raft, router, name="standby-images", limit=LIMIT)
     system.spawn(Reboots, ports, raft, name="reboots", limit=LIMIT)
+    system.spawn(Rehearser, ports, raft, name="rehearsals", limit=LIMIT)
     system.spawn(FileCollector, ports, raft, name="files", limit=LIMIT)
     system.spawn(SubnetAllocator, ports, raft, name="subnets", limit=LIMIT)
     return actors

@@ -41,6 +41,7 @@ FLOORS = """
     leader network ingress storage
     unit unit_manager machine figures update
     operator
+    rehearsals
     host_actors stand_in
 """.split()
 OUTSIDE = {"time", "random", "socket", "os", "threading", "asyncio", "subprocess", "secrets", "uuid"}

@@ -10,6 +10,7 @@ from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item, Store, prefix_end
 from fleet.apps.records import APPS, RELEASES, RELEASES_KEPT, AppRecord, Contents, owner_of
+from fleet.apps.rehearsals.records import CANDIDATES, Candidate
 from fleet.images import copies
 from fleet.images.records import IMAGES, TAGS, ImageRecord, TagRecord
 from fleet.images.usage import Usage
@@ -46,6 +47,7 @@ def _of_unit(value: bytes) -> list[str]:
 #: The records that keep images in use, each with what reads its unit files.  They are read in this order, in which
 #: a file passes from one to the next.
 _USERS: dict[bytes, Callable[[bytes], list[str]]] = {
+    CANDIDATES: lambda value: list(Candidate.load(value).texts.values()),
     RELEASES: lambda value: Contents.load(value).texts(),
     VERSIONS: lambda value: [version.content for version in load_versions(value)],
     UNITS: _of_unit,

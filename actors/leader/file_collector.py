@@ -10,6 +10,7 @@ from brain import commands
 from brain.commands import Operation
 from brain.store import Store, prefix_end
 from fleet.apps.records import RELEASES
+from fleet.apps.rehearsals.records import CANDIDATES
 from fleet.files.records import ARCHIVES, GRACE_S, PIECES, SECRET_VERSIONS, Offer
 from fleet.records import PLACES, SECRETS, UNITS, VERSIONS, key_of, name_in
 from fleet.unitfile.files import FILE_VERSION_KEY, SECRET_VERSION_KEY
@@ -23,7 +24,7 @@ logger = logging.getLogger("argosy.files")
 #: Seconds between two searches.
 COLLECT_S = 60.0
 #: The records that contain unit files.
-_WITH_TEXTS = (UNITS, VERSIONS, PLACES, RELEASES)
+_WITH_TEXTS = (UNITS, VERSIONS, PLACES, RELEASES, CANDIDATES)
 #: The version of a file, and the id of the version of a secret.
 _NAMED = re.compile(rb"(?<= )[^ /]+/[0-9a-f]{64}|@[0-9a-f]{32}")
 _FILE_MARK, _SECRET_MARK = FILE_VERSION_KEY.encode(), SECRET_VERSION_KEY.encode()

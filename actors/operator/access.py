@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
 from brain.store import Store
+from fleet.apps.rehearsals.records import Sponsor
 from fleet.records import ACCESS, Access, Role
 from kernel.errors import ArgosyError
 from transport.router import ClientIdentity
@@ -78,6 +79,15 @@ class FromToken:
 
 
 @dataclass(frozen=True, slots=True)
+class OnBehalf:
+    """A command that an actor of this host sends for somebody who has requested a rehearsal of an application."""
+
+    sponsor: Sponsor
+    application: str
+    command: Command
+
+
+@dataclass(frozen=True, slots=True)
 class EtcdRequest:
     """Tell: an authorized caller changes members or users through etcd's API."""
 
@@ -138,6 +148,18 @@ def of_token(message: FromToken, find: Find, now: float) -> Principal:
 def of_user(message: FromUser, machine: str) -> Principal:
     """A user of this machine."""
     return Principal(message.user, "user", machine, ADMINISTRATOR)
+
+
+def of_sponsor(message: OnBehalf, machine: str, find: Find, now: float) -> Principal:
+    """A sponsor with today's access, but never a higher role than at the request; raises :class:`UnknownCaller`."""
+    name, access = message.sponsor.name, find(message.sponsor.name)
+    if not message.sponsor.needs_grant or (access is None and name == FOUNDER):
+        access = ADMINISTRATOR
+    if access is None:
+        raise UnknownCaller(f"the access of {name} was revoked")
+    if access.role is Role.ADMINISTRATOR and not message.sponsor.is_administrator:
+        access = Access(Role.OPERATOR, access.ends, applications=(message.application,))
+    return Principal(name, "rehearsal", machine, _unexpired(name, access, now))
 
 
 def _unexpired(name: str, access: Access, now: float) -> Access:

@@ -41,6 +41,7 @@ _ABOUT = (
     "action",
     "channel",
     "count",
+    "every",
     "files",
     "group",
     "key",

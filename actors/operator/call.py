@@ -21,6 +21,7 @@ import msgspec
 from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Store
+from fleet.apps.rehearsals.records import Sponsor
 from fleet.records import Access, Role
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Missing
@@ -131,6 +132,12 @@ class Call:
     def applications(self) -> tuple[str, ...]:
         """The applications of a caller who is an operator."""
         return self.access.applications
+
+    @property
+    def sponsor(self) -> Sponsor:
+        """The caller, for work that the cluster does later on their behalf."""
+        needs_grant = self._who is not None and self._who.proof not in ("user", "no TLS")
+        return Sponsor(self.caller, not self.keeps_rights, needs_grant)
 
     def wall(self) -> float:
         """The Unix time."""

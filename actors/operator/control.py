@@ -24,7 +24,7 @@ from ..replica.messages import NO_LEADER, LeaderChanged, ReplicaError
 from ..replica.state import Replica
 from ..store_client import StoreClient
 from . import access, rights
-from .access import EtcdRequest, FromToken, FromUser, Principal
+from .access import EtcdRequest, FromToken, FromUser, OnBehalf, Principal
 from .arguments import Arguments
 from .audit import AuditLog
 from .call import Authority, Call, Definition, HostInfo, plain
@@ -110,6 +110,11 @@ class Control(StoreClient):
     @handles(FromUser)
     async def _from_user(self, message: FromUser) -> Any:
         return await self._execute(access.of_user(message, self._name()), message.command)
+
+    @handles(OnBehalf)
+    async def _on_behalf(self, message: OnBehalf) -> Any:
+        who = await self._identify(lambda find, now: access.of_sponsor(message, self._name(), find, now))
+        return await self._execute(who, message.command)
 
     @handles(FromAgent)
     async def _from_agent(self, message: FromAgent) -> Any:

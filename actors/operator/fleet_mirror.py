@@ -11,6 +11,7 @@ from brain.keyspace import count_between
 from brain.store import Item, prefix_end
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, RELEASES
+from fleet.apps.rehearsals.records import REHEARSALS
 from fleet.cluster.leases import LEASE_S
 from fleet.cluster.stalls import STALLS
 from fleet.deploy.restart import RESTARTS
@@ -79,6 +80,7 @@ MIRRORED = (
     LOCKS,
     VOLUMES,
     VOLUME_OPERATIONS,
+    REHEARSALS,
     RELEASES,
     CLONES,
     REPLICATED,

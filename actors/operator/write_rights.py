@@ -15,6 +15,7 @@ from fleet.apps.backups import tasks
 from fleet.apps.clones.records import CLONES, CloneRecord
 from fleet.apps.project import scoped
 from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, Phase, owner_of
+from fleet.apps.rehearsals.records import CANDIDATES, REHEARSALS, Purpose, Rehearsals
 from fleet.deploy.restart import RESTARTS
 from fleet.files import records as files
 from fleet.images import names as image_names
@@ -41,6 +42,7 @@ from ..stored_versions import StoredVersions
 from . import app_rights, rights, route_rights
 from .access import Forbidden
 from .call import Call
+from .commands.app_records import rehearsals_of
 from .commands.versions import read_stored
 
 
@@ -203,6 +205,20 @@ async def _clone(change: _Change, key: bytes, value: bytes | None) -> None:
         change.require_application(name_in(CLONES, key))
 
 
+async def _rehearsals(change: _Change, key: bytes, value: bytes | None) -> None:
+    """The leader acts for the sponsors in this record, so nobody adds work in the name of another."""
+    change.require_application(name := name_in(REHEARSALS, key))
+    old, new = rehearsals_of(change.call.fleet, name), Rehearsals.load(value or b"{}")
+    added, removed = new.requests - old.requests, old.schedules.keys() - new.schedules.keys()
+    if Purpose.DRILL in removed or any(one is Purpose.DRILL or who != change.call.sponsor for one, who, _ in added):
+        raise Forbidden("only administrators verify backups, and nobody acts with the rights of another")
+
+
+async def _candidate(change: _Change, key: bytes, value: bytes | None) -> None:
+    """Its files are authorized when they are deployed."""
+    change.require_application(name_in(CANDIDATES, key))
+
+
 async def _new_volume(change: _Change, key: bytes, value: bytes | None) -> None:
     """A release says where its new volumes belong; its files were checked for their names."""
     if value is None or await change.call.read(lambda store: key in store.live, linearizable=False):
@@ -248,6 +264,8 @@ _RULES: dict[bytes, _Rule] = {
     APPS: _application,
     RELEASES: _release,
     CLONES: _clone,
+    REHEARSALS: _rehearsals,
+    CANDIDATES: _candidate,
     VOLUMES: _new_volume,
     REPLICATED: _new_volume,
     files.ARCHIVES: _archive,

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from fleet.deploy.health import settling_time
 from fleet.endpoints import Place, record_of
 from fleet.records import EndpointRecord, StateRecord
-from fleet.service import Service
+from fleet.service import Service, Sub
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import writes
 from fleet.withdrawal import WITHDRAWING
@@ -102,6 +102,7 @@ class Reporter:
             status=service.status or None,
             announce={key: endpoint.announcement} if is_announced and endpoint is not None else {},
             endpoint=endpoint,
+            began=workload.notes.began if service.sub is Sub.EXITED else 0.0,
             is_young=service.is_up and self._is_young(service.spec, state.since),
             writes=() if has_ended else writes.written(service.spec),
         )

@@ -22,7 +22,7 @@ from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, print_json, warn
 from . import complete
 from .lazy import LazyGroup
-from .options import answers, as_json_option, lists, no_block_option, no_keep_option, pass_session
+from .options import answers, as_json_option, lists, no_block_option, no_keep_option, pass_session, tests_option
 
 if TYPE_CHECKING:
     from ..apps.data import AdoptOptions
@@ -48,7 +48,7 @@ _RELEASE_COLUMNS: show.Columns = [
     ("BY", "who"),
     ("STATE", "state"),
     ("CHANGES", lambda row: ", ".join(f"{change} {unit}" for unit, change in row["changes"].items())),
-    ("DETAIL", lambda row: row["reason"] or _origin(row) or row.get("warning", "")),
+    ("DETAIL", lambda row: row["reason"] or _origin(row) or row.get("warning") or _rehearsed(row)),
 ]
 
 
@@ -60,6 +60,10 @@ def _origin(release: dict[str, Any]) -> str:
     return f"rollback to {release['restores']}" if release["restores"] else ""
 
 
+def _rehearsed(release: dict[str, Any]) -> str:
+    return f"passed rehearsal {release['rehearsal']}" if release.get("rehearsal") else ""
+
+
 def _more() -> Iterator[click.Command]:
     """The commands whose modules take long to import."""
     from .app_services import COMMANDS
@@ -67,9 +71,10 @@ def _more() -> Iterator[click.Command]:
     yield from COMMANDS
     from .app_backups import app_backup, app_backups, app_restore
     from .app_clone import app_clone
+    from .app_updates import app_rehearsals, app_update
     from .logs import app_logs
 
-    yield from (app_backup, app_backups, app_clone, app_logs, app_restore)
+    yield from (app_backup, app_backups, app_clone, app_logs, app_rehearsals, app_restore, app_update)
 
 
 @click.group(cls=LazyGroup, load=_more)
@@ -202,6 +207,10 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
 @pull_option
 @click.option("--no-snapshot", is_flag=True, help="Take no snapshots of replicated volumes first.")
 @click.option("--backup", is_flag=True, help="Run `argosy app backup` first: the way back for local volumes.")
+@click.option(
+    "--rehearse", is_flag=True, help="First deploy to a sealed clone with the real data; stop unless it passes."
+)
+@tests_option
 @click.option("--verbose", "-v", is_flag=True, help="In a terminal, also show the notes that are as before.")
 @no_block_option
 @as_json_option
@@ -219,13 +228,24 @@ def app_deploy(
 
     adopt, no_snapshot = _adopt_choice(choices), choices.pop("no_snapshot", False)
     backs_up, is_verbose = choices.pop("backup", False), choices.pop("verbose", False)
+    rehearses, tests = choices.pop("rehearse", False), choices.pop("tests", ())
+    if tests and not rehearses:
+        die("--test needs --rehearse", USAGE)
     project, units = loading.load(path, name, session=session, **choices)
-    release, imported = loading.prepare(session, project, units, bool(name), dry_run=False, pull=pull, adopt=adopt)
-    if backs_up and session.call(app_verbs.PLAN.of(release))["changes"]:
-        from .app_backups import back_up_now
+    if rehearses:
+        from ..apps import rehearsals
 
-        release = replace(release, backed_up=back_up_now(session, project.name))
-    plan = session.call(app_verbs.DEPLOY.of(replace(release, no_snapshot=no_snapshot)))
+        rehearsals.require_live(session, project.name)
+    release, imported = loading.prepare(session, project, units, bool(name), dry_run=False, pull=pull, adopt=adopt)
+    release = replace(release, no_snapshot=no_snapshot)
+    if rehearses:
+        plan = rehearsals.deploy(session, release, tests, backs_up, no_block, as_json)
+    else:
+        if backs_up and session.call(app_verbs.PLAN.of(release))["changes"]:
+            from .app_backups import back_up_now
+
+            release = replace(release, backed_up=back_up_now(session, project.name))
+        plan = session.call(app_verbs.DEPLOY.of(release))
     plan["notes"] = loading.notes(project) + imported + plan.get("notes", [])
     if _is_for_person() and not as_json:
         from ..apps.seen_notes import without_seen

@@ -13,8 +13,10 @@ from actors.operator.commands.logs import Logs
 from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.app_backup import RestoreArguments, RestorePlan, Task
+from actors.operator.verbs.app_rehearsal import NOW, ScheduleArguments
 from fleet.apps.backups.catalog import AppBackup
 from fleet.apps.backups.parts import oldest_data
+from fleet.apps.rehearsals.records import Purpose
 from fleet.storage.snapshots import KEPT_S
 from fleet.volumes.backup_jobs import PAUSE_S, PAUSE_S_MAX
 from fleet.volumes.backup_policy import KEEP, PolicyChange, Takeover
@@ -22,14 +24,15 @@ from fleet.volumes.backups import without_password
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
+from ..apps import rehearsals
 from ..apps.backups.session import answer, is_refusal
 from ..output import show
 from ..output.show import Answer, Table
 from ..output.volume_progress import INTERRUPTED
-from ..session import FAILED, TIMED_OUT, UNREACHABLE, ClientSession, die, warn
+from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die, warn
 from . import complete
 from .backup_options import check_change, cluster_cell, confirm_takeover, keep_option, policy_options
-from .options import answers, lists, no_block_option, no_keep_option, pass_session
+from .options import answers, lists, no_block_option, no_keep_option, pass_session, tests_option
 
 #: Seconds for several machines to open a repository, for one poll, and between two.
 REPOSITORY_S, ANSWER_S, POLL_S = 300.0, 10.0, 0.5
@@ -43,6 +46,10 @@ _COLUMNS: show.Columns = [
     ("CLUSTER", cluster_cell),
     ("STATE", lambda row: f"unsafe: {row['unsafe']}" if row["unsafe"] else "partial" if row["partial"] else "safe"),
     ("DETAIL", lambda row: "data is left out, such as paths of a machine" if row["partial"] else ""),
+    (
+        "VERIFIED",
+        lambda row: "failed" if row["failed_verification"] else row["verified"] and show.stamp(row["verified"]),
+    ),
 ]
 _app_argument = click.argument("name", metavar="APP", shell_complete=complete.applications)
 _repository_argument = click.argument("repository", default="", required=False)
@@ -59,6 +66,12 @@ _repository_argument = click.argument("repository", default="", required=False)
     type=click.FloatRange(0, PAUSE_S_MAX),
     help=f"The seconds for which services may be paused; default: as before, or {PAUSE_S:g}.",
 )
+@click.option(
+    "--verify",
+    metavar="WHEN",
+    help="Restore the latest backup into a sealed clone and check it: now, weekly, any value of OnCalendar=, or never.",
+)
+@tests_option
 @no_block_option
 @answers
 @pass_session
@@ -71,12 +84,25 @@ def app_backup(
     max_pause: float | None,
     no_block: bool,
     yes: bool = False,
+    verify: str | None = None,
+    tests: rehearsals.Tests = (),
 ) -> Answer:
     """Back up an application: its volumes, release, files, secrets and pushed images.
 
     REPOSITORY is an address like s3:https://HOST/BUCKET, or a directory that the machines share; by default that of the
     last backup.  First set the password that encrypts it, and keep a copy: `argosy secret set restic-password`.
+
+    With only --verify and --test, no new backup is made.
     """
+    drill = ScheduleArguments(name, verify or "", rehearsals.probes(tests) or None)
+    if verify is not None:
+        rehearsals.require_version(session)
+        if not repository and not every and change == PolicyChange() and max_pause is None:
+            return rehearsals.run_or_schedule(session, Purpose.DRILL, drill, no_block)
+        if verify == NOW and no_block:
+            die("--verify now must wait for the new backup; leave out --no-block", USAGE)
+    elif tests:
+        die("--test needs --verify", USAGE)
     _warn_of_password(repository)
     check_change(session, change)
     keep, others = change.keep or None, replace(change, keep=None) if change.keep else change
@@ -84,7 +110,12 @@ def app_backup(
     if change.take_over:
         confirm_takeover(answer(session, verbs.PLAN_TAKEOVER.of(request), Takeover, REPOSITORY_S), yes)
     task = answer(session, verbs.BACKUP.of(request), Task, REPOSITORY_S)
-    return _outcome(session, task, no_block, f"{name} is {'being ' * no_block}backed up")
+    if verify not in (None, NOW):
+        warn(str(rehearsals.run_or_schedule(session, Purpose.DRILL, drill, no_block).parts[0]))
+    made = _outcome(session, task, no_block, f"{name} is {'being ' * no_block}backed up")
+    if verify == NOW and not made.status:
+        return rehearsals.run_or_schedule(session, Purpose.DRILL, drill, no_block)
+    return made
 
 
 @click.command("backups")
@@ -97,6 +128,7 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
 
     REPOSITORY is by default that of the last `argosy app backup`.
     """
+    verified, summary = rehearsals.drills(session, name)
     rows = [
         {
             "snapshot": one.id[:8],
@@ -112,10 +144,12 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
             "cluster": one.cluster,
             "own": one.is_own,
             "damaged": one.is_damaged,
+            "verified": verified.get(one.id),
+            "failed_verification": one.id in verified and verified[one.id] is None,
         }
         for one in answer(session, verbs.BACKUPS(name, repository), list[AppBackup], REPOSITORY_S)
     ]
-    return Answer(rows, Table(rows, _COLUMNS))
+    return Answer(rows, Table(rows, _COLUMNS), hint=summary)
 
 
 @click.command("restore")

@@ -57,6 +57,7 @@ def _lines(report: Report) -> Iterator[tuple[str, str]]:
     """The lines for people, each with its style."""
     for _, alike in groupby(report.problems, lambda one: (one.reason, one.details, one.remedy, one.fix, one.fix_on)):
         yield from _problems(list(alike))
+    yield from ((f"note: {text}", "") for texts in report.notes.values() for text in texts)
     by_reason: dict[str, list[str]] = {}
     for gap in report.unchecked:
         by_reason.setdefault(gap.reason, []).append(gap.check)

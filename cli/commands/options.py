@@ -22,6 +22,14 @@ no_keep_option = click.option(
     "--no-keep", is_flag=True, help="Give up the data that is replaced, if there is no room to keep it."
 )
 no_block_option = click.option("--no-block", is_flag=True, help="Do not wait until it is done.")
+tests_option = click.option(
+    "--test",
+    "tests",
+    nargs=2,
+    multiple=True,
+    metavar="SERVICE COMMAND",
+    help="A shell command that must succeed in this service of the clone. Repeatable.",
+)
 pass_session = click.make_pass_decorator(ClientSession)
 F = TypeVar("F", bound=Callable[..., Any])
 

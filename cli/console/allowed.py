@@ -7,6 +7,7 @@ from actors.operator.command import Command
 from actors.operator.verbs import (
     access,
     app,
+    app_rehearsal,
     certificate,
     cluster,
     deploy,
@@ -29,6 +30,7 @@ VIEWS = frozenset(
         access.CHECK,
         access.LOG,
         app.FAILURE_LOG,
+        app_rehearsal.SHOW,
         app.LIST,
         app.RELEASES,
         app.STATUS,

@@ -122,6 +122,7 @@ class Release(Record, frozen=True, omit_defaults=True):
     reading: Reading | None = None  # hosts before 0.5.0 drop it
     interrupted: tuple[str, ...] = ()  # the jobs whose runs it has ended, because they outlasted its deadline
     clone_of: str = ""  # of a clone's first release: the application in which it was live
+    rehearsal: int = 0  # the number of the rehearsal that it has passed
 
     @property
     def is_proven(self) -> bool:

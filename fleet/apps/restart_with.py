@@ -6,6 +6,7 @@ restart as any other change.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 
 from ..scheduling.dependencies import RESTART_WITH
@@ -26,6 +27,12 @@ def stamped(texts: Mapping[str, str], services: Mapping[str, UnitSpec]) -> dict[
         if lines := [f"# restarts with {other} {hashes[other][:12]}\n" for other in sorted(_followed(unit, named))]:
             found[unit] = dialect.marked(f"{dialect.unmarked(texts[unit])}\n\n{''.join(lines)}", like=texts[unit])
     return found
+
+
+def as_submitted(stored: str) -> str:
+    """The file that a deployment turns into this text of a release."""
+    own, _, stamps = (text := dialect.unmarked(stored)).rpartition("\n\n")
+    return own if re.fullmatch(r"(# restarts with \S+ \w{12}\n)+", stamps) else text
 
 
 def _followed(unit: str, named: Mapping[str, set[str]]) -> set[str]:

@@ -25,6 +25,7 @@ class LocalImage(Struct, frozen=True):
     digest: str  # empty if it has never been in a registry
     is_in_registry: bool = True  # False: the engine cannot tell; the containerd store gives every image a digest
     volumes: tuple[str, ...] = ()  # the paths that it declares with VOLUME
+    data_format: dict[str, str] = {}  # the variables that state a database's major version and data path
 
 
 class Layers(Protocol):

@@ -29,6 +29,9 @@ NOUNS = {
     Kind.CERTIFICATE.value: ("certificate problem of", "certificate problems"),
     Kind.REBOOTS_HALTED.value: ("halted reboots in", "halted rounds of reboots"),
 }
+#: Outcomes that are reported once, and have no end.
+UPDATE_LIVE, UPDATE_STOPPED = "update-live", "update-stopped"
+_NEWS = {UPDATE_LIVE: ("updated", "updates"), UPDATE_STOPPED: ("stopped update of", "stopped updates")}
 #: The most characters of a title, and of one text in a notice.
 TITLE_CHARS_MAX, TEXT_CHARS_MAX = 140, 500
 _NOT_IN_TITLE = re.compile(r"[^A-Za-z0-9._@:/-]")
@@ -67,7 +70,7 @@ def compose(
     title, body = _disarmed(title, service), _cut("\n\n".join(parts), service.chars_max, _CUT)
     if service.needs_fence:
         body = "```\n" + body.replace("`", "'") + "\n```"
-    is_good = all(group.has_ended for group in groups)
+    is_good = all(group.has_ended or group.kind == UPDATE_LIVE for group in groups)
     return Message(title, body, "success" if is_good else "failure"), taken[-1].number
 
 
@@ -79,7 +82,7 @@ def trial(target: str, cluster: str) -> Message:
 
 
 def _heading(group: Group) -> str:
-    one, several = NOUNS.get(group.kind, (group.kind, group.kind))  # a later version may have written it
+    one, several = (NOUNS | _NEWS).get(group.kind, (group.kind, group.kind))  # a later version may have written it
     is_single = group.count == 1 and group.names
     text = f"{one} {_NOT_IN_TITLE.sub('?', group.names[0])}" if is_single else f"{group.count} {several}"
     return f"resolved: {text}" if group.has_ended else text
@@ -89,9 +92,10 @@ def _lines(notice: Notice, cluster: str) -> Iterator[str]:
     moment = datetime.fromtimestamp(notice.at, UTC)
     yield f"Cluster {cluster[:8]}, notice {notice.number}, {moment:%Y-%m-%d %H:%M:%S} UTC"
     for group in notice.groups:
+        label = "Resolved" if group.has_ended else "Updated" if group.kind == UPDATE_LIVE else "Trouble"
         for entry in group.entries:
             yield ""
-            yield f"{'Resolved' if group.has_ended else 'Trouble'}: {entry.summary}"  # receivers match these labels
+            yield f"{label}: {entry.summary}"  # receivers match these labels
             labelled = {"Reason": entry.reason, "Remedy": entry.remedy, "Details": entry.details}
             yield from (f"{label}: {text}" for label, text in labelled.items() if text)
             if entry.is_flapping:

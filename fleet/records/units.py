@@ -156,6 +156,7 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     writes: tuple[str, ...] = ()  # the storage of this run, until it has ended
     is_young: bool = False  # of an application's service: its machine has not yet seen it stay up
     is_halted: bool = False  # it has ended because its machine shuts down
+    began: float = 0.0  # of a job that remains after its exit, and so is not in ``runs``: when it was started
 
     @property
     def run_id(self) -> RunId:

@@ -95,6 +95,7 @@ class Report(Struct, frozen=True):
     problems: list[Problem]
     unchecked: list[Gap]
     access_ends: float | None = None  # when the caller's role expires, in seconds since 1970
+    notes: dict[Check, list[str]] = {}  # facts that are no problems
 
 
 class Findings:
@@ -104,6 +105,7 @@ class Findings:
         self._problems: dict[str, Problem] = {}
         self._gaps: dict[Gap, None] = {}
         self._made: dict[Check, Outcome] = {}
+        self._notes: dict[Check, list[str]] = {}
 
     def add(self, problems: Iterable[Problem]) -> None:
         """Add problems; of two with the same id, the first counts."""
@@ -117,6 +119,10 @@ class Findings:
         self.add(found[:PROBLEMS_MAX])
         if len(found) > PROBLEMS_MAX:
             self.skip(check, f"only the first {PROBLEMS_MAX} problems are listed")
+
+    def note(self, check: Check, text: str) -> None:
+        """Add a fact that is no problem."""
+        self._notes.setdefault(check, []).append(text)
 
     def not_used(self, check: Check) -> None:
         """Note that the cluster has nothing that a check is about."""
@@ -142,6 +148,7 @@ class Findings:
     def add_report(self, report: Report) -> None:
         """Add what a host has found."""
         self.add(report.problems)
+        self._notes |= report.notes
         self._gaps |= dict.fromkeys(report.unchecked)
         self._made |= {check: found for check, found in report.checks.items() if found is not Outcome.UNCHECKED}
 
@@ -154,7 +161,8 @@ class Findings:
         outcomes = {check: self._made.get(check, Outcome.UNCHECKED) for check in order}
         outcomes |= {gap.check: Outcome.UNCHECKED for gap in gaps}
         outcomes |= {problem.check: Outcome.PROBLEM for problem in problems}
-        return Report(cluster, outcomes, problems, gaps)
+        notes = {check: texts[:PROBLEMS_MAX] for check, texts in self._notes.items() if check in order}
+        return Report(cluster, outcomes, problems, gaps, notes=notes)
 
 
 def as_problem(trouble: Trouble) -> Problem:

@@ -27,8 +27,13 @@ def written(spec: UnitSpec) -> dict[str, str]:
         target: posixpath.normpath(source)
         for target, source in mounts.items()
         if posixpath.normpath(source) in writable
-        if of_images.is_database(container.image, [target]) or _STORES.search(container.image)
+        if is_known(container.image, [target])
     }
+
+
+def is_known(image: str, paths: list[str]) -> bool:
+    """Whether an image is known to keep a database at one of these paths."""
+    return of_images.is_database(image, paths) or bool(_STORES.search(image))
 
 
 def is_server(program: str) -> bool:

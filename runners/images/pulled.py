@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from fleet.apps.rehearsals.data_formats import data_format
 from fleet.images import names
 from fleet.images.port import EngineImages, LocalImage
 from kernel.atomic_file import write_atomically
@@ -125,8 +126,9 @@ class PulledImages(EngineImages):
         known = _of_repository(image, found.get("RepoDigests"))
         digest = names.split(min(known))[2] if known else ""
         was_pulled = _Entry(names.canonical(image), found["Id"]) in self._entries()
-        volumes = tuple((found.get("Config") or {}).get("Volumes") or ())
-        return LocalImage(digest, is_in_registry=digest != found["Id"] or was_pulled, volumes=volumes)
+        config = found.get("Config") or {}
+        volumes, variables = tuple(config.get("Volumes") or ()), config.get("Env") or ()
+        return LocalImage(digest, digest != found["Id"] or was_pulled, volumes, data_format(variables))
 
     def registry_digest(self, image: str, login: dict[str, str] | None) -> str:
         def ask(client: Any) -> str:

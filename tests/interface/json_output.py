@@ -90,6 +90,10 @@ app remove blog
 app deploy box
 app clone box trial
 app remove trial
+app update box --check
+app update box --every weekly
+app update box
+app rehearsals box
 app remove box
 machine drain m3
 machine undrain m3

@@ -7,11 +7,14 @@ from functools import lru_cache
 
 from msgspec.structs import replace
 
+from brain import commands
 from fleet.apps import one_off, replicas
 from fleet.apps.clones.records import CLONES, CloneRecord
 from fleet.apps.project import ProjectError, check_name
 from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, Part, Phase, owner_of, release_key
-from kernel.errors import BadRequest, Missing
+from fleet.apps.rehearsals.records import REHEARSALS, Rehearsals, Run, Verdict
+from fleet.records import key_of
+from kernel.errors import BadRequest, Failed, Missing
 
 from ...leader.app_units import UnitStates
 from ..call import Call
@@ -77,3 +80,24 @@ def one_offs(fleet: FleetMirror, name: str, parts: Iterable[str]) -> list[str]:
     stored = {unit: fleet.unit(unit) for part in parts for unit in one_off.unit_names(part)}
     own = {unit: record for unit, record in stored.items() if record is not None and owner_of(record) == name}
     return [unit for unit, record in own.items() if one_off.spec_of(unit, record.content)]
+
+
+def unchanged(fleet: FleetMirror, prefix: bytes, name: str) -> commands.Compare:
+    """The condition that an application's record is still as the mirror has it, or still absent."""
+    item = fleet.items(prefix).get(key := key_of(prefix, name))
+    return commands.modified_at(key, item.mod if item is not None else 0)
+
+
+def rehearsals_of(fleet: FleetMirror, name: str) -> Rehearsals:
+    """An application's rehearsals and their schedules."""
+    return fleet.find(Rehearsals, REHEARSALS, name) or Rehearsals()
+
+
+def passed_rehearsal(call: Call, name: str, number: int, app: AppRecord | None) -> Run:
+    """The caller's run that may now begin its release; raises :class:`Failed` if it was canceled or overtaken."""
+    run = rehearsals_of(call.fleet, name).active
+    if run is None or (run.number, run.verdict, run.sponsor.name) != (number, Verdict.PASSED, call.caller):
+        raise Failed(f"rehearsal {number} of {name} has not passed, or was canceled")
+    if app is None or app.releases[-1].number != run.after:
+        raise Failed(f"{name} was deployed during its rehearsal")
+    return run

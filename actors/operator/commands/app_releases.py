@@ -12,6 +12,7 @@ from fleet.apps.backups.tasks import RestoreRecord
 from fleet.apps.clones.records import CloneRecord
 from fleet.apps.data_search import Search
 from fleet.apps.records import APPS, AppRecord, Change, Checkout, Contents, Moment, Phase, Reading, Release, release_key
+from fleet.apps.rehearsals.records import REHEARSALS, Purpose
 from fleet.records import VolumeOperation, VolumePhase, key_of
 from fleet.storage import conversions
 from fleet.version import HAS_APPLICATIONS
@@ -28,7 +29,7 @@ from .app_contents import files_of, read_deployed
 from .app_data import homes_transaction
 from .app_drafts import Draft, draft_release
 from .app_plans import AppPlan, plan_of
-from .app_records import catch_up, contents, find_app
+from .app_records import catch_up, contents, find_app, passed_rehearsal, unchanged
 from .app_tasks import refuse_during_restore, refuse_half_restored
 from .edits import EDIT_TRIES, CheckedFiles
 from .plans import PlanRow
@@ -70,6 +71,7 @@ async def deploy(call: Call, args: DeployArguments) -> AppPlan:
         no_snapshot=args.no_snapshot,
         backed_up=args.backed_up[:64],
         reading=args.reading,
+        rehearsal=args.rehearsal,
     )
 
 
@@ -177,6 +179,7 @@ async def _begin(
     data: DataRestores | None = None,
     reading: Reading | None = None,
     clone: CloneRecord | None = None,
+    rehearsal: int = 0,
 ) -> AppPlan:
     replaces_data = request is not None or data is not None  # then what is replaced is kept instead
     for _ in range(EDIT_TRIES):
@@ -188,6 +191,7 @@ async def _begin(
         answer = await plan_of(
             call, draft, files, bool(restores), no_snapshot or replaces_data, bool(backed_up), not replaces_data
         )
+        run = passed_rehearsal(call, name, rehearsal, draft.record) if rehearsal else None
         if not draft.is_new and data is not None:
             raise Failed(f"another command is changing {name}; see 'argosy app status {name}'")
         if not draft.is_new:
@@ -197,6 +201,7 @@ async def _begin(
             raise Failed(why)
         entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores, backed_up=backed_up)
         entry = replace(entry, reading=draft.record.reading_of(restores) if draft.record and restores else reading)
+        entry = replace(entry, rehearsal=rehearsal)
         if local := draft.data.precautions.without_snapshot:
             entry = replace(entry, before=Moment(local=local))
         if request is not None:
@@ -218,6 +223,9 @@ async def _begin(
         assert work is not None
         work = replace(work, snapshots_yield=bool(answer.snapshots) and (bool(restores) or not draft.runs_job))
         guards, steps = homes_transaction(call, draft.data)
+        if run is not None:  # nobody watches an update, so it must not go on without its snapshots
+            work = replace(work, snapshots_yield=work.snapshots_yield and run.purpose is not Purpose.UPDATE)
+            guards += [unchanged(call.fleet, REHEARSALS, name)]
         if data is not None:
             work = replace(work, restores=tuple(one.id for one in data.operations))
             guards, steps = guards + data.transaction[0], steps + data.transaction[1]

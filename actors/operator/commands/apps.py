@@ -119,6 +119,7 @@ class ReleaseRow(Struct):
     warning: str = ""  # about the snapshots that it was to take
     relapse: str = ""  # how the live release has failed after this one was rolled back
     interrupted: tuple[str, ...] = ()  # the jobs whose runs it has ended
+    rehearsal: int | None = None  # that it has passed
 
 
 class AppStatus(AppRow):
@@ -252,6 +253,7 @@ def _releases(record: AppRecord) -> list[ReleaseRow]:
             _about_snapshots(one),
             one.relapse,
             one.interrupted,
+            one.rehearsal or None,
         )
         for one in record.releases
     ]

@@ -9,12 +9,14 @@ import math
 
 from msgspec.structs import replace
 
+from fleet.apps.backups.tasks import backup_unit
+from fleet.apps.records import APPS, AppRecord
 from fleet.figures.values import SAMPLE_S
 from fleet.ingress.records import CONFIG
 from fleet.programs import HAPROXY, LEGO, Program
-from fleet.records import MachineRecord
+from fleet.records import MachineRecord, name_in
 from fleet.storage.cluster import CLUSTER
-from fleet.troubles import advice
+from fleet.troubles import advice, rehearsals
 from fleet.troubles.distributions import of_distributions, of_programs
 from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, Report, as_problem, some
 from fleet.troubles.trouble import Kind, Troubles
@@ -29,6 +31,7 @@ from ..troubles.network import MEMBERS_MAX, Network
 from ..troubles.probes import probe_all
 from ..troubles.stopped import stopped_services
 from ..verbs.trouble import ProbeArguments, TroublesArguments
+from .app_records import contents, rehearsals_of
 from .cluster import ClusterStatus, show_status
 from .ingress import config_of
 from .troubles import list_troubles, low_disks
@@ -65,6 +68,7 @@ async def check(call: Call, _: Arguments) -> Report:
     else:
         await _check_machines(call, findings, call.fleet.machines(), troubles)
         await _check_units(call, findings)
+        await _check_rehearsals(call, findings)
         for one in _OF_RECORDS if not status.leader else ():
             findings.skip(one, next(iter(troubles.unchecked.values()), "the leader does not answer"))
     ends = call.access.ends
@@ -149,6 +153,17 @@ async def _check_units(call: Call, findings: Findings) -> None:
         findings.skip(Check.BACKUPS, f"'app backup' leaves out {some(omitted)}")
     if spread:
         findings.skip(Check.BACKUPS, f"{some(spread)}: on several machines, which 'volume backup' does not support")
+
+
+async def _check_rehearsals(call: Call, findings: Findings) -> None:
+    fleet = call.fleet
+    for name in sorted(name_in(APPS, key) for key in fleet.items(APPS)):
+        record, app = rehearsals_of(fleet, name), fleet.find(AppRecord, APPS, name)
+        if fleet.unit(backup_unit(name)) is not None:
+            findings.note(Check.BACKUPS, rehearsals.about_proof(name, record))
+        if record.schedules and app is not None:
+            findings.add(rehearsals.of_updates(name, record, contents(fleet, name, app.current).texts()))
+        await call.actor.sleep(0)
 
 
 def clock_here(call: Call, _: Arguments) -> float:

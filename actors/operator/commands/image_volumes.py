@@ -32,16 +32,16 @@ PULL_S = 10.0
 async def declared(call: Call, args: VolumesArguments) -> Declared:
     """The volumes of an image, which is pulled if no machine has it."""
     engines = _engines(call, args.units)
-    paths, reason = await _ask(call, engines, args.image), "no machine has it"
+    found, reason = await _ask(call, engines, args.image), "no machine has it"
     voters = [machine for machine in engines if call.fleet.machines()[machine].role != "agent"]
-    if paths is None and args.may_pull and engines:
+    if found is None and args.may_pull and engines:
         machine = (voters or engines)[0]  # an agent gets only the logins that its units need
         fetch = deploy_verbs.FETCH_HERE(unit="image.service", content=_unit(args), has_login=bool(voters))
         [answer] = await call.on_all([(machine, fetch)], PULL_S)
         if isinstance(answer, AskTimeout):
             return Declared(pulled_by=call.fleet.machine_name(machine))
-        paths, reason = await _ask(call, [machine], args.image), str(answer) or reason
-    return Declared(paths) if paths is not None else Declared(reason=reason, deployed=_deployed(call, args))
+        found, reason = await _ask(call, [machine], args.image), str(answer) or reason
+    return found or Declared(reason=reason, deployed=_deployed(call, args))
 
 
 def _unit(args: VolumesArguments) -> str:
@@ -60,13 +60,14 @@ def _engines(call: Call, units: list[str]) -> list[str]:
     return sorted(alive, key=lambda one: (one not in homes, machines[one].role == "agent", one))[:ENGINES_MAX]
 
 
-async def _ask(call: Call, engines: list[str], image: str) -> list[str] | None:
+async def _ask(call: Call, engines: list[str], image: str) -> Declared | None:
     """The volumes of the image in any of these engines, where a tag may differ; None if none has it."""
     found = []
     for answer in await call.on_all([(one, image_verbs.FIND_HERE(names.local_name(image))) for one in engines], STEP_S):
         with suppress(msgspec.ValidationError):
-            found.append(msgspec.convert(answer, LocalImage).volumes)
-    return sorted({path for paths in found for path in paths}) if found else None
+            found.append(msgspec.convert(answer, LocalImage))
+    paths = sorted({path for one in found for path in one.volumes})
+    return Declared(paths, data_format=found[0].data_format) if found else None
 
 
 def _deployed(call: Call, args: VolumesArguments) -> dict[str, list[str]]:

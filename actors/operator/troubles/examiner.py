@@ -8,6 +8,7 @@ from typing import NamedTuple
 from fleet.apps.backups import tasks
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord, owner_of
+from fleet.apps.rehearsals.records import REHEARSALS
 from fleet.cluster.stalls import STALLS
 from fleet.ingress.claims import claims_of, family
 from fleet.records import (
@@ -31,12 +32,14 @@ from fleet.records import (
 from fleet.scheduling.members import Members, keep
 from fleet.troubles import app_backups, hung_jobs, machines, releases, units, unsafe_backups
 from fleet.troubles.old_copies import left_behind
+from fleet.troubles.rehearsals import of_drill
 from fleet.troubles.trouble import Trouble
 from fleet.troubles.units import Copy
 from fleet.unitfile import names, parser
 from fleet.unitfile.timer import TimerSpec
 from fleet.volumes import backups, old_copies
 
+from ..commands.app_records import rehearsals_of
 from ..commands.edits import is_timer
 from ..completion import Completion
 from ..conditions import PROBLEMS_MAX, MachineCondition
@@ -83,6 +86,8 @@ class Examiner:
             return self._of_unit(name_in(UNITS, key))
         if key.startswith(MACHINES):
             return self._of_machine(name_in(MACHINES, key))
+        if key.startswith(REHEARSALS):
+            return Verdict(of_drill(name := name_in(REHEARSALS, key), rehearsals_of(self._fleet, name)))
         if key.startswith(VOLUMES):
             return self._of_volume(key)
         if key.startswith(APPS):

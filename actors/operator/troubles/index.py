@@ -14,6 +14,7 @@ from itertools import islice
 from msgspec.structs import replace
 
 from fleet.apps.records import APPS
+from fleet.apps.rehearsals.records import REHEARSALS
 from fleet.cluster.stalls import STALLS
 from fleet.records import (
     ALIVE,
@@ -44,7 +45,7 @@ from .examiner import Examiner
 TURN_KEYS, POLL_S = 200, 0.01
 #: If more changes than this wait, and one more for every tenth unit, nobody is asking: they are forgotten.
 BACKLOG_MIN = 10_000
-_FOLLOWED = (MACHINES, ALIVE, ORDERS, APPS, ROLLOUTS, UNITS, STATES, PLACES, DONE, VOLUMES, STALLS)
+_FOLLOWED = (MACHINES, ALIVE, ORDERS, APPS, ROLLOUTS, UNITS, STATES, PLACES, DONE, VOLUMES, STALLS, REHEARSALS)
 
 
 class TroubleIndex:
@@ -122,7 +123,7 @@ class TroubleIndex:
 
     def _all_keys(self) -> Iterator[bytes]:
         """A copy that has a state has a placement, or no trouble."""
-        for prefix in (MACHINES, APPS, ROLLOUTS, UNITS, VOLUMES):
+        for prefix in (MACHINES, APPS, ROLLOUTS, UNITS, VOLUMES, REHEARSALS):
             yield from scan(self._fleet.items(prefix))
         for key in scan(self._fleet.items(PLACES)):
             yield STATES + key[len(PLACES) :]

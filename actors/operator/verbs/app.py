@@ -36,6 +36,7 @@ class DeployArguments(FilesArguments, frozen=True):
     no_snapshot: bool = False
     backed_up: str = ""  # the id of a backup that has just been made for this release
     reading: Reading | None = None
+    rehearsal: int = 0  # the run that has passed; the release is refused if that was canceled or overtaken
 
     def named_application(self) -> str:
         """The application in the arguments."""

@@ -140,6 +140,7 @@ class Declared(Struct, frozen=True):
     pulled_by: str = ""  # the machine that is still pulling the image: ask again
     reason: str = ""  # why the image cannot be examined,
     deployed: dict[str, list[str]] = {}  # and then by unit, the mount points of its movable volumes
+    data_format: dict[str, str] = {}  # see ``LocalImage``
 
 
 class NamesArguments(Arguments, frozen=True):

@@ -35,6 +35,7 @@ class AppBackup(Struct, frozen=True):
     cluster: str = ""  # the id of the cluster that made it; versions before 0.5.0 did not record that
     is_own: bool = False  # this cluster made it
     is_damaged: bool = False  # a check of the repository has found that some of its data is lost
+    missing: tuple[str, ...] = ()  # the volumes whose snapshots were deleted
 
     @property
     def volumes(self) -> dict[str, Snapshot]:
@@ -97,6 +98,7 @@ def _backup(manifest: Snapshot, parts: Mapping[str, Snapshot]) -> AppBackup:
         cluster=manifest.cluster,
         is_own=manifest.is_own,
         is_damaged=any(one.is_damaged for one in (manifest, *found) if not one.dump),  # a restore does not read dumps
+        missing=tuple(key.partition("/")[2].rstrip("/") for key in keys if key not in parts),
     )
 
 

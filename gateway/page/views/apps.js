@@ -2,7 +2,7 @@
 
 import { may } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { bytes, count, plural, sentence } from "../core/format.js";
+import { bytes, count, plural, relative, sentence } from "../core/format.js";
 import { ask, SELDOM_MS } from "../core/queries.js";
 import { rangeOf } from "../core/range.js";
 import { askIfAllowed, refusal } from "../core/rights.js";
@@ -59,6 +59,19 @@ function resources({ app: name, instances }) {
   ];
 }
 
+/** Rehearsed deployments, updates and drills, the newest first; nothing if the application has had none. */
+function rehearsals(name) {
+  const query = ask("app.rehearsals", { name }), { runs = [], proof } = query.value ?? {};
+  const verified = proof ? `Backup ${proof.backup.slice(0, 8)} was verified ${relative(proof.time)}` : "No backup has been verified";
+  return runs.length > 0 && panel(`Rehearsals · ${verified}`, loaded(query, () => table([...runs].reverse(), (run) => run.number, [
+    ["Number", (run) => count(run.number), "tight"],
+    ["For", (run) => run.purpose, "tight"],
+    ["Outcome", (run) => badge(run.outcome ?? "rehearsing"), "tight"],
+    ["Detail", (run) => faint((run.outcome ? run.reason : run.step) ?? ""), "text wide"],
+    ["Began", (run) => relative(run.began), "number"],
+  ])));
+}
+
 function survival({ answer, reasons, is_capacity_checked }) {
   const capacity = is_capacity_checked ? "the others have room" : "spare capacity is not checked";
   return `Survives the loss of any one machine: ${answer} (${reasons.join("; ") || capacity})`;
@@ -87,6 +100,7 @@ export function app({ name, query }) {
     status && graphs({ app: name }, range),
     pastTrouble("Problems in this range", { app: name }, range),
     mayRead && status && resources(status),
+    mayRead && status && may("app.rehearsals") && rehearsals(name),
   ];
   return [
     heading(name, {

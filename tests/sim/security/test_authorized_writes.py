@@ -65,6 +65,9 @@ WRITERS = {
     "app.scale": SHOP | NOW | {"replicas": {"web": 2}},
     "app.run": SHOP | {"service": "web", "options": {"argv": ["id"], "is_detached": True}},
     "app.end-run": lambda answers: SHOP | {key: answers["app.run"][key] for key in ("unit", "revision")},
+    "app.update": SHOP | {"every": "yearly"},
+    "app.rehearse": web(3),
+    "app.cancel-rehearsal": SHOP,
     "app.remove": SHOP | NOW,
 }
 #: It takes several commands to get there, so a test of its own has this one.
@@ -74,6 +77,7 @@ OTHERS = set(
     """
     unit.reload unit.enter unit.exchange app.await-run app.attach app.exec app.cp app.forward file.written file.compare
     secret.plan-version image.show image.begin image.write image.copy image.volumes image.resolve
+    app.check-updates app.plan-update
     """.split()
 )
 #: The handlers that change the store or the cluster in another way than ``Call.change``; only administrators reach them.

@@ -1,0 +1,246 @@
+"""Commands that request, schedule, cancel and show rehearsals; ``actors/rehearsals`` carries them out."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+
+from msgspec.structs import replace
+
+from brain import commands
+from brain.commands import Operation
+from fleet.apps import replicas
+from fleet.apps.backups import tasks
+from fleet.apps.clones.records import CLONES
+from fleet.apps.records import APPS, AppRecord
+from fleet.apps.rehearsals import updates
+from fleet.apps.rehearsals.records import (
+    CANDIDATES,
+    REHEARSALS,
+    Candidate,
+    Outcome,
+    Probe,
+    Purpose,
+    Rehearsals,
+    Run,
+    Schedule,
+)
+from fleet.apps.restart_with import as_submitted
+from fleet.records import key_of
+from fleet.unitfile import names
+from fleet.version import CLONES_APPLICATIONS
+from kernel.errors import BadRequest, Failed, Missing
+
+from ...pace import Pace
+from ..access import Forbidden
+from ..call import Call
+from ..verbs.app import AppArguments
+from ..verbs.app_rehearsal import NEVER, NOW, RehearseArguments, ScheduleArguments, Service, ShowArguments
+from .app_contents import read_deployed
+from .app_records import catch_up, contents, find_app, rehearsals_of, unchanged
+from .app_releases import plan
+from .app_services import parts_of
+from .edits import EDIT_TRIES, is_timer
+
+#: The most tests of a run, and the characters of one.
+TESTS_MAX, TEST_CHARS_MAX = 20, 1000
+#: Seconds for which a question waits for the next step.
+WAIT_S = 2.0
+#: The greatest minimum age, in seconds.
+AGE_S_MAX = 365 * 86400.0
+
+
+async def rehearse(call: Call, args: RehearseArguments) -> Rehearsals:
+    """Check a release as ``app.deploy`` does, and begin its rehearsal."""
+    await live_app(call, args.name)
+    if args.backs_up:
+        _require_backups(call, args.name)
+    await plan(call, args)
+    files, _ = await read_deployed(call, args)
+    tests = _checked(args.name, args.tests, files.texts)
+    texts = {unit: as_submitted(text) for unit, text in files.texts.items()}
+    new = Candidate(texts, args.replicas, args.reading, args.checkout, args.search, args.no_snapshot, args.backs_up)
+    return await _begin(
+        call, args.name, Purpose.DEPLOY, tests, 0.0, commands.put(key_of(CANDIDATES, args.name), new.dump())
+    )
+
+
+async def update(call: Call, args: ScheduleArguments) -> Rehearsals:
+    """Update an application's images now, or set the schedule of that."""
+    return await _request(call, args, Purpose.UPDATE)
+
+
+async def verify(call: Call, args: ScheduleArguments) -> Rehearsals:
+    """Verify an application's latest backup now, or set the schedule of that."""
+    await live_app(call, args.name)
+    if args.every != NEVER:
+        _require_backups(call, args.name)
+    return await _request(call, replace(args, min_age=0.0), Purpose.DRILL)
+
+
+async def cancel(call: Call, args: AppArguments) -> Rehearsals:
+    """End the active run, unless its release has begun."""
+
+    def change(record: Rehearsals, app: AppRecord) -> Rehearsals:
+        if record.active is None:
+            raise Missing(f"no rehearsal of {args.name} is under way")
+        if app.releases[-1].rehearsal == record.active.number:
+            raise Failed(f"its release has begun; 'argosy app rollback {args.name}' rolls that back")
+        if call.keeps_rights and record.active.purpose is Purpose.DRILL:
+            raise Forbidden("only administrators cancel the verification of a backup")
+        return _canceled(call, record, f"{call.caller} has canceled it")
+
+    return await _edit(call, args.name, change)
+
+
+async def show(call: Call, args: ShowArguments) -> Rehearsals:
+    """The runs and schedules.  An administrator's tests and logs may show data that others cannot read."""
+
+    def has_moved() -> bool | None:
+        return (run := rehearsals_of(call.fleet, args.name).active) is None or run.step != args.step or None
+
+    if args.step:
+        await catch_up(call, args.name)
+        await call.until(has_moved, WAIT_S)
+    find_app(call.fleet, args.name)
+    record = rehearsals_of(call.fleet, args.name)
+    if not call.keeps_rights:
+        return record
+    runs = (
+        replace(run, tests=(), report=replace(run.report, log=(), refused=())) if run.sponsor.is_administrator else run
+        for run in record.runs
+    )
+    schedules = {
+        k: replace(one, tests=()) if one.sponsor.is_administrator else one for k, one in record.schedules.items()
+    }
+    return replace(record, runs=tuple(runs), schedules=schedules)
+
+
+async def list_services(call: Call, args: AppArguments) -> list[Service]:
+    """The services of the live release, as they have run."""
+    fleet, pace, found = call.fleet, Pace(call.actor), []
+    app = find_app(fleet, args.name)
+    for unit, part in contents(fleet, args.name, app.current).parts.items():
+        if is_timer(unit):
+            continue
+        spec = replicas.instance_spec(unit, part.content)
+        states = [state for one in part.units for state in fleet.states_of(one).values()]
+        has_health = spec.is_checked or any(state.health != "none" for state in states)
+        has_run = part.is_job and unit in app.releases[-1].changes
+        seconds = [state.since - state.began for state in states if state.began]
+        seconds = seconds or [run.ended - run.began for state in states for run in state.runs[-1:]]
+        found.append(
+            Service(
+                service_of(args.name, unit),
+                spec.container.image if spec.container is not None else "",
+                is_checked=bool(part.units) and (part.is_job or has_health),
+                is_idle=not part.units,
+                seconds=round(max(seconds), 1) if has_run and seconds else None,
+            )
+        )
+        await pace.spend(len(part.content))
+    return found
+
+
+def service_of(application: str, unit: str) -> str:
+    """The name of a unit within its application."""
+    return names.parse(unit).prefix.removeprefix(f"{application}-")
+
+
+async def live_app(call: Call, name: str) -> AppRecord:
+    """The record of an application that can be cloned."""
+    await catch_up(call, name)
+    call.fleet.require(CLONES_APPLICATIONS)
+    if not (app := find_app(call.fleet, name)).current:
+        raise Failed(f"{name} has no live release, so there is nothing to clone; deploy it first")
+    if await call.read(lambda store: key_of(CLONES, name) in store.live, linearizable=False):
+        raise Failed(f"{name} is a clone; rehearse and update its source instead")
+    return app
+
+
+def _require_backups(call: Call, name: str) -> None:
+    if call.keeps_rights:
+        raise Forbidden("only administrators make backups")
+    if call.fleet.unit(tasks.backup_unit(name)) is None:
+        raise Missing(f"no backups of {name} are set up; first run 'argosy app backup {name} REPOSITORY'")
+
+
+def _checked(name: str, tests: tuple[Probe, ...], parts: Collection[str]) -> tuple[Probe, ...]:
+    commands_ = ["".join(test.argv) for test in tests]
+    if len(tests) > TESTS_MAX or any(not 0 < len(one) <= TEST_CHARS_MAX or "\0" in one for one in commands_):
+        raise BadRequest(f"tests_max: --test takes up to {TESTS_MAX} commands of 1 to {TEST_CHARS_MAX} characters")
+    return tuple(Probe(service_of(name, parts_of(name, parts, test.service)[0]), test.argv) for test in tests)
+
+
+async def _request(call: Call, args: ScheduleArguments, purpose: Purpose) -> Rehearsals:
+    name, app = args.name, await live_app(call, args.name)
+    if args.every == NEVER:
+        return await _edit(call, name, lambda record, app: _disabled(call, record, app, purpose))
+    before = rehearsals_of(call.fleet, name).schedules.get(purpose) or Schedule("", call.sponsor, 0.0, None)
+    if args.tests is None and before.tests and before.sponsor.is_administrator == call.keeps_rights:
+        raise BadRequest(
+            f"the schedule's tests were set by {before.sponsor.name}, who has another role; give your own --test"
+        )
+    parts = contents(call.fleet, name, app.current).parts
+    tests = _checked(name, before.tests if args.tests is None else args.tests, parts)
+    if not 0 <= (min_age := before.min_age if args.min_age is None else args.min_age) <= AGE_S_MAX:
+        raise BadRequest("--min-age: expected a time span of up to a year, such as 72h")
+    if args.every == NOW:
+        return await _begin(call, name, purpose, tests, min_age)
+    try:
+        schedule = updates.advanced(Schedule(args.every, call.sponsor, call.wall(), None, tests, min_age), call.wall())
+    except ValueError as error:
+        raise BadRequest(f"{error}; expected daily, weekly, another value of OnCalendar=, or {NEVER}") from None
+    if schedule.due is None:
+        raise BadRequest(f"the calendar {args.every!r} has no time in the future")
+    return await _edit(call, name, lambda record, _: record.with_schedule(purpose, schedule))
+
+
+def _disabled(call: Call, record: Rehearsals, app: AppRecord, purpose: Purpose) -> Rehearsals:
+    run = record.active
+    if run and run.is_scheduled and run.purpose is purpose and app.releases[-1].rehearsal != run.number:
+        record = _canceled(call, record, f"{call.caller} has removed its schedule")
+    if purpose is Purpose.DRILL:
+        record = replace(record, dismissed=record.runs[-1].number if record.runs else 0)
+    return record.with_schedule(purpose, None)
+
+
+async def _begin(
+    call: Call, name: str, purpose: Purpose, tests: tuple[Probe, ...], min_age: float, *more: Operation
+) -> Rehearsals:
+    """A scheduled run gives way to a requested one, and is repeated after it."""
+
+    def change(record: Rehearsals, app: AppRecord) -> Rehearsals:
+        if app.deployment is not None:
+            raise Failed(f"{name} is being changed; 'argosy app status {name}' shows how far it is")
+        if (other := record.active) is not None:
+            if not other.is_scheduled or app.releases[-1].rehearsal == other.number:
+                raise Failed(
+                    f"rehearsal {other.number} of {name} is under way; wait for it, "
+                    f"or end it with 'argosy app rehearsals {name} --cancel'"
+                )
+            record = _canceled(call, record, f"it gave way to a command of {call.caller}")
+            if other.purpose is not purpose and (schedule := record.schedules.get(other.purpose)):
+                record = record.with_schedule(other.purpose, replace(schedule, due=call.wall()))
+        return record.adding(Run(purpose, call.sponsor, call.wall(), app.releases[-1].number, tests, min_age=min_age))
+
+    return await _edit(call, name, change, *more)
+
+
+def _canceled(call: Call, record: Rehearsals, reason: str) -> Rehearsals:
+    return record.with_run(replace(record.runs[-1], outcome=Outcome.CANCELED, reason=reason, ended=call.wall()))
+
+
+async def _edit(
+    call: Call, name: str, change: Callable[[Rehearsals, AppRecord], Rehearsals], *more: Operation
+) -> Rehearsals:
+    fleet, key = call.fleet, key_of(REHEARSALS, name)
+    for _ in range(EDIT_TRIES):
+        await catch_up(call, name)
+        record = change(rehearsals_of(fleet, name), find_app(fleet, name))
+        guards = [unchanged(fleet, prefix, name) for prefix in (REHEARSALS, APPS)]
+        steps = [commands.put(key, record.dump()), *more]
+        steps += [commands.delete(key_of(CANDIDATES, name))] if record.active is None else []
+        if revision := await call.transaction(guards, steps):
+            await fleet.catch_up(REHEARSALS, revision)
+            return await show(call, ShowArguments(name))
+    raise Failed(f"{name} is changing too fast; nothing was changed, try again")

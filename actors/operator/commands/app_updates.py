@@ -1,0 +1,110 @@
+"""Commands that compare the images of a live release with their registries.  They change nothing."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from fleet.apps import replicas
+from fleet.apps.records import Change
+from fleet.apps.rehearsals import updates
+from fleet.apps.rehearsals.records import Candidate, NewImage, Purpose
+from fleet.apps.rehearsals.updates import Tag
+from fleet.apps.restart_with import as_submitted
+from fleet.images import names
+from fleet.images.usage import images_in
+from kernel.errors import Failed
+
+from ...leader import storage_ledger
+from ...pace import Pace
+from ..call import Call
+from ..verbs import image as image_verbs
+from ..verbs.app import AppArguments
+from ..verbs.app_rehearsal import ImagesArguments, ScheduleArguments, UpdatePlan, deployment_of
+from ..verbs.image import Pull, ResolveArguments, Wanted
+from .app_contents import read_deployed
+from .app_data import plan_data
+from .app_records import contents, find_app, rehearsals_of, unit_states
+from .app_rehearsals import live_app
+from .app_releases import plan
+from .image_digests import resolve
+from .image_hosts import STEP_S
+
+
+async def check(call: Call, args: ScheduleArguments) -> list[Tag]:
+    """Each image of the live release, and whether an update would replace it."""
+    fleet, name, app = call.fleet, args.name, await live_app(call, args.name)
+    pace, users = Pace(call.actor), dict[tuple[str, str, Pull], list[str]]()
+    for unit, part in contents(fleet, name, app.current).parts.items():
+        container = replicas.instance_spec(unit, part.content).container if part.has_image else None
+        if container is not None and not container.is_pod:
+            is_local = container.pull == "never" or names.is_reserved(container.image)
+            tag = updates.tag_of(part.content, container.image)
+            users.setdefault((tag, container.image, Pull.NEVER if is_local else Pull.ALWAYS), []).append(unit)
+        await pace.spend(2 * len(part.content))
+    wanted = [Wanted(units[0], tag, pull) for (tag, _, pull), units in users.items() if tag]
+    answers = iter((await resolve(call, ResolveArguments(name, wanted))).images)
+    live, earlier = await _images(call, name, app.current), dict[str, int]()
+    for number in sorted(one for one in app.kept if one < app.current):
+        earlier |= dict.fromkeys(await _images(call, name, number) - live, number)
+    record, found = rehearsals_of(fleet, name), []
+    schedule = record.schedules.get(Purpose.UPDATE)
+    min_age = args.min_age if args.min_age is not None else schedule.min_age if schedule else 0.0
+    for (tag, old, _), units in users.items():
+        image = NewImage(tag or old, tuple(units), old, old)
+        if not tag:
+            why = "it is built, or its file names the digest" if "@" in old else "it was deployed without a digest"
+            found.append(Tag(image, "fixed", why))
+        elif (answer := next(answers)).reason or answer.image.partition("@")[0] != old.partition("@")[0]:
+            found.append(Tag(image, "unknown", answer.reason or "the tag now names an image from another source"))
+        else:
+            found.append(updates.judged(replace(image, new=answer.image), record, earlier, min_age, call.wall()))
+    return found
+
+
+async def _images(call: Call, name: str, release: int) -> set[str]:
+    pace, found = Pace(call.actor), set[str]()
+    for text in contents(call.fleet, name, release).texts():
+        found.update(images_in(text))
+        await pace.spend(len(text))
+    return found
+
+
+async def plan_update(call: Call, args: ImagesArguments) -> UpdatePlan:
+    """The live release with new images; raises :class:`Failed` if deploying it would change anything else."""
+    fleet, name, app = call.fleet, args.name, await live_app(call, args.name)
+    live = contents(fleet, name, app.current)
+    if any(unit not in live.parts for image in args.images for unit in image.units):
+        raise Failed(f"{name} was deployed again meanwhile")
+    seen, counts = unit_states(fleet).seen(name, live.parts), {}
+    for unit, part in live.parts.items():
+        one = seen[unit]
+        is_stopped = bool(part.units) and not all(run.is_launched for run in one.runs.values())
+        if not one.hash or one.differs(part) or is_stopped:
+            raise Failed(f"{unit} was {'stopped' if is_stopped else 'changed'} by hand, and an update would undo that")
+        if one.replicas is not None:
+            counts[unit] = one.replicas
+    texts = updates.with_images({unit: as_submitted(part.content) for unit, part in live.parts.items()}, args.images)
+    candidate = Candidate(texts, counts, app.reading_of(app.current))
+    for row in (await plan(call, deployment_of(name, candidate))).rows:
+        if row.change == Change.DESTROY:
+            raise Failed(f"an update would destroy {row.unit}; put its replicas into the project, and deploy that")
+    _, new = await read_deployed(call, deployment_of(name, candidate))
+    ledger, _ = await call.read(storage_ledger.read)
+    data = (await plan_data(call, name, new, live, None, ledger)).precautions
+    if data.replicated and (why := ledger.snapshot_shortage([ledger.volumes[one] for one in data.replicated])):
+        raise Failed(f"there is no room for the snapshots that would be the way back: {why}")
+    return UpdatePlan(candidate, data.local)
+
+
+async def lost_images(call: Call, args: AppArguments) -> dict[str, str]:
+    """The images of the live release that a new machine could not pull, each with the registry's answer."""
+    fleet, lost = call.fleet, {}
+    voters = [
+        m for m, one in fleet.machines().items() if one.engine_version and one.role != "agent" and fleet.is_alive(m)
+    ]
+    for image in sorted(await _images(call, args.name, find_app(fleet, args.name).current)):
+        if "@" in image and not names.is_reserved(image) and not image.startswith("localhost/"):
+            question = (min(voters, default=call.host.machine), image_verbs.FIND_HERE(image, in_registry=True))
+            if isinstance(answer := (await call.on_all([question], STEP_S))[0], BaseException):
+                lost[image] = str(answer) or "no answer"
+    return lost

@@ -1,0 +1,84 @@
+"""Verbs about rehearsed deployments, drills of backups and updates of images.  The leader carries them out."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from fleet.apps.rehearsals.records import Candidate, NewImage, Probe
+
+from ..arguments import UnitFile
+from ..verb import Verb
+from .app import AppArguments, DeployArguments
+
+#: In the place of a calendar: once, at once; and no longer.
+NOW, NEVER = "now", "never"
+
+
+class RehearseArguments(DeployArguments, frozen=True):
+    """``backs_up``: a backup is made between the rehearsal and the release."""
+
+    tests: tuple[Probe, ...] = ()
+    backs_up: bool = False
+
+
+class ScheduleArguments(AppArguments, frozen=True):
+    """``every``: a value of OnCalendar=, :data:`NOW` or :data:`NEVER`.  Other settings default to the schedule's."""
+
+    every: str = NOW
+    tests: tuple[Probe, ...] | None = None
+    min_age: float | None = None
+
+
+class ShowArguments(AppArguments, frozen=True):
+    """The answer waits for a few seconds while the active run is at ``step``."""
+
+    step: str = ""
+
+
+class ImagesArguments(AppArguments, frozen=True):
+    """The images that an update takes."""
+
+    images: tuple[NewImage, ...]
+
+
+class UpdatePlan(Struct, frozen=True):
+    """The release of an update.  ``local``: the volumes that need a backup, because they can have no snapshot."""
+
+    candidate: Candidate
+    local: tuple[str, ...]
+
+
+class Service(Struct, frozen=True):
+    """What a service of a live release can prove."""
+
+    name: str
+    image: str
+    is_checked: bool  # by a health check, or by the exit status of a job
+    is_idle: bool  # the release does not start it
+    seconds: float | None = None  # of a job that this release has run
+
+
+def deployment_of(name: str, candidate: Candidate) -> DeployArguments:
+    """The arguments that deploy a candidate."""
+    return DeployArguments(
+        [UnitFile(unit, text, unit) for unit, text in candidate.texts.items()],
+        name,
+        candidate.replicas,
+        search=candidate.search,
+        checkout=candidate.checkout,
+        no_snapshot=candidate.no_snapshot,
+        reading=candidate.reading,
+    )
+
+
+#: These answer with the application's ``Rehearsals``.
+REHEARSE = Verb("app.rehearse", RehearseArguments)
+UPDATE = Verb("app.update", ScheduleArguments)
+VERIFY = Verb("app.verify", ScheduleArguments)
+CANCEL = Verb("app.cancel-rehearsal", AppArguments)
+SHOW = Verb("app.rehearsals", ShowArguments)
+
+CHECK = Verb("app.check-updates", ScheduleArguments)
+PLAN_UPDATE = Verb("app.plan-update", ImagesArguments)
+SERVICES = Verb("app.rehearsal-services", AppArguments)
+LOST_IMAGES = Verb("app.lost-images", AppArguments)

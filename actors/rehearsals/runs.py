@@ -1,0 +1,174 @@
+"""A run from its beginning to its outcome: a rehearsed deployment, an update, or the drill of a backup."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from fleet.apps.backups.catalog import IMAGE, AppBackup
+from fleet.apps.rehearsals import updates
+from fleet.apps.rehearsals.records import CANDIDATES, Candidate, Outcome, Proof, Purpose, Rehearsals, Report, Verdict
+from fleet.images import names
+from fleet.notify.messages import one_line
+from fleet.records import key_of
+from kernel.errors import ArgosyError, Failed
+
+from ..operator.commands.apps import AppStatus
+from ..operator.verbs import app as app_verbs
+from ..operator.verbs import app_backup, app_rehearsal
+from ..operator.verbs.app_rehearsal import Service, UpdatePlan, deployment_of
+from . import updating
+from .trial import POLL_S, Trial, remove_clone
+from .work import Ended, RunWork
+
+#: How often a run is started, if leaders are lost or the cluster is unavailable.
+ATTEMPTS_MAX = 3
+_VERDICTS = {
+    Outcome.FAILED: Verdict.FAILED,
+    Outcome.INCONCLUSIVE: Verdict.INCONCLUSIVE,
+    Outcome.VERIFIED: Verdict.PASSED,
+}
+
+
+async def carry_out(work: RunWork) -> None:
+    """Begin the active run, or take it over from an earlier leader, and record its outcome."""
+    try:
+        if not work.release:
+            await _attempt(work)
+        end = Ended(Outcome.VERIFIED, "") if work.run.purpose is Purpose.DRILL else await _follow_release(work)
+    except Ended as ended:
+        end = ended
+    except ArgosyError as error:
+        is_in_clone = work.run.purpose is Purpose.DRILL or (work.record.clone and work.run.verdict is None)
+        end = Ended(Outcome.INCONCLUSIVE if is_in_clone else Outcome.HELD, str(error))
+    await _finish(work, end)
+
+
+async def _attempt(work: RunWork) -> None:
+    run = work.run
+    if run.attempts >= ATTEMPTS_MAX:
+        raise Ended(Outcome.INCONCLUSIVE, f"it was interrupted {run.attempts} times, last while {run.step}")
+    await work.save(replace(run, attempts=run.attempts + 1, verdict=None, report=Report()))
+    await {Purpose.DEPLOY: _deploy, Purpose.UPDATE: _update, Purpose.DRILL: _drill}[run.purpose](work)
+
+
+async def _deploy(work: RunWork) -> None:
+    if (item := await work.read(key_of(CANDIDATES, work.name))) is None:
+        raise Failed("its files are no longer stored; deploy again")
+    candidate = Candidate.load(item.value)
+    await _rehearse(work, candidate)
+    await _release(work, candidate, (await updating.back_up(work)).id if candidate.backs_up else "")
+
+
+async def _update(work: RunWork) -> None:
+    if not work.run.images:
+        await updating.choose_images(work)
+    planning = app_rehearsal.PLAN_UPDATE(work.name, work.run.images)
+    plan = await work.do(planning, UpdatePlan)
+    await updating.compare_images(work, plan.candidate)
+    await updating.way_back(work, plan.local, only_checks=True)
+    updating.require_checks(work, await _rehearse(work, plan.candidate))
+    backup = await updating.way_back(work, plan.local)
+    plan = await work.do(planning, UpdatePlan)  # somebody may have stopped or scaled a service meanwhile
+    await _release(work, plan.candidate, backup)
+
+
+async def _rehearse(work: RunWork, candidate: Candidate) -> list[Service]:
+    """Returns only if the release passes."""
+    trial = Trial(work)
+    await trial.start_live()
+    before = await trial.test("testing the live release")
+    work.run = replace(work.run, report=replace(work.run.report, seconds=0.0))
+    if failure := await trial.deploy(candidate):
+        if "could not be pulled" in failure.reason and not names.is_gone(failure.reason):
+            failure.outcome = Outcome.INCONCLUSIVE
+        raise failure
+    after = await trial.test("testing the new release")
+    services = await trial.examine()
+    if failure := next((one for test, one in after.items() if test not in before), None) or await trial.settle():
+        raise failure
+    if failure := next(iter(after.values()), None):
+        raise Ended(Outcome.INCONCLUSIVE, f"{failure.reason}, and it fails with the live release too", failure.log)
+    await work.save(replace(work.run, verdict=Verdict.PASSED, step="removing the clone"))
+    await remove_clone(work)
+    return services
+
+
+async def _release(work: RunWork, candidate: Candidate, backup: str) -> None:
+    arguments = replace(deployment_of(work.name, candidate), backed_up=backup, rehearsal=work.run.number)
+    await work.do(app_verbs.DEPLOY.of(arguments), object, tries=1)
+    await work.actor.events_taken()
+    if not work.release:
+        raise Ended(Outcome.UNCHANGED, f"{work.name} has these files already")
+
+
+async def _follow_release(work: RunWork) -> Ended:
+    number, token = work.release, ""
+    why = f"release {number} had it, and was rolled back or replaced"
+    await work.save(
+        replace(work.run, release=number, step=f"deploying release {number} to production"),
+        lambda record: record.rejecting({one.new: why for one in work.run.images}),
+    )
+    while True:
+        status = await work.send(None, app_verbs.STATUS(work.name, token, POLL_S), AppStatus)
+        token, release = status.token, next((one for one in status.releases if one.release == number), None)
+        if release is None or release.ended:
+            reason = release.reason if release is not None else ""
+            return Ended(Outcome.ROLLED_BACK if reason else Outcome.LIVE, reason)
+        if canary := next((row.unit for row in status.services if row.state == "canary"), ""):
+            await work.step(f"the canaries are healthy; continue with 'argosy unit rollout {canary} promote'")
+
+
+async def _drill(work: RunWork) -> None:
+    await work.step("reading the repository")
+    try:
+        backup = updating.newest(await work.do(app_backup.BACKUPS(work.name), list[AppBackup]))
+    except Failed as error:
+        raise Ended(Outcome.FAILED, f"the repository cannot be read: {error}") from None
+    if backup is None:
+        raise Ended(Outcome.FAILED, f"the repository has no backup of {work.name} from this cluster")
+    work.run = replace(work.run, backup=backup.id)
+    if not backup.is_complete:
+        gone = ", ".join(backup.missing).replace(IMAGE, "a pushed image")
+        raise Ended(Outcome.FAILED, f"the backup is incomplete: the repository no longer has its snapshot of {gone}")
+    if backup.omits_data:
+        raise Ended(Outcome.FAILED, "the backup is incomplete: it leaves out data, such as paths of a machine")
+    if backup.unsafe:
+        work.note(f"the backup is unsafe ({backup.unsafe})")
+    trial = Trial(work)
+    if why := await trial.create(backup.id):
+        raise Ended(Outcome.FAILED, f"the backup cannot be restored: {why}")
+    await work.step("starting the backup's release in the clone")
+    if failure := await trial.settle():
+        if not names.is_gone(failure.reason):
+            await Trial(work).start_live()  # the seal may be the cause
+        raise failure
+    failures = await trial.test("testing the restored application")
+    await trial.examine()
+    if failure := next(iter(failures.values()), None) or await trial.settle():
+        raise failure
+    lost = await work.do(app_rehearsal.LOST_IMAGES(trial.clone), dict[str, str])  # the machines have them cached
+    reasons = [f"on a new machine, image {image} could not be pulled: {why}" for image, why in lost.items()]
+    if why := max(reasons, key=names.is_gone, default=""):
+        raise Ended(Outcome.FAILED if names.is_gone(why) else Outcome.INCONCLUSIVE, why)
+
+
+async def _finish(work: RunWork, end: Ended) -> None:
+    run = replace(
+        work.run,
+        outcome=end.outcome,
+        verdict=_VERDICTS.get(end.outcome, work.run.verdict),
+        reason=one_line(names.shortened(end.reason)),
+        report=replace(work.run.report, log=end.log),
+        ended=work.wall(),
+    )
+
+    def conclude(record: Rehearsals) -> Rehearsals:
+        if run.outcome is Outcome.FAILED:
+            return record.rejecting({one.new: f"it has failed rehearsal {run.number}" for one in run.images})
+        return (
+            replace(record, proof=Proof(run.backup, run.ended))
+            if run.outcome is Outcome.VERIFIED
+            else record.rejecting(end.rejects)
+        )
+
+    await work.save(run, conclude, updating.news_of(work.name, run) if updates.is_news(work.record, run) else None)

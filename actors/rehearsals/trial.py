@@ -1,0 +1,205 @@
+"""The steps in a clone: create it, deploy to it, wait for its health, run the tests, and collect the evidence."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
+from fleet.apps.rehearsals.records import LINE_CHARS_MAX, LINES_MAX, Candidate, Outcome, Probe
+from fleet.network.seal import REFUSED, refusal_in
+from fleet.records import key_of
+from kernel.errors import ArgosyError, Missing
+
+from ..operator.commands.app_rehearsals import service_of
+from ..operator.commands.apps import AppStatus
+from ..operator.commands.logs import Logs
+from ..operator.verbs import app as app_verbs
+from ..operator.verbs import app_clone, app_rehearsal, app_service
+from ..operator.verbs import deploy as deploy_verbs
+from ..operator.verbs import unit as unit_verbs
+from ..operator.verbs.app_clone import Clone
+from ..operator.verbs.app_rehearsal import Service, deployment_of
+from ..operator.verbs.app_service import Replica
+from .work import RUN_S, Ended, RunWork, Work, lines
+
+#: Seconds: of one poll; for all services to be healthy after a release; of one test; and for a clone's removal.
+POLL_S, SETTLE_S, TEST_S, REMOVE_S = 2.0, 120.0, 600.0, 60.0
+#: Seconds until a refused connection is in the log.
+REFUSALS_S = 2.5
+
+
+class _Output(Struct):
+    output: list[tuple[str, bytes]]
+    code: int | None
+    error: str
+
+
+async def remove_clone(work: Work) -> None:
+    """Remove the recorded clone with the host's rights, since the sponsor's may have ended."""
+    if not (clone := work.record.clone):
+        return
+    item = await work.read(key_of(CLONES, clone))
+    if item is not None and CloneRecord.load(item.value).source == work.name:
+        with suppress(Missing):
+            await work.send(None, app_verbs.REMOVE(clone, no_block=True), object)
+        deadline = work.actor.now() + REMOVE_S  # production needs its memory, but a lost machine must not hold that up
+        while work.actor.now() < deadline and (item := await work.read(key_of(CLONES, clone))) is not None:
+            if CloneRecord.load(item.value).phase is ClonePhase.ENDED:
+                break
+            await work.actor.sleep(POLL_S / 10)
+    await work.edit(lambda record: replace(record, clone=""))
+
+
+class Trial:
+    """One clone.  Its methods return a failure instead of raising it, because the caller decides what that proves."""
+
+    def __init__(self, work: RunWork) -> None:
+        self._work, self.clone = work, f"rehearsal-{work.ports.rng.token()[:6]}"
+
+    async def create(self, backup: str = "") -> str:
+        """Clone the application or a backup; returns why the data could not be copied, or nothing."""
+        work = self._work
+        await remove_clone(work)
+        step = f"restoring backup {backup[:8]} into" if backup else f"copying {work.name} to"
+        await work.save(
+            replace(work.run, step=f"{step} the clone {self.clone}"), lambda record: replace(record, clone=self.clone)
+        )
+        try:
+            made = await work.do(app_clone.CREATE(work.name, self.clone, RUN_S, backup), Clone, tries=1)
+        except ArgosyError as error:
+            raise Ended(Outcome.INCONCLUSIVE, f"{work.name} cannot be cloned: {error}") from None
+        while made.record.phase is ClonePhase.COPYING:
+            made = await work.do(app_clone.SHOW(self.clone, POLL_S), Clone)
+        if made.record.copy_failed:
+            return made.record.reason.removeprefix("it could not be made: ")
+        await self._require_clone()
+        return ""
+
+    async def start_live(self) -> None:
+        """Clone the application, and wait for its live release; if that does not work, nothing can be proven."""
+        if why := await self.create():
+            raise Ended(Outcome.INCONCLUSIVE, f"{self._work.name} could not be cloned: {why}")
+        await self._work.step("starting the live release in the clone")
+        if failure := await self.settle():
+            reason = f"the live release does not work in a sealed clone either: {failure.reason}"
+            raise Ended(Outcome.INCONCLUSIVE, reason, failure.log)
+
+    async def deploy(self, candidate: Candidate) -> Ended | None:
+        """Deploy a release to the clone, and wait for it."""
+        await self._work.step("deploying the new release to the clone")
+        arguments = replace(deployment_of(self.clone, candidate), search=None, no_snapshot=True)
+        await self._work.do(app_clone.DEPLOY.of(arguments), object, tries=1)
+        return await self.settle()
+
+    async def settle(self) -> Ended | None:
+        """Wait until the clone's newest release is live, and all its services are healthy."""
+        work, token, deadline = self._work, "", None
+        while True:
+            await self._require_clone()
+            status = await work.do(app_verbs.STATUS(self.clone, token, POLL_S), AppStatus)
+            token, release = status.token, status.releases[-1]
+            if release.reason:
+                return await self._failure(release.reason, release.culprit, release.began)
+            await self._promote(status)
+            if not release.ended or status.state == "unknown":
+                continue
+            ailing = next((row for row in status.services if row.healthy < row.units), None)
+            if ailing is None:
+                seconds = round(release.ended - release.began, 1)
+                work.run = replace(work.run, report=replace(work.run.report, seconds=seconds))
+                return None
+            deadline = deadline or work.actor.now() + SETTLE_S
+            if ailing.state == "failed" or work.actor.now() > deadline:
+                why = f"{ailing.unit} is {ailing.state}: {ailing.detail}"
+                return await self._failure(why, ailing.unit.replace("@.", "@1."), release.began)
+
+    async def test(self, step: str) -> dict[Probe, Ended]:
+        """Run the user's tests; returns those that fail."""
+        if not self._work.run.tests:
+            return {}
+        await self._work.step(step)
+        failures = {test: failure for test in self._work.run.tests if (failure := await self._execute(test))}
+        await self._require_clone()
+        return failures
+
+    async def examine(self) -> list[Service]:
+        """Complete the report; returns the services, of which those with a test count as checked."""
+        work, tested = self._work, {test.service for test in self._work.run.tests}
+        await self._note_refusals()
+        found = await work.do(app_rehearsal.SERVICES(self.clone), list[Service])
+        found = [replace(one, is_checked=one.is_checked or one.name in tested) for one in found]
+        jobs = {one.name: one.seconds for one in found if one.seconds is not None}
+        unchecked = tuple(one.name for one in found if not one.is_checked and not one.is_idle)
+        work.run = replace(work.run, report=replace(work.run.report, jobs=jobs, unchecked=unchecked))
+        for image in sorted({one.image for one in found if one.image and "@" not in one.image}):
+            work.note(f"{image} has no digest, so another machine may have a different image, or none")
+        return found
+
+    async def _execute(self, test: Probe) -> Ended | None:
+        work, output, name = self._work, b"", f"the test in {test.service}"
+        try:
+            running = await work.do(app_service.REPLICAS(self.clone, test.service), list[Replica])
+        except Missing:
+            running = []
+        if not running:
+            return Ended(Outcome.FAILED, f"{name} cannot run, because that service has no running container")
+        unit, machine = running[0].unit, running[0].machine
+        session = await work.do(app_service.EXEC(unit, machine, argv=test.argv), str)
+        exchange = unit_verbs.EXCHANGE(unit, session, is_over=True, wait=POLL_S, machine=machine)
+        deadline, why = work.actor.now() + TEST_S, f"did not end within {TEST_S:g} s"
+        while work.actor.now() < deadline:
+            answer = await work.do(exchange, _Output)
+            output = (output + b"".join(data for _, data in answer.output))[-LINES_MAX * LINE_CHARS_MAX :]
+            if answer.code == 0:
+                return None
+            if answer.code is not None:
+                why = f"exited with status {answer.code}" + f" ({answer.error})" * bool(answer.error)
+                break
+        log = (f"{test.service}: {line}" for line in output.decode(errors="replace").splitlines())
+        return Ended(Outcome.FAILED, f"{name} {why}", log)
+
+    async def _promote(self, status: AppStatus) -> None:
+        """Healthy canaries would wait for a person."""
+        for row in (row for row in status.services if row.state == "canary"):
+            with suppress(ArgosyError):  # the rollout has just gone on, or failed
+                await self._work.do(deploy_verbs.ROLLOUT(row.unit, "promote"), object)
+
+    async def _require_clone(self) -> None:
+        """What happens to a clone that is being evicted says nothing about its release."""
+        if not (record := (await self._work.do(app_clone.SHOW(self.clone), Clone)).record).is_live:
+            raise Ended(Outcome.INCONCLUSIVE, f"the clone was removed: {record.reason or 'by a command'}")
+
+    async def _failure(self, reason: str, unit: str, since: float) -> Ended:
+        log: list[str] = []
+        if unit:
+            with suppress(ArgosyError):
+                request = unit_verbs.LOGS([unit], lines=LINES_MAX, since=since, earlier=True, app=self.clone)
+                streams = (await self._work.do(request, Logs)).streams
+                log = [f"{self._short(unit)}: {line.text}" for stream in streams for line in stream.lines]
+        await self._note_refusals()
+        await self._require_clone()
+        return Ended(Outcome.FAILED, self._short(reason), log)
+
+    async def _note_refusals(self) -> None:
+        """The seal writes them to the units' logs, after a delay."""
+        work, found = self._work, set[str]()
+        await work.actor.sleep(REFUSALS_S)
+        try:
+            logs = await work.do(unit_verbs.LOGS(lines=LINES_MAX, earlier=True, app=self.clone, grep=REFUSED), Logs)
+        except ArgosyError as error:
+            work.note(f"the refused connections could not be read: {error}")
+            return
+        for stream in logs.streams:
+            refused = filter(None, (refusal_in(line.text) for line in stream.lines))
+            found.update(f"{service_of(self.clone, stream.unit)}: {one}" for one in refused)
+            if stream.error:
+                work.note(f"refused connections of {self._short(stream.unit)} may be missing: {stream.error}")
+        if len(found) > LINES_MAX:
+            work.note(f"only {LINES_MAX} of the refused connections are listed")
+        work.run = replace(work.run, report=replace(work.run.report, refused=lines(sorted(found))))
+
+    def _short(self, text: str) -> str:
+        return text.replace(f"{self.clone}-", "").replace(".service", "")

@@ -1,0 +1,169 @@
+"""What an update does around its rehearsal: it finds images, compares them, secures a way back, and notifies."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from fleet.apps import replicas
+from fleet.apps.backups.catalog import AppBackup
+from fleet.apps.backups.tasks import backup_unit
+from fleet.apps.rehearsals import updates
+from fleet.apps.rehearsals.data_formats import data_change
+from fleet.apps.rehearsals.records import Candidate, NewImage, Outcome, Purpose, Rehearsals, Run
+from fleet.apps.rehearsals.updates import Tag
+from fleet.images.names import shortened
+from fleet.notify.messages import UPDATE_LIVE, UPDATE_STOPPED, one_line
+from fleet.notify.records import Entry, Group
+from fleet.troubles import rehearsals as wording
+from fleet.troubles.report import Problem, some
+from kernel.errors import ArgosyError, Failed, Missing
+
+from ..operator.commands.app_rehearsals import service_of
+from ..operator.verbs import app_backup, app_rehearsal
+from ..operator.verbs import image as image_verbs
+from ..operator.verbs.app_backup import Task
+from ..operator.verbs.app_rehearsal import Service
+from ..operator.verbs.image import Declared
+from .work import PAUSE_S, Ended, Interrupted, RunWork, Work
+
+
+async def search(work: Work) -> None:
+    """Ask the registries for a schedule, and add a run if its time has come and an image is old enough."""
+    schedule, after = work.record.schedules[Purpose.UPDATE], work.app.releases[-1].number
+    try:
+        tags = await work.send(schedule.sponsor, app_rehearsal.CHECK(work.name), list[Tag])
+        problem = updates.problem_of(tags)
+    except ArgosyError as error:
+        tags, problem = [], str(error)
+    now, problem = work.wall(), one_line(shortened(problem))
+    is_due = schedule.due is not None and schedule.due <= now
+    run = Run(Purpose.UPDATE, schedule.sponsor, now, after, schedule.tests, is_scheduled=True, images=_new(tags))
+
+    def change(record: Rehearsals) -> Rehearsals:
+        if record.schedules.get(Purpose.UPDATE) != schedule or record.active is not None:
+            raise Interrupted("a command has come first")
+        record = updates.noting(record, tags, now) if tags else replace(record, looked=now)
+        if not is_due:
+            return record
+        record = record.with_schedule(Purpose.UPDATE, replace(updates.advanced(schedule, now), problem=problem))
+        return record.adding(run) if run.images and not updates.is_too_soon(record, run) else record
+
+    is_news = is_due and problem and not schedule.problem
+    await work.edit(change, _bad_news(work.name, wording.of_search(work.name, problem)) if is_news else None)
+
+
+def _new(tags: list[Tag]) -> tuple[NewImage, ...]:
+    return tuple(tag.image for tag in tags if tag.state == "new")
+
+
+async def choose_images(work: RunWork) -> None:
+    """Find the images of an update that a command has requested."""
+    await work.step("looking for new images")
+    tags = await work.do(app_rehearsal.CHECK(work.name, min_age=work.run.min_age), list[Tag])
+    work.note(*(f"{tag.image.tag} is not updated: {tag.detail}" for tag in tags if tag.detail))
+    await work.save(replace(work.run, images=_new(tags)), lambda record: updates.noting(record, tags, work.wall()))
+    if not work.run.images:
+        problem = updates.problem_of(tags)
+        raise Ended(Outcome.HELD if problem else Outcome.UNCHANGED, problem or "there is no image to update")
+
+
+async def compare_images(work: RunWork, candidate: Candidate) -> None:
+    """Hold an update that may not fit the data.  A database that starts empty would pass its rehearsal."""
+    unfit: dict[str, str] = {}
+    for image in work.run.images:
+        await work.step(f"pulling {shortened(image.new)}")
+        container = replicas.instance_spec(image.units[0], candidate.texts[image.units[0]]).container
+        platform = container.platform if container is not None else ""
+        old, new = [await _declared(work, one, image.units, platform) for one in (image.old, image.new)]
+        if why := data_change(image.tag, old.paths, new.paths, old.data_format, new.data_format):
+            unfit[image.new] = one_line(why)
+    if unfit:
+        raise Ended(Outcome.HELD, "; ".join(unfit.values()), rejects=unfit)
+
+
+async def _declared(work: RunWork, image: str, units: Sequence[str], platform: str) -> Declared:
+    command = image_verbs.VOLUMES(work.name, image=image, units=list(units), platform=platform)
+    found = await work.do(command, Declared)
+    while found.pulled_by:
+        found = await work.do(command, Declared)
+    if found.reason:
+        raise Failed(f"{image} cannot be examined: {found.reason}")
+    return found
+
+
+def require_checks(work: RunWork, services: list[Service]) -> None:
+    """Hold an update unless each changed service was checked.  A scheduled job relies on a service with its image."""
+    checked, running = (
+        {one.name for one in services if one.is_checked},
+        {one.name for one in services if not one.is_idle},
+    )
+    for image in work.run.images:
+        users = {service_of(work.name, unit) for unit in image.units}
+        if unchecked := (users & running or users) - checked:
+            raise Failed(
+                f"neither a health check nor a test has checked {some(unchecked)}, so the rehearsal proves too little; "
+                "add a health check or --test, or name the image by its digest"
+            )
+
+
+async def way_back(work: RunWork, local: Sequence[str], only_checks: bool = False) -> str:
+    """The id of a fresh, safe backup of the local volumes.  The release itself takes snapshots of replicated ones."""
+    if not local:
+        return ""
+    lack, may_back_up = f"there would be no way back for {some(local)}", work.run.sponsor.is_administrator
+    try:
+        backup = await back_up(work) if may_back_up and not only_checks else await _newest_backup(work)
+    except Missing:
+        raise Failed(f"{lack}; set up backups with 'argosy app backup {work.name} REPOSITORY'") from None
+    if may_back_up and only_checks:
+        return ""
+    if why := updates.backup_flaw(backup, local, work.app.current, work.wall() - updates.FRESH_S):
+        rule = f"; an operator's update makes no backup, and needs one of the last {updates.FRESH_S / 3600:g} hours"
+        raise Failed(f"{lack}: {why}" + rule * (not may_back_up))
+    assert backup is not None
+    return backup.id
+
+
+async def back_up(work: RunWork) -> AppBackup:
+    """Make a backup, after one that is under way; raises :class:`Failed`."""
+    await work.step(f"backing up {work.name}")
+    await _end_of_backup(work)
+    before = await _newest_backup(work)
+    await work.do(app_backup.BACKUP(work.name), Task, tries=1)
+    task, made = await _end_of_backup(work), await _newest_backup(work)
+    if task.state == "failed" or made is None or (before is not None and made.id == before.id):
+        raise Failed(f"{task.unit} has made no backup: {task.reason or 'see its log'}")
+    return made
+
+
+async def _end_of_backup(work: RunWork) -> Task:
+    while not (task := await work.do(app_backup.TASK(backup_unit(work.name)), Task)).is_over:
+        await work.actor.sleep(PAUSE_S)
+    return task
+
+
+async def _newest_backup(work: RunWork) -> AppBackup | None:
+    """Listed with the host's rights: an operator learns only whether it is fresh and safe."""
+    return newest(await work.send(None, app_backup.BACKUPS(work.name), list[AppBackup]))
+
+
+def newest(backups: list[AppBackup]) -> AppBackup | None:
+    """The last of the backups that no other cluster has made."""
+    return next((one for one in reversed(backups) if one.is_own or not one.cluster), None)
+
+
+def news_of(name: str, run: Run) -> Group:
+    """The notification of an update's outcome."""
+    if run.outcome is not Outcome.LIVE:
+        return _bad_news(name, wording.of_update(name, run))
+    summary = one_line(f"release {run.release} of {name} is live, with {wording.images_of(run)}")
+    return Group(
+        UPDATE_LIVE, False, 1, (Entry(summary, details=f"argosy app rehearsals {name} {run.number}"),), (name,)
+    )
+
+
+def _bad_news(name: str, problem: Problem) -> Group:
+    entry = Entry(one_line(problem.summary), problem.reason, f"{problem.remedy}: {problem.fix}", problem.details)
+    return Group(UPDATE_STOPPED, False, 1, (entry,), (name,))

@@ -1,0 +1,203 @@
+"""Follows a rehearsal that the cluster carries out, and prints its report."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from typing import Any
+
+import click
+import msgspec
+
+from actors.operator.command import Command
+from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs import app_rehearsal as verbs
+from fleet.apps.rehearsals.records import Outcome, Probe, Purpose, Rehearsals, Run, Schedule
+from fleet.images.names import shortened
+from fleet.troubles.rehearsals import about_proof
+from fleet.version import CLONES_APPLICATIONS, refusal
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
+
+from ..machine_versions import machines_lacking
+from ..output import show
+from ..output.show import Answer
+from ..output.volume_progress import INTERRUPTED
+from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die, warn
+from .backups.session import is_refusal
+from .deployed import read_deployed
+from .progress import deadline_of
+
+#: Seconds for one answer, and between two attempts to reach a host.
+ANSWER_S, POLL_S = 10.0, 0.3
+#: The values of ``--test``: a service, and a command.
+Tests = tuple[tuple[str, str], ...]
+
+
+def probes(tests: Tests) -> tuple[Probe, ...]:
+    """A command is for the container's shell, or is a JSON array, as in a Dockerfile."""
+
+    def argv(command: str) -> tuple[str, ...]:
+        if not command.strip():
+            die("--test: the command is empty, so it would always pass", USAGE)
+        try:
+            return msgspec.json.decode(command, type=tuple[str, ...])
+        except msgspec.DecodeError:
+            return "/bin/sh", "-c", command
+
+    return tuple(Probe(service, argv(command)) for service, command in tests)
+
+
+def require_version(session: ClientSession) -> None:
+    """Exit unless the cluster can rehearse."""
+    if older := machines_lacking(session, CLONES_APPLICATIONS):
+        die(refusal(CLONES_APPLICATIONS, older), FAILED)
+
+
+def require_live(session: ClientSession, name: str) -> None:
+    """Exit unless there is something to clone, before images are built and data is imported."""
+    require_version(session)
+    if read_deployed(session, name) is None:
+        die(f"{name} has no live release, so there is nothing to clone; deploy it once without --rehearse", FAILED)
+
+
+def deploy(
+    session: ClientSession,
+    release: app_verbs.DeployArguments,
+    tests: Tests,
+    backs_up: bool,
+    no_block: bool,
+    is_json: bool,
+) -> dict[str, Any]:
+    """Rehearse a release, and return its plan once it has begun in production; otherwise print the report and exit."""
+    name, fields = release.name, msgspec.structs.asdict(release)
+    plan: dict[str, Any] = session.call(
+        app_verbs.PLAN.of(msgspec.structs.replace(release, backed_up="later" * backs_up))
+    )
+    if not plan["changes"]:
+        return plan
+    run = request(session, verbs.REHEARSE(**fields, tests=probes(tests), backs_up=backs_up)).runs[-1]
+    run = run if no_block else follow(session, name, run, until_release=True)
+    plan |= {"release": run.release, "rehearsal": as_json(run)}
+    if not run.release:
+        stopped = answer(name, run)
+        stopped.data = plan | {"state": run.outcome or "rehearsing", "reason": run.reason}
+        stopped.print(is_json)
+        raise SystemExit(0)
+    for line in () if is_json else report(name, run):
+        click.echo(line)
+    return plan
+
+
+def request(session: ClientSession, command: Command) -> Rehearsals:
+    """Send a command that answers with an application's rehearsals."""
+    return msgspec.convert(session.call(command), Rehearsals)
+
+
+def follow(session: ClientSession, name: str, run: Run, until_release: bool = False) -> Run:
+    """Print the steps of a run until it has ended, or has begun its release."""
+    goes_on = f"the cluster goes on: 'argosy app rehearsals {name}' shows how far it is, and --cancel ends it"
+    step, deadline, give_up = run.step, deadline_of(session), time.monotonic() + session.timeout
+    try:
+        while run.outcome is None and not (until_release and run.release):
+            if time.monotonic() > deadline:
+                die(f"not done in time; {goes_on}", TIMED_OUT)
+            try:
+                record = msgspec.convert(session.try_call(verbs.SHOW(name, run.step), ANSWER_S), Rehearsals)
+            except (RemoteError, ClientTimeout, UnreachableError) as error:
+                if is_refusal(error) or time.monotonic() > give_up:
+                    die(f"{error}; {goes_on}", FAILED if is_refusal(error) else UNREACHABLE)
+                time.sleep(POLL_S)
+                continue
+            run, give_up = find_run(name, record, run.number), time.monotonic() + session.timeout
+            if run.step != step:
+                warn(show.cell(step := run.step))
+    except KeyboardInterrupt:
+        die(f"interrupted; {goes_on}", INTERRUPTED)
+    return run
+
+
+def find_run(name: str, record: Rehearsals, number: int) -> Run:
+    """The run with this number; exits if it is not kept."""
+    if (found := next((run for run in record.runs if run.number == number), None)) is None:
+        die(f"{name} has no rehearsal {number}; 'argosy app rehearsals {name}' lists those that are kept", FAILED)
+    return found
+
+
+def as_json(run: Run) -> dict[str, object]:
+    """A run with all its keys, including those that have their default values."""
+    fields = msgspec.structs.asdict(run) | {"report": msgspec.structs.asdict(run.report), "sponsor": run.sponsor.name}
+    return dict(msgspec.to_builtins(fields))
+
+
+def report(name: str, run: Run) -> list[str]:
+    """What a run has found, as lines."""
+    heading = [f"rehearsal {run.number} of {name}: {run.verdict}"] if run.verdict else []
+    return [*heading, *("  " * len(heading) + show.cell(shortened(line)) for line in _findings(run))]
+
+
+def _findings(run: Run) -> Iterator[str]:
+    found = run.report
+    yield from (f"image: {one.tag} is now {one.new.partition('@')[2]}" for one in run.images)
+    if found.seconds:
+        yield f"the release took {found.seconds:g} s in the clone"
+    yield from (f"job: {job} took {seconds:g} s" for job, seconds in found.jobs.items())
+    yield from (f"refused: {line}" for line in found.refused)
+    if found.unchecked:
+        yield f"warning: without a health check or a test, little is proven about {', '.join(found.unchecked)}"
+    yield from (f"note: {line}" for line in found.notes)
+    yield from (f"log: {line}" for line in found.log)
+
+
+def conclusion(name: str, run: Run) -> str:
+    """The state or the outcome of a run in one line."""
+    if run.outcome is None:
+        return f"rehearsal {run.number} of {name} is under way: {run.step}"
+    backup = f"backup {run.backup[:8]} of {name}" if run.backup else f"the backup of {name}"
+    stopped = f"{backup} is not verified" if run.purpose is Purpose.DRILL else f"{name} was not changed"
+    texts = {
+        Outcome.LIVE: f"release {run.release} of {name} is live",
+        Outcome.VERIFIED: f"{backup} is verified",
+        Outcome.ROLLED_BACK: f"release {run.release} of {name} was rolled back: {run.reason}",
+    }
+    return show.cell(texts.get(run.outcome, f"{stopped}: {run.reason}"))
+
+
+def answer(name: str, run: Run) -> Answer:
+    """The answer of a command that has begun a run; it fails if the run has."""
+    if run.outcome is None or run.outcome.is_good:
+        return Answer(as_json(run), *report(name, run), conclusion(name, run))
+    return Answer(as_json(run), *report(name, run), error=conclusion(name, run), status=FAILED)
+
+
+def run_or_schedule(session: ClientSession, purpose: Purpose, args: verbs.ScheduleArguments, no_block: bool) -> Answer:
+    """Carry out ``app update`` or ``app backup --verify``."""
+    record = request(session, (verbs.UPDATE if purpose is Purpose.UPDATE else verbs.VERIFY).of(args))
+    if args.every == verbs.NOW:
+        return answer(args.name, record.runs[-1] if no_block else follow(session, args.name, record.runs[-1]))
+    schedule = record.schedules.get(purpose)
+    return Answer({"schedule": msgspec.to_builtins(schedule)}, about_schedule(args.name, purpose, schedule))
+
+
+def about_schedule(name: str, purpose: Purpose, schedule: Schedule | None) -> str:
+    """A schedule in one line."""
+    what = f"automatic updates of {name}" if purpose is Purpose.UPDATE else f"verification of the backups of {name}"
+    if schedule is None:
+        return f"{what}: off"
+    facts = [schedule.every, f"with the rights of {schedule.sponsor.name}"]
+    facts += [f"minimum age {show.age(schedule.min_age)}"] if schedule.min_age else []
+    facts += [f"tests in {', '.join(one.service for one in schedule.tests)}"] if schedule.tests else []
+    facts += [f"next at {show.stamp(schedule.due)}"] if schedule.due else []
+    return show.cell(f"{what}: {'; '.join(filter(None, [*facts, schedule.problem]))}")
+
+
+def drills(session: ClientSession, name: str) -> tuple[dict[str, float | None], str]:
+    """When each backup was verified, with None for one that failed; and a sentence about the last success."""
+    try:
+        record = msgspec.convert(session.try_call(verbs.SHOW(name)), Rehearsals)
+    except RemoteError:  # the host is older, or the application is not in this cluster
+        return {}, ""
+    found: dict[str, float | None] = {record.proof.backup: record.proof.time} if record.proof else {}
+    for run in (run for run in record.runs if run.backup and run.outcome in (Outcome.VERIFIED, Outcome.FAILED)):
+        found[run.backup] = run.ended if run.outcome is Outcome.VERIFIED else None
+    return found, about_proof(name, record)

@@ -1,0 +1,111 @@
+"""Commands that update the images of applications, and show their rehearsals."""
+
+from __future__ import annotations
+
+import click
+import msgspec
+
+from actors.operator.verbs import app_rehearsal as verbs
+from fleet.apps.rehearsals.records import Purpose
+from fleet.apps.rehearsals.updates import Tag, problem_of
+from fleet.images.names import shortened
+from fleet.unitfile import syntax
+
+from ..apps import rehearsals
+from ..output import show
+from ..output.show import Answer, Table
+from ..session import FAILED, USAGE, ClientSession, die
+from . import complete
+from .options import answers, lists, no_block_option, pass_session, tests_option
+
+#: Seconds in which the registries must answer for all images.
+REGISTRIES_S = 300.0
+_TAG_COLUMNS: show.Columns = [
+    ("IMAGE", lambda row: shortened(row["image"])),
+    ("LIVE", lambda row: row["live"][7:19]),
+    ("NEWEST", lambda row: row["newest"][7:19]),
+    ("STATE", "state"),
+    ("DETAIL", lambda row: f"until {show.stamp(row['waits_until'])}" if row["waits_until"] else row["detail"]),
+]
+_RUN_COLUMNS: show.Columns = [
+    ("NUMBER", "number"),
+    ("TIME", lambda row: show.stamp(row["began"])),
+    ("FOR", "purpose"),
+    ("BY", "sponsor"),
+    ("OUTCOME", lambda row: row["outcome"] or "running"),
+    ("RELEASE", lambda row: row["release"] or None),
+    ("DETAIL", lambda row: row["reason"] if row["outcome"] else row["step"]),
+]
+_app_argument = click.argument("name", metavar="APP", shell_complete=complete.applications)
+
+
+@click.command("update")
+@_app_argument
+@click.option("--check", is_flag=True, help="Only list the images, and what their tags point to now.")
+@click.option("--every", metavar="CALENDAR", help="Schedule updates: daily, any value of OnCalendar=, or never.")
+@click.option(
+    "--min-age",
+    type=syntax.duration,
+    metavar="SPAN",
+    help="Take only images that the cluster first saw this long ago, such as 72h. Default: as scheduled, or 0.",
+)
+@tests_option
+@no_block_option
+@answers
+@pass_session
+def app_update(
+    session: ClientSession,
+    name: str,
+    check: bool,
+    every: str | None,
+    min_age: float | None,
+    tests: rehearsals.Tests,
+    no_block: bool,
+) -> Answer:
+    """Update an application to the newest images behind its tags.
+
+    The update is rehearsed in a sealed clone, and is deployed only if it passes and the data can be rolled back.
+    Otherwise nothing changes, and the command exits with 1.  Tags never change.
+    """
+    if check and (every is not None or tests):
+        die("--check only lists images; it cannot be combined with --every or --test", USAGE)
+    rehearsals.require_version(session)
+    when = verbs.NOW if every is None else every
+    args = verbs.ScheduleArguments(name, when, rehearsals.probes(tests) or None, min_age)
+    if not check:
+        return rehearsals.run_or_schedule(session, Purpose.UPDATE, args, no_block)
+    tags = msgspec.convert(session.call(verbs.CHECK.of(args), REGISTRIES_S), list[Tag])
+    rows = [
+        {
+            "image": tag.image.tag,
+            "units": list(tag.image.units),
+            "live": tag.image.old.partition("@")[2],
+            "newest": "" if tag.state in ("fixed", "unknown") else tag.image.new.partition("@")[2],
+            "state": tag.state,
+            "detail": tag.detail,
+            "waits_until": tag.ripe or None,
+        }
+        for tag in tags
+    ]
+    problem = show.cell(problem) if (problem := problem_of(tags)) else ""
+    return Answer(rows, Table(rows, _TAG_COLUMNS), error=problem, status=FAILED if problem else 0)
+
+
+@click.command("rehearsals")
+@_app_argument
+@click.argument("number", type=click.IntRange(1), required=False)
+@click.option("--cancel", is_flag=True, help="End the rehearsal that is under way, and remove its clone.")
+@lists
+@pass_session
+def app_rehearsals(session: ClientSession, name: str, number: int | None, cancel: bool) -> Answer:
+    """List an application's rehearsals, updates and backup drills, or show the report of one."""
+    if cancel and number:
+        die("--cancel ends the rehearsal that is under way, and takes no number", USAGE)
+    record = rehearsals.request(session, verbs.CANCEL(name) if cancel else verbs.SHOW(name))
+    if number or cancel:
+        run = rehearsals.find_run(name, record, number or record.runs[-1].number)
+        return Answer(rehearsals.as_json(run), *rehearsals.report(name, run), rehearsals.conclusion(name, run))
+    rows = [rehearsals.as_json(run) for run in record.runs]
+    schedules = (rehearsals.about_schedule(name, *pair) for pair in record.schedules.items())
+    whole = msgspec.to_builtins({"runs": rows, "schedules": record.schedules, "verified": record.proof})
+    return Answer(whole, Table(rows, _RUN_COLUMNS), *schedules)

@@ -1,0 +1,1 @@
+"""Rehearsals of releases, drills of backups and automatic updates: their records and rules."""
