@@ -22,6 +22,8 @@ from .work import Ended, RunWork
 
 #: How often a run is started, if leaders are lost or the cluster is unavailable.
 ATTEMPTS_MAX = 3
+#: Seconds that a scheduled run leaves a backup to start; ``daily`` and ``weekly`` both mean midnight.
+BACKUP_START_S = 10.0
 _VERDICTS = {
     Outcome.FAILED: Verdict.FAILED,
     Outcome.INCONCLUSIVE: Verdict.INCONCLUSIVE,
@@ -48,6 +50,10 @@ async def _attempt(work: RunWork) -> None:
     if run.attempts >= ATTEMPTS_MAX:
         raise Ended(Outcome.INCONCLUSIVE, f"it was interrupted {run.attempts} times, last while {run.step}")
     await work.save(replace(run, attempts=run.attempts + 1, verdict=None, report=Report()))
+    if run.is_scheduled:
+        await work.step("waiting for any backup that is due at the same time")
+        await work.pause(BACKUP_START_S)
+        await updating.await_backup(work)
     await {Purpose.DEPLOY: _deploy, Purpose.UPDATE: _update, Purpose.DRILL: _drill}[run.purpose](work)
 
 

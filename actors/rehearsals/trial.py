@@ -26,9 +26,9 @@ from ..operator.verbs.app_service import Replica
 from .work import RUN_S, Ended, RunWork, Work, lines
 
 #: Seconds: of one poll; for all services to be healthy after a release; of one test; and for a clone's removal.
-POLL_S, SETTLE_S, TEST_S, REMOVE_S = 2.0, 120.0, 600.0, 60.0
-#: Seconds until a refused connection is in the log.
-REFUSALS_S = 2.5
+POLL_S, SETTLE_S, TEST_S, REMOVE_S = 2.0, 60.0, 600.0, 60.0
+#: Seconds until a refused connection is in the log, and the longest wait for health checks to be repeated.
+REFUSALS_S, LAG_S_MAX = 2.5, 300.0
 
 
 class _Output(Struct):
@@ -128,8 +128,11 @@ class Trial:
     async def examine(self) -> list[Service]:
         """Complete the report; returns the services, of which those with a test count as checked."""
         work, tested = self._work, {test.service for test in self._work.run.tests}
-        await self._note_refusals()
         found = await work.do(app_rehearsal.SERVICES(self.clone), list[Service])
+        if lag := min(max((one.lag for one in found), default=0.0), LAG_S_MAX):  # a migration may have broken them
+            await work.step(f"waiting {lag:g} s for the health checks of the unchanged services")
+            await work.pause(lag)
+        await self._note_refusals()
         found = [replace(one, is_checked=one.is_checked or one.name in tested) for one in found]
         jobs = {one.name: one.seconds for one in found if one.seconds is not None}
         unchecked = tuple(one.name for one in found if not one.is_checked and not one.is_idle)

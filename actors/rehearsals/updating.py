@@ -129,13 +129,19 @@ async def way_back(work: RunWork, local: Sequence[str], only_checks: bool = Fals
 async def back_up(work: RunWork) -> AppBackup:
     """Make a backup, after one that is under way; raises :class:`Failed`."""
     await work.step(f"backing up {work.name}")
-    await _end_of_backup(work)
+    await await_backup(work)
     before = await _newest_backup(work)
     await work.do(app_backup.BACKUP(work.name), Task, tries=1)
     task, made = await _end_of_backup(work), await _newest_backup(work)
     if task.state == "failed" or made is None or (before is not None and made.id == before.id):
         raise Failed(f"{task.unit} has made no backup: {task.reason or 'see its log'}")
     return made
+
+
+async def await_backup(work: RunWork) -> None:
+    """Wait while a backup runs: it pauses the same services as a clone does, and may lock the repository."""
+    while (await work.send(None, app_backup.TASK(backup_unit(work.name)), Task)).state == "running":
+        await work.pause(PAUSE_S)
 
 
 async def _end_of_backup(work: RunWork) -> Task:

@@ -102,6 +102,13 @@ class Work:
             await self.actor.sleep(PAUSE_S)
         raise Interrupted(f"{command.verb}: {why}")
 
+    async def pause(self, seconds: float) -> None:
+        """Wait, unless the work must stop."""
+        end = self.actor.now() + seconds
+        while self.actor.now() < end:
+            await self.actor.sleep(PAUSE_S)
+            self.check()
+
     async def read(self, key: bytes) -> Item | None:
         """A key that the actor does not mirror."""
         query = Query(lambda store: store.live.get(key), linearizable=False)

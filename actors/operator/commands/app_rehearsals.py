@@ -27,6 +27,7 @@ from fleet.apps.rehearsals.records import (
 from fleet.apps.restart_with import as_submitted
 from fleet.records import key_of
 from fleet.unitfile import names
+from fleet.unitfile.spec import UnitSpec
 from fleet.version import CLONES_APPLICATIONS
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -125,7 +126,7 @@ async def list_services(call: Call, args: AppArguments) -> list[Service]:
         spec = replicas.instance_spec(unit, part.content)
         states = [state for one in part.units for state in fleet.states_of(one).values()]
         has_health = spec.is_checked or any(state.health != "none" for state in states)
-        has_run = part.is_job and unit in app.releases[-1].changes
+        is_changed = unit in app.releases[-1].changes
         seconds = [state.since - state.began for state in states if state.began]
         seconds = seconds or [run.ended - run.began for state in states for run in state.runs[-1:]]
         found.append(
@@ -134,11 +135,18 @@ async def list_services(call: Call, args: AppArguments) -> list[Service]:
                 spec.container.image if spec.container is not None else "",
                 is_checked=bool(part.units) and (part.is_job or has_health),
                 is_idle=not part.units,
-                seconds=round(max(seconds), 1) if has_run and seconds else None,
+                seconds=round(max(seconds), 1) if part.is_job and is_changed and seconds else None,
+                lag=_lag(spec) if has_health and part.units and not part.is_job and not is_changed else 0.0,
             )
         )
         await pace.spend(len(part.content))
     return found
+
+
+def _lag(spec: UnitSpec) -> float:
+    if spec.health is not None:
+        return spec.health.interval * spec.health.retries
+    return spec.container.health_interval * spec.container.health_retries if spec.container is not None else 0.0
 
 
 def service_of(application: str, unit: str) -> str:

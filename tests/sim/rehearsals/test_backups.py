@@ -54,7 +54,7 @@ def test_scheduled_drills_are_shown_and_a_failure_is_notified_until_one_passes(t
     assert "no backup of shop has been verified" in theatre.run("doctor").output
     backups[0] = replace(backups[0], is_complete=False, missing=("shop.data",))
     theatre.app("backup", "--verify", "*:*:0/20", *TEST)
-    theatre.world.run(60)
+    theatre.world.run(70)
     assert len(backups) == 1 and "snapshot of shop.data" in theatre.hook.messages[0].body
     assert "critical: the backup of shop has failed verification" in theatre.run("doctor").output
     theatre.ask("app.backup", {"name": "shop"})
@@ -106,3 +106,15 @@ def test_the_update_of_an_operator_makes_no_backup_and_needs_a_fresh_safe_one(th
         assert said in theatre.app("update", *TEST, status=1)
     backups[0] = good
     assert "is live" in theatre.app("update", *TEST) and backups == [good]
+
+
+def test_a_scheduled_drill_waits_for_the_backup_that_is_running(theatre, backups, monkeypatch):
+    def task(call, args):
+        return Task(args.unit, "running" if len(backups) == 1 else "done")
+
+    monkeypatch.setitem(COMMANDS, "app.backup-task", dataclasses.replace(COMMANDS["app.backup-task"], run=task))
+    theatre.app("backup", "--verify", "*:*:0/5")
+    theatre.world.run(25)
+    theatre.ask("app.backup", {"name": "shop"})
+    theatre.wait(lambda: theatre.outcomes()[0] == "verified")
+    assert theatre.runs()[0]["backup"] == backups[1].id

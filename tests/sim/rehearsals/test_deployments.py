@@ -7,6 +7,7 @@ import random
 
 import pytest
 
+from fleet.workloads import HealthChanged
 from kernel.errors import ArgosyError
 
 from ..seeds import few_of
@@ -44,6 +45,25 @@ def test_a_release_that_fails_never_reaches_production(theatre, version, said):
     assert answer["rehearsal"]["verdict"] == "failed" and said in answer["reason"]
     theatre.await_tidy()
     assert theatre.production() == ["1"] and len(theatre.ask("app.releases", {"name": "shop"})) == 1
+
+
+def test_a_migration_fails_if_an_unchanged_service_notices_the_damage_later(theatre):
+    def report(status: str) -> None:
+        for unit, shim in theatre.machines["m1"].place.shims.items():
+            if unit.endswith("-web.service") and (status == "healthy" or unit.startswith("rehearsal")):
+                shim.emit(HealthChanged(status, "no such column"))
+
+    def on_start(unit: str, version: str) -> bool:
+        delay, status = (25, "unhealthy") if "migrate" in unit else (0.5, "healthy")
+        theatre.world.call_later(delay, lambda: report(status))
+        return False
+
+    theatre.crashes = on_start
+    theatre.write(web=container(more="HealthCmd=check\nHealthInterval=10s\n"))
+    theatre.app("deploy")
+    theatre.write(migrate=container(more=JOB))
+    assert "no such column" in theatre.app(*REHEARSE, status=1)
+    assert (theatre.outcomes(), theatre.production("migrate")) == (["failed"], [])
 
 
 def test_nothing_is_proven_if_the_live_release_fails_in_the_clone(theatre):
