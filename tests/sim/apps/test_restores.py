@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
+from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -159,6 +160,37 @@ def test_the_backup_before_a_release_is_the_way_back_for_local_volumes(case: Cas
     case.shell.ask("app.deploy", arguments(FILES | {"web": service("2")}) | {"backed_up": "bbbb"})
     case.await_running_with(b"present")
     result = case.shell.run("app", "rollback", "shop", "--data")
+    assert result.exit_code == 0 and "with the data from backup bbbb" in result.output, result.output
+    case.await_running_with(b"saved")
+
+
+@pytest.mark.thorough
+def test_deploy_with_backup_releases_only_after_a_new_backup(case: Case, tmp_path: Path) -> None:
+    shell, outcome = case.shell, "failed"
+    case.back_up(FILES)
+    for name, text in (FILES | {"web": service("2")}).items():
+        (tmp_path / f"{name}.service").write_text(text.replace("Application=shop\n", ""))
+    deploy = ("app", "deploy", tmp_path, "--name=shop", "--backup")
+    assert "--backup needs the repository of an earlier" in shell.run(*deploy).output
+    shell.ok("app", "backup", "shop", REPOSITORY, "--no-block")
+    saved, shell.fleet.repositories[REPOSITORY] = shell.fleet.repositories[REPOSITORY], []
+
+    def relay(name: str, args: dict[str, Any]) -> Any:
+        """Stands in for the backup's service, which the simulator does not execute."""
+        if name != verbs.TASK.name:
+            return shell.ask(name, args)
+        if outcome == "done":
+            shell.fleet.repositories[REPOSITORY] = [(replace(one, is_own=True), data) for one, data in saved]
+        return shell.ask(name, args) | {"state": outcome}
+
+    shell.relay = relay
+    result = shell.run(*deploy)
+    assert result.exit_code == 1 and "has made no backup" in result.output, result.output
+    assert "/bin/serve 1" in shell.ok("unit", "cat", "shop-web")
+    outcome = "done"
+    shell.ok(*deploy)
+    assert "/bin/serve 2" in shell.ok("unit", "cat", "shop-web")
+    result = shell.run("app", "rollback", "shop", "--data")
     assert result.exit_code == 0 and "with the data from backup bbbb" in result.output, result.output
     case.await_running_with(b"saved")
 
