@@ -7,7 +7,8 @@ from msgspec.structs import replace
 from fleet.deploy.health import settling_time
 from fleet.endpoints import Place, record_of
 from fleet.records import EndpointRecord, StateRecord
-from fleet.service import Service, Sub
+from fleet.service import Service
+from fleet.service_types import Sub
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import writes
 from fleet.withdrawal import WITHDRAWING
