@@ -224,7 +224,7 @@ def collect() -> list[str]:
             result = shell.run(*shlex.split(text), *(["--json"] if name else []), cwd=folder, stdin=b"hunter2")
             assert bool(result.exit_code) == line.startswith("!"), f"argosy {text}: {result.output}"
             if not text.endswith("--no-block") and not text.startswith("release"):  # these are caught under way
-                shell.world.run(0.2)
+                shell.world.run(2.0 if text.startswith("volume") else 0.2)  # their cleanup takes longer
             if name:
                 answer = json.loads(result.stdout)
                 values.update(answer if isinstance(answer, dict) else {})
