@@ -18,7 +18,18 @@ from fleet.apps.clones.records import CLONES, OWNED_MAX, ClonePhase, CloneRecord
 from fleet.apps.records import RELEASES, Contents, owner_of
 from fleet.images.names import application_of
 from fleet.images.records import TAGS
-from fleet.records import SECRETS, UNITS, VERSIONS, Access, key_of, load_versions, name_in, names_in
+from fleet.records import (
+    SECRETS,
+    UNITS,
+    VERSIONS,
+    VOLUME_OPERATIONS,
+    Access,
+    VolumeOperation,
+    key_of,
+    load_versions,
+    name_in,
+    names_in,
+)
 from fleet.unitfile import names, secrets
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import Failed
@@ -26,6 +37,8 @@ from kernel.errors import Failed
 from ..pace import Pace
 from ..stored_units import unit_record
 from .fleet_mirror import FleetMirror
+
+_WATCHED = (UNITS, VERSIONS, RELEASES, SECRETS, TAGS, VOLUME_OPERATIONS)
 
 
 def all_clones(fleet: FleetMirror) -> dict[str, CloneRecord]:
@@ -55,7 +68,7 @@ async def guard(fleet: FleetMirror, pace: Pace, command: Command) -> Command:
     is_txn = commands.name_of(command) == commands.TXN
     txn = commands.TxnView(command if is_txn else commands.txn([], [Operation(command)]))
     puts = [commands.PutView(one) for one in (*txn.success, *txn.failure) if commands.name_of(one) == commands.PUT]
-    if not (puts := [put for put in puts if put.key.startswith((UNITS, VERSIONS, RELEASES, SECRETS, TAGS))]):
+    if not (puts := [put for put in puts if put.key.startswith(_WATCHED)]):
         return command
     check = _Check(fleet, pace)
     for put in puts:
@@ -102,12 +115,23 @@ class _Check:
             unit = name_in(VERSIONS, key)
             for version in load_versions(value)[-1:]:
                 await self._file(owner_of_unit(self._fleet, unit), unit, version.content)
+        elif key.startswith(VOLUME_OPERATIONS):
+            if key not in self._fleet.items(VOLUME_OPERATIONS):
+                self._operation(VolumeOperation.load(value))
         elif key.startswith(TAGS):
             if (clone := application_of(tag := name_in(TAGS, key))) in self._before:
                 self._record(clone, tags=[tag])
         elif "." in (secret := name_in(SECRETS, key)) and (clone := secret.partition(".")[0]) in self._before:
             if secrets.secret_of(secret) not in self._before[clone].secrets:
                 self._record(clone, secret_names=[secrets.secret_of(secret)])
+
+    def _operation(self, operation: VolumeOperation) -> None:
+        """A restore could give the clone's operator any backup, and a conversion would take production's storage."""
+        for volume in (operation.volume, operation.copy_of):
+            if "." in volume and (clone := volume.partition(".")[0]) in self._before:
+                if operation.kind == "restore" or operation.copy_of:
+                    raise Failed(f"{volume} belongs to the clone {clone}, and cannot be restored, copied or converted")
+                self._record(clone, volumes=[volume])
 
     async def _unit(self, unit: str, value: bytes) -> None:
         record, stored = unit_record(value), self._fleet.unit(unit)

@@ -51,9 +51,11 @@ def app_clone(
     except ValueError:
         die(f"--ttl {ttl!r}: expected a duration, such as 30min, 2h or 1d", USAGE)
     made = answer(session, verbs.CREATE(name, clone, seconds, backup, repository), Clone, REPOSITORY_S)
+    _show_notes(made)
     if no_block:
         return _answer(made, f"{clone} is being created; 'argosy app status {clone}' shows how far it is")
-    made = _await_copy(session, made)
+    shown, made = len(made.record.notes), _await_copy(session, made)
+    _show_notes(made, shown)
     if not made.record.is_live:
         die(show.cell(f"{clone}: {made.record.reason or 'it was removed meanwhile'}"), FAILED)
     is_quiet = click.get_current_context().params["as_json"]
@@ -61,6 +63,11 @@ def app_clone(
         how = f"it keeps its data until it expires, so 'argosy app deploy --name {clone}' can try other files"
         die(show.cell(f"{name} does not start inside the seal of {clone}: {reason}; {how}"), FAILED)
     return _answer(made, f"{clone} is running: {made.record.summary(time.time())}")
+
+
+def _show_notes(made: Clone, shown: int = 0) -> None:
+    for note in made.record.notes[shown:]:
+        warn(show.cell(note))
 
 
 def _await_copy(session: ClientSession, made: Clone) -> Clone:
@@ -81,4 +88,4 @@ def _await_copy(session: ClientSession, made: Clone) -> Clone:
 def _answer(made: Clone, outcome: str) -> Answer:
     record = made.record
     row = {"app": made.name, "clone_of": record.source, "backup": record.backup or None, "expires": record.expires}
-    return Answer({**row, "notes": list(record.notes)}, *(show.cell(f"note: {note}") for note in record.notes), outcome)
+    return Answer({**row, "notes": list(record.notes)}, outcome)

@@ -38,6 +38,7 @@ async def read_deployed(call: Call, args: DeployArguments, is_plan: bool = False
     _refuse_many_files(len(args.files), args.size)
     args, notes = await sealing.sealed(call, args, clone.source, args.name)
     files, new = await read_files(call, args, is_plan)
+    files.warnings.append(f"{args.name} is a sealed clone: it has its own volumes and networks, also for external ones")
     files.warnings.extend(notes)
     return files, sealing.without_timers(files, new)
 

@@ -40,7 +40,6 @@ def test_a_clone_has_the_data_takes_a_preview_and_stays_sealed(billing: Project)
     assert "clone of billing, expires in" in app(site, "list")
 
     preview = billing.run(0, "deploy", "--name=trial", VERSION="2", MIGRATION="alter table invoices drop customer")
-    print(preview)
     assert not re.search(r"trial-db\S* +update", preview)
     assert trial.shell("web", outside).returncode
     assert sql(site, "billing", "select customer from invoices where id = 1") == "first"

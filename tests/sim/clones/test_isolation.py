@@ -20,6 +20,7 @@ from .site import CloneSite, container, release, with_volume
 __all__ = ["yard"]
 
 JOB = container("[Service]\nType=oneshot\nRestart=no")
+BACKUP = "[Service]\nType=oneshot\nExecStart=/bin/true\n[X-Argosy]\nWithVolumes=trial.data\n"
 OUTSIDER = "[Container]\nImage=r.example/app:1\n{}\n"
 NETWORK = "Network=n.network\n[Network n.network]\nNetworkName={}.default"
 
@@ -32,7 +33,7 @@ def test_a_clone_has_no_timers_and_no_relations_to_other_units(site: CloneSite) 
     site.run(mail="")
     web = container("[Unit]\nWants=mail.service shop-db.service\n[X-Argosy]\nPort=http\nAnnounce=/web\nPriority=90")
     site.deploy({"db": container(), "web@": web, "bill": JOB, "bill.timer": "[Timer]\nOnActiveSec=1d\n"})
-    assert site.clone()["notes"] == ("left out of the clone: Announce=, the relation to mail.service, timers",)
+    assert site.clone()["notes"][0] == "left out of the clone: Announce=, the relation to mail.service, timers"
     assert {one for one in site.running() if "trial" in one} == {"trial-db", "trial-web@1", "trial-web@2"}
     assert key_of(UNITS, "trial-bill.timer") not in site.live
     spec = parser.load_shared("trial-web@1.service", site.text("trial-web@1"))
@@ -119,6 +120,30 @@ def test_nothing_outside_uses_a_clone(site: CloneSite) -> None:
         site.deploy({"db": container("Volume=trial.data:/d")})
     submit(site, "other", OUTSIDER.format("Environment=HOST=trial.example.com"))
     submit(site, "numbered@", OUTSIDER.format("PublishPort=80%i:80"))
+
+
+@pytest.mark.parametrize("kind", ["local", "shared"])
+def test_the_volumes_of_a_clone_are_neither_backed_up_nor_restored(site: CloneSite, kind: str) -> None:
+    site.enable()
+    site.deploy({"db": with_volume(kind)})
+    site.write("shop-db", "shop.data", b"rows")
+    site.ask("secret.set", name="restic-password", value=b"x")
+    site.clone()
+    for verb, args in (
+        ("volume.restore", {"volume": "trial.data", "repository": "/backups"}),
+        ("volume.restore", {"volume": "trial.new", "repository": "/backups", "machine": "m1"}),
+        ("volume.replicate" if kind == "local" else "volume.localize", {"volume": "trial.data", "machine": "m1"}),
+        ("unit.submit", {"files": [{"name": "backup.service", "content": BACKUP}]}),
+    ):
+        with pytest.raises(ArgosyError, match="belongs to the clone trial"):
+            site.ask(verb, **args)
+    site.deploy({"db": container("Volume=trial.data:/data", "2", "trial")}, "trial")
+    with pytest.raises(ArgosyError, match=r"snapshot|no copies"):
+        site.ask("app.data-rollback", name="trial")
+    site.ask("volume.import", volume="trial.new", machine="m1", size=4)
+    assert "trial.new" in site.clone_record().volumes
+    site.ask("app.remove", name="trial")
+    assert (site.data(), site.traces()) == ({"shop.data": b"rows"}, [])
 
 
 def test_a_name_that_is_in_use_is_refused(site: CloneSite) -> None:

@@ -29,7 +29,8 @@ def with_rows(site: CloneSite, kind: str = "local") -> None:
 def test_a_clone_has_its_own_copy_of_the_data_until_it_expires(site: CloneSite, kind: str) -> None:
     with_rows(site, kind)
     site.ask("secret.set", name="shop.password", value=b"sesame")
-    site.clone(ttl=10)
+    notes = str(site.clone(ttl=10)["notes"])
+    assert ("are paused briefly" in notes) == (kind == "local") and "there is no measurement" in notes
     assert site.data() == {"shop.data": b"rows", "trial.data": b"rows"}
     assert key_of(SECRETS, "trial.password") in site.live
     rows = [(row["app"], row["state"], row["clone_of"]) for row in site.ask("app.list")]
@@ -149,3 +150,21 @@ def test_every_machine_must_know_clones(site: CloneSite) -> None:
     site.store(key_of(MACHINES, "old"), replace(record, name="old", role="agent", argosy="0.4.0"))
     with pytest.raises(ArgosyError, match=r"needs Argosy 0\.5\.0 on every machine; upgrade old"):
         site.clone()
+
+
+@pytest.mark.thorough
+def test_a_removal_follows_a_moved_volume_and_waits_for_its_machine() -> None:
+    with World(1, Faults()) as world:
+        site = CloneSite(world, size=3)
+        with_rows(site)
+        site.clone()
+        other = next(one for one in site.fleet.machines if one.name != site.where("shop-db"))
+        site.ask("volume.move", volume="trial.data", machine=other.name)
+        site.wait(lambda: site.where("trial-db") == other.name)
+        world.run(2)
+        other.crash(power=True)
+        with pytest.raises(ArgosyError, match=f"the volume trial.data is on {other.name}, which is lost"):
+            site.ask("app.remove", name="trial")
+        other.start()
+        site.wait(lambda: site.clone_record() is None)
+        assert (site.data(), site.traces()) == ({"shop.data": b"rows"}, [])

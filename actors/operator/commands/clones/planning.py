@@ -19,9 +19,11 @@ from fleet.storage import choices, pressure
 from fleet.storage.ledger import Ledger
 from fleet.storage.status import STATUS, StorageStatus
 from fleet.storage.volumes import ReplicatedVolume, yielding_volume
+from fleet.troubles.report import some
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import usage
+from fleet.volumes.backup_jobs import PAUSE_S
 from kernel.errors import Failed
 from kernel.findings import Question
 
@@ -96,6 +98,9 @@ async def beside_source(call: Call, clone: Clone, plan: Plan) -> None:
         if record is not None:
             plan.replicated[volume] = own = yielding_volume(volume, clone.record.id, record)
             used |= {own.name: used[record.name]} if record.name in used else {}
+    if len(plan.volumes) > 1 or plan.volumes.keys() - plan.replicated.keys():
+        source = clone.record.source
+        plan.notes.append(f"for a consistent copy, services of {source} are paused briefly ({PAUSE_S:g} s at most)")
     if len({"" if volume in plan.replicated else machine for volume, machine in plan.machines.items()}) > 1:
         plan.notes.append("the local volumes of each machine are copied at a different instant than the other volumes")
     require_storage(fleet, dataclasses.replace(ledger, usage=used), plan.replicated)
@@ -160,5 +165,7 @@ async def _require_capacity(call: Call, plan: Plan) -> None:
             demands.append(room.Demand(max([spec.memory, *measured]), unit, fleet.machine_name(machine)))
             await call.actor.sleep(0)
     figures = {one.name: found for key, one in fleet.machines().items() if (found := fleet.figures.machine(key))}
+    if unknown := [one.unit for one in demands if not one.memory or one.machine not in figures]:
+        plan.notes.append(f"the memory for {some(unknown)} was not checked, because there is no measurement")
     if why := room.memory_shortage(demands, figures):
         raise Failed(f"there is not enough memory for the clone: {why}")
