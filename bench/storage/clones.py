@@ -56,7 +56,7 @@ def wordpress(lab: Lab) -> list[Row]:
         _fill(lab, steps, files)
         trust = ssl.create_default_context(cadata=steps.authority)
         with Readers([Blog(cluster.machines[name].address, trust) for name in machines.NAMES], post) as readers:
-            for _ in range(lab.effort.few):
+            for _ in range(min(lab.effort.few, 3)):
                 begun = time.time()
                 _argosy(steps, "app", "clone", APP, "trial")
                 times.append(time.time() - begun)

@@ -138,9 +138,9 @@ def test_the_volumes_of_a_clone_are_neither_backed_up_nor_restored(site: CloneSi
         with pytest.raises(ArgosyError, match="belongs to the clone trial"):
             site.ask(verb, **args)
     site.deploy({"db": container("Volume=trial.data:/data", "2", "trial")}, "trial")
-    with pytest.raises(ArgosyError, match=r"snapshot|no copies"):
+    with pytest.raises(ArgosyError, match="there is no copy of trial"):
         site.ask("app.data-rollback", name="trial")
-    site.ask("volume.import", volume="trial.new", machine="m1", size=4)
+    site.ask("volume.import", files=[], volume="trial.new", machine="m1", size=4)
     assert "trial.new" in site.clone_record().volumes
     site.ask("app.remove", name="trial")
     assert (site.data(), site.traces()) == ({"shop.data": b"rows"}, [])

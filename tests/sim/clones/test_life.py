@@ -159,7 +159,7 @@ def test_a_removal_follows_a_moved_volume_and_waits_for_its_machine() -> None:
         with_rows(site)
         site.clone()
         other = next(one for one in site.fleet.machines if one.name != site.where("shop-db"))
-        site.ask("volume.move", volume="trial.data", machine=other.name)
+        site.ask("volume.start-move", volume="trial.data", machine=other.name)
         site.wait(lambda: site.where("trial-db") == other.name)
         world.run(2)
         other.crash(power=True)

@@ -14,7 +14,7 @@ from kernel.ports import VolumeError
 
 from ....images.messages import UNAVAILABLE
 from ....leader.volume_work import ANSWER_S
-from ....volume_worker import LIST_S, ChangeSnapshots, Progress, Step, TakeTicket, Workers
+from ....volume_worker import ChangeSnapshots, Progress, Step, TakeTicket, Workers
 from ...call import Call
 from ...verbs.app_clone import Clone
 from ..volume_operations import require_mounter
@@ -23,6 +23,8 @@ from .records import confirm
 T = TypeVar("T")
 #: The attempts at work whose machine or quorum does not answer, and the seconds between two.
 _ATTEMPTS, _RETRY_S = 5, 2.0
+#: Seconds after which the deletion of a snapshot is requested again.
+_SNAPSHOT_S = 15.0
 
 
 class StepFailed(Failed):
@@ -75,5 +77,5 @@ async def delete_snapshot(call: Call, clone: Clone, origin: str) -> None:
     if (record := call.fleet.find(ReplicatedVolume, REPLICATED, origin)) is not None and record.is_active:
         request = ChangeSnapshots(record.stored, delete=(snapshot_name(clone),), lists=False)
         await patiently(
-            call, lambda: workers_of(call).ask(require_mounter(call.fleet), request, snapshots.Snapshots, LIST_S)
+            call, lambda: workers_of(call).ask(require_mounter(call.fleet), request, snapshots.Snapshots, _SNAPSHOT_S)
         )
