@@ -31,6 +31,8 @@ from kernel.ports import DiskError
 from kernel.problems import ProblemsChanged
 from metrics.sample import Sample
 
+from .agent.agent import Voters
+from .agent.messages import LeaseRests
 from .local.confirmations import Confirmations
 from .local.identity import Identity
 from .local.lease import MachineLease
@@ -127,6 +129,7 @@ class Machine(StoreClient):
         self._placements: dict[str, Placement] = {}
         self._placements_known = False
         self._swept = False
+        self._is_resting: bool | None = None  # as last published
         self._engine_version = ""  # empty while no engine answers
         self._store = StoreAccess(self, raft_ref)
         self._writer: RecordWriter = RecordWriter(self, self._store, self._record, lambda: self._lease.held)
@@ -139,7 +142,7 @@ class Machine(StoreClient):
             self._lease_changed,
             self._writer.changed,
             self._on_disk_error,
-            self._needs_fence,
+            self._check_rest,
         )
         self._states = UnitStates(self, self._store, self._lease, identity.id, self._placements, self._units)
         self._predecessors = Predecessors(self._units, self._placements, self._states.of)
@@ -176,9 +179,18 @@ class Machine(StoreClient):
         for ref in self._units.values():
             ref.offer(LeaseState(self._lease.held))
 
-    def _needs_fence(self) -> bool:
-        """A unit that has lost its placement may be exclusive, too."""
-        return any(unit not in self._placements or not self._placements[unit].keeps_running for unit in self._units)
+    def _check_rest(self) -> bool:
+        """The lease rests in a large fleet, unless a unit stops with it; one that has lost its placement may."""
+        voters = self.raft_ref.view
+        is_resting = (
+            isinstance(voters, Voters)
+            and voters.is_large
+            and all(unit in self._placements and self._placements[unit].keeps_running for unit in self._units)
+        )
+        if is_resting != self._is_resting:
+            self._is_resting = is_resting
+            self.system.publish(LeaseRests(is_resting))
+        return is_resting
 
     def _on_disk_error(self, error: OSError) -> None:
         """End the host, after it has left the cause in its record."""

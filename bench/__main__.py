@@ -215,6 +215,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, _ended)
     effort = QUICK if arguments.quick else FULL
     effort = replace(effort, hollow=tuple(arguments.hollow) or effort.hollow, faults=arguments.seeds or effort.faults)
+    effort = replace(effort, updated_fleet=arguments.hollow[0]) if arguments.hollow else effort
     signal.alarm(_LIMIT_S[arguments.quick] + _HOLLOW_S * len(arguments.hollow))
     rows: list[Row] = []
     known: dict[str, object] = {}

@@ -15,6 +15,7 @@ import cProfile
 import gc
 import itertools
 import logging
+import math
 import os
 import random
 import signal
@@ -29,6 +30,7 @@ from typing import Any, cast
 
 import uvloop
 
+import actors.agent.agent
 import actors.figures.monitor
 import actors.host_actors
 import actors.local.lease
@@ -41,7 +43,7 @@ from actors.replica.messages import LeaderChanged
 from actors.store_client import StoreClient
 from brain.store import Item
 from cli.output.host_log import log_to_stderr
-from fleet.cluster.leases import KEEP_ALIVE_SHARE, LEASE_S
+from fleet.cluster.leases import KEEP_ALIVE_S, LARGE_FLEET, LEASE_S, RESTING_SHARE
 from fleet.figures.board import interval_s
 from fleet.figures.port import Measurement, Target
 from fleet.figures.series import Grid, Part, Subject
@@ -88,8 +90,9 @@ def machine_id(number: int) -> str:
 
 
 def renewal_s(machines: int) -> float:
-    """Seconds between two renewals of a machine's lease, in a fleet of this size."""
-    return max(LEASE_S, min(machines * LEASE_MS_PER_AGENT, LEASE_MS_LONGEST) / 1000) * KEEP_ALIVE_SHARE
+    """Seconds between two renewals of a machine without exclusive units, in a fleet of this size."""
+    lease_s = max(LEASE_S, min(machines * LEASE_MS_PER_AGENT, LEASE_MS_LONGEST) / 1000)
+    return KEEP_ALIVE_S * (math.ceil(lease_s * RESTING_SHARE / KEEP_ALIVE_S) if machines >= LARGE_FLEET else 1)
 
 
 def slow_now() -> float:
@@ -293,6 +296,7 @@ class Machines:
         actors.host_actors.Machine = BareMachine if IS_BARE else PacedMachine  # boot_agent has no other way in
         # A real machine also wakes between its messages, at no cost to the voters.
         actors.local.lease.KEEP_ALIVE_S = renewal_s(FLEET)
+        actors.agent.agent.PROBE_S = actors.agent.agent.VOTERS_S  # its kernel still probes once a second
         actors.figures.monitor.SAMPLE_S = interval_s(FLEET)  # type: ignore[attr-defined]
 
     async def start(self, first: int, end: int) -> None:

@@ -26,7 +26,7 @@ logger = logging.getLogger("argosy.host")
 
 #: Seconds before a request that the store could not answer is retried.
 RETRY_S = 0.1
-#: Seconds between two polls of an agent for the list of voters.
+#: Seconds between two checks of an agent's saved list of voters.
 VOTERS_S = 30.0
 #: Seconds between two looks of a member at its own entry in the member list.
 ENTRY_S = 5.0
@@ -147,11 +147,12 @@ async def await_founding(raft: Ref, machine: str) -> None:
 
 async def follow_voters(raft: Ref, folder: Path, membership: Membership) -> None:
     """Keep an agent's saved addresses of the voters current, for its next start."""
+    status: ReplicaStatus = await _ask_until_answered(raft, Status())
     while True:
-        status: ReplicaStatus = await _ask_until_answered(raft, Status())
         voters = {machine: info for machine, info in status.info.items() if machine in status.voters}
         _save_seeds(folder, membership, voters)
         await asyncio.sleep(VOTERS_S)
+        status = raft.view.status or status  # the agent keeps it current
 
 
 def _save_seeds(folder: Path, membership: Membership, info: dict[str, MemberInfo]) -> None:

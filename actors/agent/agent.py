@@ -1,8 +1,9 @@
 """The store client of a machine without a vote, which has no log and no replica and asks the voters instead.
 
 The agent replaces the Raft peer and answers the same messages by asking one voter's agent server.  It fails over
-to another voter when that one does not answer or cannot serve.  A watch is a series of long polls, each with a
-start revision, so another voter continues exactly where the last one stopped.
+to another voter when that one does not answer or cannot serve.  A watch is a series of requests that wait for events,
+each with a start revision, so another voter continues exactly where the last one stopped.  Quiet watches cost almost
+nothing: the periodic request for the voter's status brings the progress of them all.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ from ..replica.messages import (
     Watching,
 )
 from .errors import NotAllowed, UnknownAgent
-from .messages import AgentFollow, AgentPropose, AgentRange, AgentStatus, unpacked
+from .messages import AgentFollow, AgentPropose, AgentRange, AgentStatus, LeaseRests, QuietWatch, VoterStatus, unpacked
 
 logger = logging.getLogger("argosy.agent")
 
@@ -56,9 +57,16 @@ logger = logging.getLogger("argosy.agent")
 VOTER_S, VOTER_S_MAX = 1.0, 8.0
 #: How many times longer than the last answer took the next one may take.
 SLACK = 3.0
+#: While the machine's lease rests: the seconds that a voter has at least, and the share of a longer time that is left
+#: after a quick answer.
+_RESTING_S, _DECAY = 2.0, 0.9
 #: Seconds that a request for events may wait, and that its answer may take beyond that.
-FOLLOW_S, FOLLOW_GRACE_S = 20.0, 3.0
-#: Seconds before a failed request is repeated, and between two checks for lost requests.
+FOLLOW_S, FOLLOW_GRACE_S = 600.0, 3.0
+#: Seconds that it waits at most at a voter before 0.5.0, whose status lacks the progress of watches.
+_OLD_FOLLOW_S = 30.0
+#: Seconds between two checks that the voter's kernel answers, and of silence after which another voter is chosen.
+PROBE_S, _SILENT_S = 1.0, 2.25
+#: Seconds before a failed request is repeated, and between two checks whether the status is due.
 AGAIN_S, POLL_S = 0.1, 5.0
 #: Seconds after which an agent asks again who votes, unless a voter has failed meanwhile; and for an answer.
 VOTERS_S, STATUS_S = 20.0, 4.0
@@ -86,6 +94,7 @@ class Voters:
     asked: str = ""  # the one that gets this machine's requests
     failovers: int = 0  # how often another one was chosen because that one failed
     status: ReplicaStatus | None = None  # the last that one of them sent
+    is_large: bool = False  # the fleet, according to that status
 
     def names(self) -> dict[str, str]:
         """Names of the members, by id."""
@@ -100,6 +109,7 @@ class _Follower:
     next: int  # the first revision that it has not received
     round: int = 0  # of requests: answers to earlier rounds are ignored
     asked: float = 0.0
+    voter: str = ""  # that was asked
 
 
 class Agent(Actor):
@@ -119,6 +129,8 @@ class Agent(Actor):
         self._voter_s = VOTER_S
         self._lease_s = LEASE_S  # longer in a large fleet, where voters get more time in proportion
         self._has_failed_over = False  # and the new voter has not answered yet
+        self._is_resting = False  # the machine's lease
+        self._probed = ""  # the voter whose kernel is asked
         self._refused_at: dict[str, float] = {}  # voters that say this machine is not an agent
 
     def metrics(self) -> Iterator[Sample]:
@@ -130,6 +142,7 @@ class Agent(Actor):
         """Open links to the voters; let this host's actors read their ranges again."""
         self._ports.net.set_peers(self._voters.addresses)
         self._choose()
+        self.system.subscribe(LeaseRests, self.actor_ref, replay=True)
         self.every(POLL_S, self._poll)
         self.start_task(self._poll())
         self.system.publish(ReplicaUp())
@@ -143,14 +156,30 @@ class Agent(Actor):
         if others:
             self._voters.asked = others[self._ports.rng.below(len(others))]
 
+    def _fail_over(self) -> None:
+        self._voters.failovers += 1
+        self._choose()
+
+    def _probe(self) -> None:
+        """Leave a voter that has lost power.  The renewals of a large fleet are too rare to notice that in time."""
+        voter, before = self._voters.asked, self._probed
+        if voter != before:
+            self._probed = voter
+            self._ports.net.stop_probing()
+        if self._ports.net.silent_s(voter) >= _SILENT_S and voter == before:  # the first call begins the probes
+            self._fail_over()
+            self.start_task(self._poll())
+        self.after(PROBE_S, self._probe)
+
     def _move_watches(self) -> None:
         """Follow all ranges at the new voter: the last one may be cut off, and still keep them waiting.
 
         This waits for an answer of its actors: if all voters are overloaded, moving watches would add to the load.
         """
         self._has_failed_over = False
-        for watch in list(self._follows):
-            self._follow(watch)
+        for watch, follower in list(self._follows.items()):
+            if follower.voter != self._voters.asked:
+                self._follow(watch)
 
     async def _ask(self, message: Any, patience: float, may_repeat: bool = True) -> Any:
         """Ask one voter after the other for ``patience`` seconds, as long as nothing can be done twice.
@@ -165,7 +194,8 @@ class Agent(Actor):
             try:
                 answer = await self._ask_voter(message, min(voter_s, left) if may_repeat else left)
                 if may_repeat:  # other commands also wait for a new leader
-                    self._voter_s = min(max(VOTER_S, SLACK * (self.now() - asked)), VOTER_S_MAX)
+                    least_s = max(_RESTING_S, _DECAY * self._voter_s) if self._is_resting else VOTER_S
+                    self._voter_s = min(max(least_s, SLACK * (self.now() - asked)), VOTER_S_MAX)
                 return answer
             except _NoAnswer as error:
                 if self.now() - asked >= self._voter_s:
@@ -191,8 +221,7 @@ class Agent(Actor):
             if code == UnknownAgent.code:
                 self._note_refusal(voter)
             if voter == self._voters.asked:
-                self._voters.failovers += 1
-                self._choose()
+                self._fail_over()
             was_not_sent = isinstance(error, LinkLostError) and str(error).startswith("no link")
             raise _NoAnswer(error, bool(code) or was_not_sent) from None
         self._refused_at.clear()
@@ -209,19 +238,23 @@ class Agent(Actor):
             self.system.fatal(RemovedError(self.machine, 0))
 
     async def _poll(self) -> None:
-        """Learn who votes now, and where; repeat requests for events whose answers were lost."""
-        for watch, follower in list(self._follows.items()):
-            if self.now() - follower.asked > FOLLOW_S + 2 * FOLLOW_GRACE_S:
-                self._follow(watch)
+        """Learn who votes now, and where, and how far the watches have got."""
         if self.now() < self._status_due:
             return
-        self._status_due = self.now() + STATUS_S
+        sent, patience = self.now(), max(STATUS_S, self._voter_s)
+        self._status_due = sent + patience
         try:
-            status = convert(await self._ask(AgentStatus(), STATUS_S), ReplicaStatus)
+            status = convert(await self._ask(AgentStatus(), patience), VoterStatus)
         except (ReplicaError, StoreError, ValidationError) as error:
             logger.debug("no voter reported the members: %s", error)
             return
-        self._voters.status = status
+        self._voters.status, self._voters.is_large = status, status.is_large
+        if status.is_large and not self._probed:
+            self._probe()
+        if status.quiet is not None:
+            self._note_progress(status.quiet, sent)
+        else:
+            self._note_progress([], sent - _OLD_FOLLOW_S - FOLLOW_GRACE_S)
         if not self._has_failed_over:
             self._status_due = self.now() + VOTERS_S - POLL_S / 2  # the nearest poll
         voters = {m: status.info[m].address for m in status.voters if m in status.info and status.info[m].address}
@@ -240,9 +273,16 @@ class Agent(Actor):
         command = AgentPropose(message.command, int(message.timeout * 1000))
         return await self._ask(command, message.timeout, may_repeat=False)
 
+    @handles(LeaseRests)
+    def _on_lease_rests(self, message: LeaseRests) -> None:
+        """Without a fence to beat, it is better to wait for a slow voter than to move all watches to another."""
+        self._is_resting = message.is_resting
+        self._voter_s = _RESTING_S if message.is_resting else VOTER_S
+
     @handles(KeepAlive)
     async def _on_keep_alive(self, message: KeepAlive) -> dict[str, int]:
-        milliseconds: dict[str, int] = await self._ask(message, self._lease_s * RENEW_SHARE)
+        patience = VOTER_S_MAX if self._is_resting else self._lease_s * RENEW_SHARE
+        milliseconds: dict[str, int] = await self._ask(message, patience)
         self._lease_s = max(milliseconds.values(), default=0) / 1000 or self._lease_s
         return milliseconds
 
@@ -291,7 +331,24 @@ class Agent(Actor):
 
     @handles(Unwatch)
     def _on_unwatch(self, message: Unwatch) -> None:
-        self._follows.pop(message.watch, None)
+        self._drop(message.watch)
+
+    def _drop(self, watch: int) -> None:
+        """End a watch.  A request that does not wait replaces the open one, so that the voter soon forgets it, too."""
+        follower = self._follows.pop(watch, None)
+        if follower is not None and follower.voter:
+            request = AgentFollow(watch, follower.message.key, follower.message.end, follower.next, 0)
+            self.ask_then(self._router.ref(follower.voter, "desk"), request, VOTER_S, lambda *_: None)
+
+    def _note_progress(self, quiet: list[QuietWatch], sent: float) -> None:
+        """Advance the quiet watches.  Repeat the other requests from before ``sent``: a frame may have been lost."""
+        waiting = {(one.watch, one.key, one.end): one for one in quiet}
+        for watch, follower in list(self._follows.items()):
+            one = waiting.get((watch, follower.message.key, follower.message.end))
+            if one is not None and one.first <= follower.next:
+                follower.next = max(follower.next, one.last + 1)
+            elif follower.asked <= sent:
+                self._follow(watch)
 
     def _follow(self, watch: int) -> None:
         """Ask for a watch's next events, superseding any earlier request."""
@@ -303,7 +360,7 @@ class Agent(Actor):
     async def _follow_on(self, watch: int, follower: _Follower, now: int) -> None:
         wanted = follower.message
         while self._follows.get(watch) is follower and follower.round == now:
-            follower.asked = self.now()
+            follower.asked, follower.voter = self.now(), self._voters.asked
             request = AgentFollow(watch, wanted.key, wanted.end, follower.next, int(FOLLOW_S * 1000))
             events: list[Event] | None = None
             is_gone = False
@@ -318,7 +375,8 @@ class Agent(Actor):
             if self._follows.get(watch) is not follower or follower.round != now:
                 return
             if is_gone:  # compacted: every actor reads its ranges again
-                self._follows.clear()
+                for other in list(self._follows):
+                    self._drop(other)
                 self.system.publish(ReplicaUp())
             elif events is None:
                 await self.sleep(AGAIN_S)

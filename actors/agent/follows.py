@@ -16,15 +16,15 @@ from ..replica.messages import OVERLOADED, ReplicaError, Watch, WatchesProgress
 from ..replica.watches import bytes_of
 from ..store_client import StoreClient
 from .errors import NotAllowed
-from .messages import AgentFollow, packed
+from .messages import AgentFollow, QuietWatch, packed
 
 #: Bytes of keys and values in one answer; an agent asks again for the rest.
 ANSWER_BYTES_MAX = 2 * 1024 * 1024
 #: Longest time that a request waits for events, in seconds.
-WAIT_S_MAX = 30.0
+WAIT_S_MAX = 600.0
 #: Ranges that all agents may follow at once.
 FOLLOWS_MAX = 50_000
-#: Events that are kept for an agent, and seconds after which a range that it does not ask for is dropped.
+#: Events that are kept for an agent, and seconds after which a range that it does not ask about is dropped.
 EVENTS_MAX, UNUSED_S = 2_000, 60.0
 #: Seconds to wait for the progress of a watch.
 PROGRESS_S = 1.0
@@ -55,6 +55,7 @@ class Follows:
     def __init__(self, owner: StoreClient) -> None:
         self._owner = owner
         self._follows: dict[tuple[str, int], _Follow] = {}  # by agent and its number for the watch
+        self._numbers: dict[str, set[int]] = {}  # of each agent's watches
         self._groups: dict[float, dict[tuple[str, int], _Follow]] = {}  # those with room, by the end of their wait
 
     def ask(self, agent: str, message: AgentFollow) -> Promise:
@@ -68,6 +69,7 @@ class Follows:
             if len(self._follows) >= FOLLOWS_MAX:
                 raise NotAllowed(f"follows_max: agents follow {FOLLOWS_MAX} ranges here already")
             follow = self._follows[key] = _Follow(agent, (message.key, message.end), message.start, now)
+            self._numbers.setdefault(agent, set()).add(message.watch)
             self._owner.start_task(self._begin(key, follow))
         self._answer(key, follow)  # of two requests only the later counts
         follow.used = now
@@ -79,6 +81,24 @@ class Follows:
         else:
             self._wait(key, follow, now + min(max(message.wait_ms, 0) / 1000, WAIT_S_MAX))
         return promise
+
+    async def quiet(self, agent: str) -> list[QuietWatch]:
+        """The progress of an agent's waiting requests, which stay open."""
+        owner = self._owner
+        known = [(number, self._follows[agent, number]) for number in sorted(self._numbers.get(agent, set()))]
+        watches = [follow.watch for _, follow in known]
+        revisions = await owner.ask(owner.raft_ref, WatchesProgress(watches), 3.0)
+        await owner.events_taken()
+        found: list[QuietWatch] = []
+        for (number, follow), watch, revision in zip(known, watches, revisions, strict=True):
+            if follow.asker is None:  # it has been answered, or has ended
+                continue
+            if watch and not revision:  # the peer dropped the watch; the next request begins another
+                self._release((agent, number), follow)
+            else:
+                follow.used = owner.now()
+                found.append(QuietWatch(number, follow.range[0], follow.range[1], follow.since, revision))
+        return found
 
     def _wait(self, key: tuple[str, int], follow: _Follow, until: float) -> None:
         """Answer at that time, or a moment earlier."""
@@ -141,8 +161,16 @@ class Follows:
         if asker is not None:
             asker.reply(_answer_of(follow.agent, follow.events))
 
+    def _release(self, key: tuple[str, int], follow: _Follow) -> None:
+        """End a watch without an error, which would send the agent to another voter."""
+        self._answer(key, follow)
+        self._end(key)
+
     def _end(self, key: tuple[str, int], error: BaseException | None = None) -> None:
         follow = self._follows.pop(key)
+        self._numbers[follow.agent].remove(key[1])
+        if not self._numbers[follow.agent]:
+            del self._numbers[follow.agent]
         if follow.watch:
             self._owner.unwatch(follow.watch)
         _leave_group(key, follow)
@@ -151,10 +179,10 @@ class Follows:
             asker.fail(error or ReplicaError(OVERLOADED, "too many events in the meantime; ask again"))
 
     def end_unused(self) -> None:
-        """Drop ranges that nobody has asked for lately."""
+        """Drop ranges that nobody has asked about lately: the agent is gone, or has changed to another voter."""
         for key, follow in list(self._follows.items()):
-            if follow.asker is None and self._owner.now() - follow.used > UNUSED_S:
-                self._end(key)
+            if self._owner.now() - follow.used > UNUSED_S:
+                self._release(key, follow)
 
     def end_all(self) -> None:
         """The Raft peer has restarted: agents that wait ask again."""

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec.structs import astuple, replace
 
 from brain.store import Item
 from transport.codec import wire
 
+from ..replica.messages import ReplicaStatus
 from .rights import is_own
 
 
@@ -55,7 +56,31 @@ class AgentFollow:
 @wire(43)
 @dataclass(frozen=True, slots=True)
 class AgentStatus:
-    """Ask: the voter's :class:`~actors.replica.messages.ReplicaStatus`, which also says where the voters are."""
+    """Ask: where the voters are, and how far this agent's watches have got.  Answer: :class:`VoterStatus`."""
+
+
+@dataclass(frozen=True, slots=True)
+class LeaseRests:
+    """Published in the host: whether the machine renews its lease rarely, because no unit stops with it."""
+
+    is_resting: bool
+
+
+class QuietWatch(NamedTuple):
+    """A request for events is waiting, and its range has not changed from revision ``first`` to revision ``last``."""
+
+    watch: int
+    key: bytes
+    end: bytes | None
+    first: int
+    last: int
+
+
+class VoterStatus(ReplicaStatus, frozen=True):
+    """A voter's status for one agent.  Hosts before 0.5.0 neither send nor read the added fields."""
+
+    quiet: list[QuietWatch] | None = None
+    is_large: bool = False  # the fleet; see ``LARGE_FLEET``
 
 
 _ITEM_WIDTH = len(Item.__struct_fields__)

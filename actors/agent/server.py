@@ -9,13 +9,14 @@ from collections.abc import Awaitable, Callable, Iterator
 from functools import lru_cache, partial
 from typing import Any
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from brain import commands
 from brain.commands import Command
 from brain.store import Store, StoreError
 from fleet.apps.records import AppRecord
 from fleet.apps.synced import for_agents
+from fleet.cluster.leases import LARGE_FLEET
 from fleet.files.records import version_in
 from fleet.records import AGENTS, AgentRecord
 from kernel.actor import handles
@@ -30,14 +31,14 @@ from ..store_client import StoreClient
 from . import rights
 from .errors import NotAllowed, UnknownAgent
 from .follows import ANSWER_BYTES_MAX, UNUSED_S, Follows
-from .messages import AgentFollow, AgentPropose, AgentRange, AgentStatus, packed, unpacked
+from .messages import AgentFollow, AgentPropose, AgentRange, AgentStatus, VoterStatus, packed, unpacked
 from .renewals import Renewals
 from .writes import SharedWrites, can_share
 
 #: Parts of a result that show keys as they were before, with the ids of their leases.
 _PREVIOUS = frozenset({"prev", "prevs", "responses"})
 #: The minimum TTL of agents' leases, in ms for each agent of the cluster, and the limit of that minimum:
-#: together they then renew about 2,000 leases a second.
+#: together they then renew at most about 2,000 leases a second.
 LEASE_MS_PER_AGENT, LEASE_MS_LONGEST = 4, 16_000
 #: Agents whose names are kept decoded.
 AGENTS_MAX = 16_384
@@ -205,9 +206,10 @@ class AgentServer(StoreClient):
         await self._evaluate(check)
         return await self.ask(self.raft_ref, message, 3.0)
 
-    async def _status(self, _: str, message: AgentStatus) -> ReplicaStatus:
+    async def _status(self, agent: str, _: AgentStatus) -> VoterStatus:
         status: ReplicaStatus = await self.ask(self.raft_ref, Status(), 3.0)
-        return status
+        is_large = len(self._known.items) >= LARGE_FLEET
+        return VoterStatus(**asdict(status), quiet=await self._follows.quiet(agent), is_large=is_large)
 
     def _follow(self, agent: str, message: AgentFollow) -> Promise:
         rights.check_range(agent, message.key, message.end)

@@ -49,13 +49,13 @@ class MachineLease:
         on_change: Callable[[], None],
         on_unregistered: Callable[[], None] = lambda: None,
         on_disk_error: Callable[[OSError], None] | None = None,
-        needs_fence: Callable[[], bool] = lambda: True,
+        may_rest: Callable[[], bool] = lambda: False,
     ) -> None:
         """``record``: the machine's public record, registered with each lease.  ``on_change``: ``held`` changed.
 
         ``on_unregistered``: the store may still have the record of the previous host process.
         ``on_disk_error``: the lease file cannot be written; the lease is not renewed any more.
-        ``needs_fence``: whether a unit of this machine stops with the lease.
+        ``may_rest``: whether rare renewals are enough for now.
         """
         self.id = 0
         self.held = False
@@ -75,14 +75,14 @@ class MachineLease:
         self._on_change = on_change
         self._on_unregistered = on_unregistered
         self._on_disk_error = on_disk_error
-        self._needs_fence = needs_fence
+        self._may_rest = may_rest
         self._is_abandoned = False
         self.seconds = LEASE_S  # as last granted
         self.kept_at = turns.now()  # when the timer of renewals last ran
         self._until = 0.0
         self._renewed_meanwhile = (0, 0.0)  # by the stand-in: the lease, and its end
         self._writing = mutex()  # the lease file: the stand-in must not overwrite a newer lease
-        self._renew_at = self._rests_until = 0.0
+        self._sent_at = self._renew_at = self._rests_until = 0.0
         self._alive_revision = 0  # of this process's latest write to the alive key
         self._placements_known = False  # no lease is acquired before
         self._former_known = False  # whether the previous host process's lease was looked up
@@ -136,19 +136,21 @@ class MachineLease:
             return
         if self.held and now >= self._end():
             self.lose("it could not be renewed in time")
+        is_resting = self._may_rest() and not self._is_on_trial
         if self._renewals >= KEEP_ALIVES_MAX or self._acquiring:
             return
         if self.id:
-            if now >= self._renew_at and (now >= self._rests_until or not self.held or self._needs_fence()):
-                await self._renew(self.id, now)
+            if now >= (self._rests_until if is_resting else self._renew_at):
+                await self._renew(self.id, now, STOP_SHARE if is_resting else RENEW_SHARE)
         elif self._placements_known:
             await self._acquire()
 
-    async def _renew(self, lease: int, now: float) -> None:
+    async def _renew(self, lease: int, now: float, share: float) -> None:
+        """``share``: of the lease, for which the answer is awaited."""
         self._renewals += 1
         self._plan_renewal(now)
         try:
-            seconds = await self._store.renew(lease, self._pace_s * RENEW_SHARE)
+            seconds = await self._store.renew(lease, self._pace_s * share)
         except Exception:
             return  # the next renewal is sent soon
         finally:
@@ -157,7 +159,6 @@ class MachineLease:
             return
         if seconds:
             self._extend(now, seconds)
-            self._rests_until = now + seconds * RESTING_SHARE if self._pace_s > 2 * LEASE_S else 0.0
         else:
             self.lose("the store has ended it")
             self.id = 0
@@ -213,7 +214,9 @@ class MachineLease:
 
     def _plan_renewal(self, sent: float) -> None:
         """Renewals keep their pace without answers, too: slow voters must not get more of them."""
+        sent = self._sent_at = max(self._sent_at, sent)  # a late answer does not bring the next one forward
         self._renew_at = sent + self._pace_s * KEEP_ALIVE_SHARE - KEEP_ALIVE_S / 2  # the tick nearest to the share
+        self._rests_until = sent + self.seconds * RESTING_SHARE
 
     def _tell_shims(self, seconds: float, sent: float) -> bool:
         """Write the lease file; whether that worked.  Without it, fenced units stop and must run elsewhere."""

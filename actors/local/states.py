@@ -127,7 +127,7 @@ class UnitStates:
         if self._written_under != self._lease.id:
             self._written_under = self._lease.id
             self._written.clear()  # deleted with the previous lease
-        self._read_revisions()
+            self._read_revisions()  # not after a late renewal, which would add to the load that has delayed it
         for unit in self._supervised:
             self.touch(unit)
 

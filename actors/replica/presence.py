@@ -16,7 +16,7 @@ from brain.commands import Operation
 from brain.leases import LeaseKeeper
 from brain.store import Item, prefix_end
 from fleet.cluster import stalls
-from fleet.cluster.leases import LEASE_S
+from fleet.cluster.leases import LARGE_FLEET, LEASE_S
 from fleet.cluster.stalls import STALL_S_MAX, STALLS, StallRecord
 from fleet.records import AGENTS, ALIVE, PLACES, STATES, AliveRecord, PlaceRecord, StateRecord, key_of, name_in
 from fleet.version import OUTLASTS_STALLS, lacking
@@ -37,6 +37,10 @@ _KNOWN_S: Final = 5.0
 _NOTICE_S: Final = 1.0
 #: Seconds of silence from which a machine with a long lease is likely to lose it.
 _MISSED_S: Final = 2.0
+#: When more agents of a large fleet are late at once, the voters are the likely cause.  A stall is then recorded only
+#: after so many seconds: each record is a write, and makes the scheduler place waiting units again.
+_LATE_MAX = 10
+_CROWD_S: Final = 30.0
 
 
 @dataclass(slots=True)
@@ -72,7 +76,7 @@ class Presence:
         self._late: list[_Machine] = []  # whose leases are about to run out, or have
         self._indexed_at = self._looked_at = self._records_read_at = -math.inf
         self._indexed_revision = 0
-        self._is_on = False
+        self._is_on = self._is_large = False
         self._addresses: dict[str, str] = {}
 
     def look(self, now: float) -> bool:
@@ -106,6 +110,7 @@ class Presence:
         if self._now - self._indexed_at < _INDEX_S or store.revision == self._indexed_revision:
             return
         self._indexed_at, self._indexed_revision, known = self._now, store.revision, self._machines
+        self._is_large = len(store.range(AGENTS, prefix_end(AGENTS), 0, LARGE_FLEET)) == LARGE_FLEET
         self._machines = {
             item.lease: known.get(item.lease) or _Machine(name_in(ALIVE, key), item.lease)
             for key, item in self._below(ALIVE)
@@ -202,13 +207,19 @@ class Presence:
 
     def record_changes(self) -> list[Operation]:
         """The writes that make the records of stalls true."""
-        record = StallRecord(self._replica.log_time_ms()).dump() if self._late else b""
+        late = [machine for machine in self._late if self._answers(machine)]
+        if self._is_large and len(late) > _LATE_MAX:
+            members = self._replica.raft.config.everyone
+            late = [machine for machine in late if machine.id in members or self._now - machine.late_at >= _CROWD_S]
         changes = [
-            commands.put_leased(key_of(STALLS, machine.id), record, machine.lease)
-            for machine in self._late
-            if self._record_of(machine) is None and self._answers(machine) and self._may_stall(machine)
+            commands.put_leased(key_of(STALLS, machine.id), self._new_record(machine), machine.lease)
+            for machine in late
+            if self._record_of(machine) is None and self._may_stall(machine)
         ]
         return changes + [commands.delete(key) for key, item in self._below(STALLS) if self._has_renewed(item.lease)]
+
+    def _new_record(self, machine: _Machine) -> bytes:
+        return StallRecord(self._replica.log_time_ms() - int((self._now - machine.late_at) * 1000)).dump()
 
     def _has_renewed(self, lease: int) -> bool:
         """A new leader gives every lease its full time, which does not count."""
@@ -216,13 +227,20 @@ class Presence:
         renewed_at = deadline - held.ttl_ms / 1000 if held is not None else -math.inf
         return renewed_at > max(self._began + KNOCK_S, self._now - KNOCK_S)
 
-    # -- leases that end earlier ----- --------------------------------------------------------------
+    # -- leases that end earlier -------------------------------------------------------------------
+
+    def _is_long(self, machine: _Machine) -> bool:
+        held = self._replica.store.leases.get(machine.lease)
+        return held is not None and held.ttl_ms > self.patience_s * 1000
+
+    def _is_inherited(self, machine: _Machine) -> bool:
+        """Whether a machine has not renewed in this term, but had a link to this host."""
+        return machine.renewed_at <= self._began + _LOOK_S and machine.answered_at > -math.inf
 
     def _is_probed(self, machine: _Machine) -> bool:
         """Whether a lease outlasts the patience, and this leader is known to reach the machine's kernel."""
-        held = self._replica.store.leases.get(machine.lease)
-        is_long = held is not None and held.ttl_ms > self.patience_s * 1000
-        return is_long and machine.answered_at > machine.renewed_at - self.patience_s
+        is_reached = machine.answered_at > machine.renewed_at - self.patience_s or self._is_inherited(machine)
+        return is_reached and self._is_long(machine)
 
     def _silent_s(self, machine: _Machine) -> float:
         """For how long a machine is known to be silent, if its lease does not show that; otherwise 0.
@@ -231,8 +249,8 @@ class Presence:
         """
         if self._is_probed(machine):
             return self._now - machine.heard_at
-        is_unrenewed = machine.renewed_at <= self._began + _LOOK_S and machine.id in self._replica.raft.config.voters
-        return self._now - machine.answered_at if is_unrenewed and machine.answered_at > -math.inf else 0.0
+        is_voter = machine.id in self._replica.raft.config.voters
+        return self._now - machine.answered_at if is_voter and self._is_inherited(machine) else 0.0
 
     def abandoned(self) -> Iterator[int]:
         """Leases of dead machines, on which no fence relies.  Their revocation must be proposed in this turn."""
@@ -251,7 +269,11 @@ class Presence:
                     yield machine.lease
 
     def missed(self, overdue: set[int]) -> set[int]:
-        """Correct the leases whose renewals are overdue: for a long one, the kernel's answers say more."""
-        probed = {lease: machine for lease, machine in self._machines.items() if self._is_probed(machine)}
+        """Correct the leases whose renewals are overdue: where renewals are rare, the kernel's answers say more."""
+        probed = {
+            lease: machine
+            for lease, machine in self._machines.items()
+            if self._is_probed(machine) or (self._is_large and not self._is_long(machine))
+        }
         silent = {lease for lease, machine in probed.items() if self._looked_at - machine.heard_at >= _MISSED_S}
         return (overdue - probed.keys()) | silent

@@ -5,7 +5,9 @@ LEASE_S = 4.0
 #: Seconds between renewals; in general this share of the lease.
 KEEP_ALIVE_S = 0.5
 KEEP_ALIVE_SHARE = KEEP_ALIVE_S / LEASE_S
-#: Share of a long lease after which it is renewed, while no unit stops with it: the leader asks the kernel meanwhile.
+#: Agents from which a fleet counts as large.
+LARGE_FLEET = 100
+#: Share of its lease after which an agent of a large fleet renews it, unless a unit stops with the lease.
 RESTING_SHARE = 1 / 3
 #: Share of the lease that a renewal may take.
 RENEW_SHARE = 0.5

@@ -6,11 +6,12 @@ time, and a stall is not waited for beyond its limit.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import nullcontext
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
 from unittest import mock
 
 from actors.agent import server
+from actors.replica import presence
 from fleet.cluster.leases import LEASE_S
 from fleet.cluster.stalls import STALL_S_MAX
 from kernel.sim import Faults, World
@@ -132,12 +133,22 @@ class Stalls(Stage):
             raise FleetFailure(self.fleet.report(f"the units of {machine.name} have not moved within {seconds:g} s"))
 
 
+@contextmanager
+def large_fleet(lease_ms: int = server.LEASE_MS_LONGEST) -> Iterator[None]:
+    """Let one agent make a fleet large, with leases of at least this length."""
+    with (
+        mock.patch.multiple(server, LEASE_MS_PER_AGENT=lease_ms, LARGE_FLEET=1),
+        mock.patch.object(presence, "LARGE_FLEET", 1),
+    ):
+        yield
+
+
 def play(seed: int, size: int = 3) -> None:
     """One run of a seed; raises :class:`FleetFailure` when an invariant is violated."""
     is_large = seed % LARGE_EVERY == 0
     is_long = seed % LONG_EVERY == 9
     rounds, gap_s, longest_s = (12, 6.0, 30.0) if is_long else (6, 3.0, 20.0 if is_large else 10.0)
-    leases = mock.patch.object(server, "LEASE_MS_PER_AGENT", server.LEASE_MS_LONGEST) if is_large else nullcontext()
+    leases = large_fleet() if is_large else nullcontext()
     with leases, World(seed, Faults(clock_rate_spread=0.02)) as world:
         stalls = Stalls(world, seed, size)
         try:

@@ -211,6 +211,7 @@ def test_an_agent_neither_sees_nor_ends_the_lease_of_another_machine() -> None:
 def test_the_leases_of_a_large_fleet_last_longer_and_are_renewed_less_often(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each agent costs the voters less, keeps its lease, and is still noticed when it fails."""
     monkeypatch.setattr(server, "LEASE_MS_PER_AGENT", 16_000)
+    monkeypatch.setattr(server, "LARGE_FLEET", 1)
     world = World(1, Faults())
     with world:
         fleet = _fleet(world, agents=2)
@@ -568,7 +569,7 @@ def test_another_voter_continues_quiet_watches_without_a_new_read(monkeypatch: p
     with World(1, Faults()) as world:
         fleet = _fleet(world)
         raft = fleet.machines[0].host.raft
-        for seconds in (2 * agent.FOLLOW_S, 0.5):
+        for seconds in (2 * agent.VOTERS_S, 0.5):
             revision = raft.view.store.revision
             for _ in range(20):
                 raft.ask(Propose(["put", b"/other/key", b""]), block=False)
@@ -611,7 +612,7 @@ def test_a_watch_that_the_peer_dropped_is_restarted() -> None:
         [host] = [m.host for m in fleet.machines if m.name == _asked(fleet).asked]
         for follow in host.system.find("desk").actor_inbox.actor._follows._follows.values():
             host.raft.actor_inbox.actor.watches.remove(follow.watch)
-        world.run(agent.FOLLOW_S)
+        world.run(agent.VOTERS_S)
         _unit_on_agent(fleet)
 
 

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from actors.agent import server
 from actors.replica import presence
 from actors.replica.presence import Presence
 from fleet.cluster import stalls as rules
@@ -138,11 +137,11 @@ def test_a_cluster_with_an_older_machine_waits_for_no_stall(world: World) -> Non
 
 
 @pytest.fixture
-def large(world: World, monkeypatch: pytest.MonkeyPatch) -> Stage:
+def large(world: World) -> Iterator[Stage]:
     """Agents have the long leases of a large fleet."""
-    monkeypatch.setattr(server, "LEASE_MS_PER_AGENT", server.LEASE_MS_LONGEST)
     agent = {"metadata": {"role": "agent"}}
-    return ready(world, agents=2, a1=agent, a2=agent)
+    with stalls.large_fleet():
+        yield ready(world, agents=2, a1=agent, a2=agent)
 
 
 ON_AGENTS = "[X-Fleet]\nMachineMetadata=role=agent\n"

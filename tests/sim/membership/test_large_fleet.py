@@ -1,0 +1,163 @@
+"""Agents of a large fleet ask little of the voters, ask no more when those are slow, and still fail over quickly."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from actors.agent import agent, follows, server
+from actors.agent.messages import AgentFollow, AgentStatus
+from actors.replica import presence
+from actors.replica.messages import KeepAlive, Status, Unwatch
+from fleet.cluster.leases import LEASE_S
+from fleet.cluster.stalls import STALLS
+from fleet.records import ALIVE
+from kernel.mailbox import Promise
+from kernel.sim import Faults, World
+
+from ..scheduling.test_stalls import ON_AGENTS, STRICT, WEB, on, ready, run, stored
+from ..stage import Stage
+from ..stalls import large_fleet
+
+LONG_LEASES = pytest.mark.parametrize("stage", [server.LEASE_MS_LONGEST], indirect=True, ids=["long"])
+
+
+@pytest.fixture
+def stage(request: pytest.FixtureRequest) -> Iterator[Stage]:
+    about = {"metadata": {"role": "agent"}}
+    with large_fleet(getattr(request, "param", 0)), World(3, Faults()) as world:
+        stage = ready(world, agents=2, a1=about, a2=about)
+        world.run(6)
+        yield stage
+
+
+def _desks(stage: Stage) -> list[Any]:
+    return [voter.host.desk.actor_inbox.actor for voter in stage.fleet.machines[:3]]
+
+
+def _requests(stage: Stage, kind: str, seconds: float) -> int:
+    before = sum(desk.asked.get(kind, 0) for desk in _desks(stage))
+    stage.world.run(seconds)
+    return sum(desk.asked.get(kind, 0) for desk in _desks(stage)) - before
+
+
+def _follows(stage: Stage) -> int:
+    return sum(len(desk._follows._follows) for desk in _desks(stage))
+
+
+def test_quiet_watches_are_not_repeated_and_still_deliver(stage: Stage) -> None:
+    assert _requests(stage, "AgentFollow", agent.VOTERS_S + 5) == 0
+    run(stage, web=WEB + on("a1"))
+    assert stage.where("web") == "a1"
+
+
+@pytest.mark.thorough
+def test_voters_forget_only_the_watches_that_have_ended(stage: Stage) -> None:
+    raft = stage.machine("a1").host.raft
+    first, *others = raft.actor_inbox.actor._follows
+    raft.tell(Unwatch(first))
+    stage.machine("a2").crash()
+    assert _requests(stage, "AgentFollow", 1.5 * follows.UNUSED_S) == 1
+    assert _follows(stage) == len(others) > 0
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("version", ["current", "0.4.0"])
+def test_a_lost_request_for_events_is_repeated(stage: Stage, version: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def plain_status(desk: server.AgentServer, *_: object) -> Any:
+        return await desk.ask(desk.raft_ref, Status(), 3.0)
+
+    if version == "0.4.0":
+        monkeypatch.setitem(server._SERVES, AgentStatus, plain_status)
+    with monkeypatch.context() as patch:
+        patch.setitem(server._SERVES, AgentFollow, lambda *_: Promise())
+        run(stage, first=WEB + on("a1"))
+    stage.put(second=WEB + on("a1"))
+    stage.do("unit.start", "second", no_block=True)
+    stage.wait(lambda: stage.where("second"), agent.VOTERS_S + (1 if version == "current" else 35))
+
+
+@pytest.mark.thorough
+def test_only_agents_with_exclusive_units_renew_twice_a_second(stage: Stage) -> None:
+    assert _requests(stage, "KeepAlive", 6) == 2 * 4
+    assert not stage.fleet.leader().host.raft.actor_inbox.actor.expiry.misses_machine()
+    run(stage, solo=STRICT + on("a1"))
+    assert _requests(stage, "KeepAlive", 6) == 4 + 12
+    assert stage.log() == ["+solo"]
+
+
+@pytest.mark.thorough
+def test_late_renewals_cause_no_other_work(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(presence, "_LATE_MAX", 0)
+    run(stage, web=WEB + ON_AGENTS)
+    stage.world.run(1)
+    store, lease = stage.fleet.leader().host.raft.view.store, stage.machine("a1").host.machine.view
+    revision = store.revision
+    with monkeypatch.context() as patch:
+        patch.setitem(server._SERVES, KeepAlive, lambda *_: Promise())
+        assert _requests(stage, "KeepAlive", 12) <= 2 * 2 * 8  # each may be tried at a second voter
+        assert not lease.held
+    assert _requests(stage, "AgentRange", 4) == 0
+    assert lease.held and store.revision == revision and stage.log() == ["+web"]
+
+
+@pytest.mark.thorough
+def test_agents_stay_with_a_voter_that_is_slow_at_times(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+    delays, renew = itertools.cycle([0.0, 1.8, 0.0, 2.3]), server._SERVES[KeepAlive]
+
+    async def renew_late(desk: server.AgentServer, machine: str, message: KeepAlive) -> Any:
+        await desk.sleep(next(delays) if machine == "a1" else 0)
+        return await renew(desk, machine, message)
+
+    monkeypatch.setitem(server._SERVES, KeepAlive, renew_late)
+    assert _requests(stage, "AgentFollow", 12) == 0
+    assert _requests(stage, "KeepAlive", 12) == 2 * 8
+
+
+@pytest.mark.thorough
+def test_an_agent_leaves_a_paused_voter_within_its_lease(stage: Stage) -> None:
+    host = stage.machine("a1").host
+    for _ in range(3):
+        stage.machine(host.raft.view.asked).pause(8)
+        assert not stage.world.run_until(lambda: not host.machine.view.held, 20.4)
+
+
+@pytest.mark.thorough
+def test_many_stalls_at_once_are_recorded_if_they_last(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(presence, "_LATE_MAX", 0)
+    stage.machine("a1").pause(60)
+    stage.world.run(25)
+    assert not stored(stage, STALLS) and len(stored(stage, ALIVE)) == 5
+    stage.wait(lambda: stored(stage, STALLS), 10)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("how", ["power", "process"])
+def test_rare_renewals_do_not_delay_a_failover(stage: Stage, how: str) -> None:
+    run(stage, web=WEB + ON_AGENTS)
+    stage.machine(stage.where("web")).crash(power=how == "power")
+    stage.wait(lambda: stage.log().count("+web") == 2, LEASE_S + 0.5)
+
+
+@pytest.mark.thorough
+@LONG_LEASES
+def test_an_agent_leaves_a_dead_voter_before_the_units_of_that_voter_move(stage: Stage) -> None:
+    voters = stage.machine("a1").host.raft.view
+    dead = voters.asked
+    stage.world.partition({dead})
+    stage.wait(lambda: voters.asked != dead, LEASE_S - 0.5)
+
+
+@pytest.mark.thorough
+@LONG_LEASES
+def test_an_agent_that_is_lost_with_the_leader_does_not_keep_its_long_lease(stage: Stage) -> None:
+    run(stage, web=WEB + ON_AGENTS)
+    machine, leader = stage.machine(stage.where("web")), stage.fleet.leader()
+    stage.world.run(3)
+    machine.crash()
+    stage.world.run(3.5)
+    leader.crash()
+    stage.wait(lambda: stage.log().count("+web") == 2, LEASE_S + 2)
