@@ -283,6 +283,8 @@ class Machine(StoreClient):
             return
         wanted = PlaceRecord.load(item.value)
         keeps_running = wanted.on_partition == "keep"
+        if self._is_resting and not keeps_running:
+            self._lease.check_end()
         placement = Placement(
             unit,
             wanted.content,

@@ -415,7 +415,7 @@ class SimNet(Net):
     def silent_s(self, machine: str) -> float:
         """A link is probed once a second, and a probe's fate is drawn when somebody asks."""
         world, name = self._machine.world, self._machine.name
-        last, probed_at = self._acknowledged_at.get(machine, -math.inf), math.floor(world.now)
+        last, probed_at = self._acknowledged_at.get(machine, -math.inf), float(math.floor(world.now))
         is_linked = machine in self._peers or world.calls(machine, name)
         if is_linked and last < probed_at and (other := world.round_trip(name, machine)) is not None and other.alive:
             last = self._acknowledged_at[machine] = probed_at

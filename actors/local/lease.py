@@ -30,6 +30,9 @@ RESTART_S = 60.0
 KEEP_ALIVES_MAX = 4
 #: Shares of the lease after which shims stop, then kill, fenced units; the rest allows for clock drift.
 STOP_SHARE, KILL_SHARE = 0.7, 0.9
+#: Seconds beyond its end for which a resting lease counts as held, so that slow voters do not make claims fail and be
+#: repeated.  No unit stops with such a lease, and the deadlines in the lease file are never extended.
+_RESTING_GRACE_S = 8.0
 #: Seconds between attempts to read the previous lease.
 RETRY_S = 0.2
 #: Errors with which a disk refuses the lease file.
@@ -134,23 +137,26 @@ class MachineLease:
         now = self.kept_at = self._turns.now()
         if self._outlasts_restart or self._is_abandoned:
             return
-        if self.held and now >= self._end():
-            self.lose("it could not be renewed in time")
         is_resting = self._may_rest() and not self._is_on_trial
+        self.check_end(_RESTING_GRACE_S if is_resting else 0.0)
         if self._renewals >= KEEP_ALIVES_MAX or self._acquiring:
             return
         if self.id:
             if now >= (self._rests_until if is_resting else self._renew_at):
-                await self._renew(self.id, now, STOP_SHARE if is_resting else RENEW_SHARE)
+                await self._renew(self.id, now, _RESTING_GRACE_S if is_resting else self._pace_s * RENEW_SHARE)
         elif self._placements_known:
             await self._acquire()
 
-    async def _renew(self, lease: int, now: float, share: float) -> None:
-        """``share``: of the lease, for which the answer is awaited."""
+    def check_end(self, grace_s: float = 0.0) -> None:
+        """Stop relying on a lease that has run out."""
+        if self.held and not self._outlasts_restart and self._turns.now() >= self._end() + grace_s:
+            self.lose("it could not be renewed in time")
+
+    async def _renew(self, lease: int, now: float, patience: float) -> None:
         self._renewals += 1
         self._plan_renewal(now)
         try:
-            seconds = await self._store.renew(lease, self._pace_s * share)
+            seconds = await self._store.renew(lease, patience)
         except Exception:
             return  # the next renewal is sent soon
         finally:

@@ -19,6 +19,7 @@ from fleet.cluster import stalls
 from fleet.cluster.leases import LARGE_FLEET, LEASE_S
 from fleet.cluster.stalls import STALL_S_MAX, STALLS, StallRecord
 from fleet.records import AGENTS, ALIVE, PLACES, STATES, AliveRecord, PlaceRecord, StateRecord, key_of, name_in
+from fleet.storage.daemons import STORAGE_UNITS
 from fleet.version import OUTLASTS_STALLS, lacking
 from kernel.ports import KNOCK_S, Net
 
@@ -37,10 +38,11 @@ _KNOWN_S: Final = 5.0
 _NOTICE_S: Final = 1.0
 #: Seconds of silence from which a machine with a long lease is likely to lose it.
 _MISSED_S: Final = 2.0
-#: When more agents of a large fleet are late at once, the voters are the likely cause.  A stall is then recorded only
-#: after so many seconds: each record is a write, and makes the scheduler place waiting units again.
-_LATE_MAX = 10
-_CROWD_S: Final = 30.0
+#: Seconds by which the record of a stall waits in a large fleet, whose agents also wait for slow voters.  Each record
+#: is a write, and makes the scheduler place waiting units again.
+_DELAY_S: Final = 10.0
+#: The same when more than so many machines are late at once, for which the voters are the likely cause.
+_CROWD_DELAY_S, _LATE_MAX = 60.0, 10
 
 
 @dataclass(slots=True)
@@ -153,6 +155,10 @@ class Presence:
 
     def spares(self, lease: int) -> bool:
         """Whether a lease that has run out is kept for now."""
+        held = self._replica.store.leases.get(lease)
+        if lease not in self._machines and held is not None and any(key.startswith(ALIVE) for key in held.keys):
+            self._indexed_at = -math.inf  # under load, a machine registers only when its new lease is nearly over
+            self._index()
         machine = self._machines.get(lease)
         return (
             machine is not None and (self._answers(machine) or not self._is_dead(machine)) and self._may_stall(machine)
@@ -208,15 +214,21 @@ class Presence:
     def record_changes(self) -> list[Operation]:
         """The writes that make the records of stalls true."""
         late = [machine for machine in self._late if self._answers(machine)]
-        if self._is_large and len(late) > _LATE_MAX:
-            members = self._replica.raft.config.everyone
-            late = [machine for machine in late if machine.id in members or self._now - machine.late_at >= _CROWD_S]
+        if self._is_large:
+            delay_s = _CROWD_DELAY_S if len(late) > _LATE_MAX else _DELAY_S
+            late = [machine for machine in late if self._now - machine.late_at >= delay_s or self._is_vital(machine)]
         changes = [
             commands.put_leased(key_of(STALLS, machine.id), self._new_record(machine), machine.lease)
             for machine in late
             if self._record_of(machine) is None and self._may_stall(machine)
         ]
         return changes + [commands.delete(key) for key, item in self._below(STALLS) if self._has_renewed(item.lease)]
+
+    def _is_vital(self, machine: _Machine) -> bool:
+        """Whether a machine is a member of the store or of the storage, which must know of its stall at once."""
+        if machine.id in self._replica.raft.config.everyone:
+            return True
+        return any(key_of(PLACES, machine.id, unit) in self._replica.store.live for unit in STORAGE_UNITS)
 
     def _new_record(self, machine: _Machine) -> bytes:
         return StallRecord(self._replica.log_time_ms() - int((self._now - machine.late_at) * 1000)).dump()

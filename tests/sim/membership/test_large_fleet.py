@@ -11,10 +11,11 @@ import pytest
 from actors.agent import agent, follows, server
 from actors.agent.messages import AgentFollow, AgentStatus
 from actors.replica import presence
-from actors.replica.messages import KeepAlive, Status, Unwatch
+from actors.replica.messages import KeepAlive, Propose, Status, Unwatch
+from brain import commands
 from fleet.cluster.leases import LEASE_S
 from fleet.cluster.stalls import STALLS
-from fleet.records import ALIVE
+from fleet.records import ALIVE, key_of
 from kernel.mailbox import Promise
 from kernel.sim import Faults, World
 
@@ -98,9 +99,9 @@ def test_late_renewals_cause_no_other_work(stage: Stage, monkeypatch: pytest.Mon
     revision = store.revision
     with monkeypatch.context() as patch:
         patch.setitem(server._SERVES, KeepAlive, lambda *_: Promise())
-        assert _requests(stage, "KeepAlive", 12) <= 2 * 2 * 8  # each may be tried at a second voter
+        assert _requests(stage, "KeepAlive", 13) <= 2 * 2 * 9  # each may be tried at a second voter
         assert not lease.held
-    assert _requests(stage, "AgentRange", 4) == 0
+    assert _requests(stage, "AgentRange", 8) == 0
     assert lease.held and store.revision == revision and stage.log() == ["+web"]
 
 
@@ -122,16 +123,46 @@ def test_an_agent_leaves_a_paused_voter_within_its_lease(stage: Stage) -> None:
     host = stage.machine("a1").host
     for _ in range(3):
         stage.machine(host.raft.view.asked).pause(8)
-        assert not stage.world.run_until(lambda: not host.machine.view.held, 20.4)
+        assert not stage.world.run_until(lambda: stage.world.now > host.machine.view._end(), 20.4)
 
 
 @pytest.mark.thorough
-def test_many_stalls_at_once_are_recorded_if_they_last(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(presence, "_LATE_MAX", 0)
-    stage.machine("a1").pause(60)
-    stage.world.run(25)
+@pytest.mark.parametrize(("late_max", "delay_s"), [(1, 10), (0, 60)], ids=["alone", "in a crowd"])
+def test_the_stall_of_an_agent_is_recorded_if_it_lasts(
+    stage: Stage, late_max: int, delay_s: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(presence, "_LATE_MAX", late_max)
+    stage.machine("a1").pause(100)
+    stage.world.run(delay_s)
     assert not stored(stage, STALLS) and len(stored(stage, ALIVE)) == 5
-    stage.wait(lambda: stored(stage, STALLS), 10)
+    stage.wait(lambda: stored(stage, STALLS), LEASE_S)
+
+
+@pytest.mark.thorough
+def test_a_machine_that_registers_at_the_end_of_its_new_lease_keeps_it(stage: Stage) -> None:
+    raft, key = stage.fleet.leader().host.raft, key_of(ALIVE, "a1")
+    stage.machine("a1").pause(20)
+    steps = [
+        (commands.lease_grant(7, 4000), 3.6),
+        (commands.put(b"/other", b""), 0.3),  # the leader reads the machines' leases after it
+        (commands.put_leased(key, raft.view.store.live[key].value, 7), 3.0),
+    ]
+    for command, seconds in steps:
+        raft.ask(Propose(command), block=False)
+        stage.world.run(seconds)
+    assert raft.view.store.live[key].lease == 7
+
+
+@pytest.mark.thorough
+def test_only_units_that_need_no_fence_start_while_renewals_are_late(
+    stage: Stage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(server._SERVES, KeepAlive, lambda *_: Promise())
+    stage.put(web=WEB + on("a1"), solo=STRICT + on("a2"))
+    stage.world.run(5)
+    stage.do("unit.start", "web", "solo", no_block=True)
+    stage.world.run(0.5)
+    assert stage.log() == ["+web"]
 
 
 @pytest.mark.thorough
