@@ -16,7 +16,7 @@ from fleet.records import RolloutPhase
 from . import turns
 from .hollow import LOOK_S, LOST_SHARE
 from .hollow_child import machine_id
-from .hollow_fleet import UNIT, HollowFleet
+from .hollow_fleet import PATIENCE_S, UNIT, HollowFleet
 from .lab import Lab
 from .table import Row
 from .waiting import until
@@ -25,8 +25,6 @@ from .waiting import until
 GOAL_S = 15.0
 #: Processes that compete for the processors during the update.
 BUSY_LOOPS = 2
-#: Seconds that each step may take.
-PATIENCE_S = 600.0
 #: The share of the units that is updated before the machines are lost, and at most at a time.
 BEFORE_SHARE, PARALLEL_SHARE = 0.2, 0.05
 

@@ -20,7 +20,7 @@ from .traffic.sites import await_route, running_units, web_file, with_ingress
 from .usage import cpu_s, memory_mib
 from .waiting import until
 
-CONTAINERS, MEMORY_MB, CPU_PERCENT = 10, 200, 2
+CONTAINERS, MEMORY_MB, CPU_PERCENT = 10, 200, 1
 #: Seconds between the start of the last container and the measurement.
 SETTLE_S = 5.0
 _ENGINE = r"\S*(dockerd|containerd)"

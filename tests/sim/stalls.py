@@ -29,7 +29,7 @@ FAILOVER_S, SETTLE_S = LEASE_S + 1.0, 60.0
 HUNG_S = 1.03 * (STALL_S_MAX + server.LEASE_MS_LONGEST / 1000)
 #: One of so many seeds is long: more and longer faults, and at the end a host that hangs beyond the limit.
 LONG_EVERY = 25
-#: In one of so many seeds, agents have the long leases of a large fleet.
+#: In every so many seeds, the fleet counts as large; in the odd ones of these, its leases are long.
 LARGE_EVERY = 3
 
 
@@ -148,7 +148,7 @@ def play(seed: int, size: int = 3) -> None:
     is_large = seed % LARGE_EVERY == 0
     is_long = seed % LONG_EVERY == 9
     rounds, gap_s, longest_s = (12, 6.0, 30.0) if is_long else (6, 3.0, 20.0 if is_large else 10.0)
-    leases = large_fleet() if is_large else nullcontext()
+    leases = large_fleet(server.LEASE_MS_LONGEST if seed % 2 else 0) if is_large else nullcontext()
     with leases, World(seed, Faults(clock_rate_spread=0.02)) as world:
         stalls = Stalls(world, seed, size)
         try:

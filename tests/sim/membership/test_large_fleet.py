@@ -11,7 +11,7 @@ import pytest
 from actors.agent import agent, follows, server
 from actors.agent.messages import AgentFollow, AgentStatus
 from actors.replica import presence
-from actors.replica.messages import KeepAlive, Propose, Status, Unwatch
+from actors.replica.messages import KeepAlive, Propose, Status, TransferLeadership, Unwatch
 from brain import commands
 from fleet.cluster.leases import LEASE_S
 from fleet.cluster.stalls import STALLS
@@ -186,9 +186,9 @@ def test_an_agent_leaves_a_dead_voter_before_the_units_of_that_voter_move(stage:
 @LONG_LEASES
 def test_an_agent_that_is_lost_with_the_leader_does_not_keep_its_long_lease(stage: Stage) -> None:
     run(stage, web=WEB + ON_AGENTS)
-    machine, leader = stage.machine(stage.where("web")), stage.fleet.leader()
-    stage.world.run(3)
+    machine = stage.machine(stage.where("web"))
+    stage.fleet.leader().host.raft.tell(TransferLeadership(machine.host.raft.view.asked))
+    stage.world.run(6)  # its links to the other voters are idle
     machine.crash()
-    stage.world.run(3.5)
-    leader.crash()
+    stage.fleet.leader().crash()
     stage.wait(lambda: stage.log().count("+web") == 2, LEASE_S + 2)
