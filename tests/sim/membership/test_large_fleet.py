@@ -187,6 +187,8 @@ def test_an_agent_leaves_a_dead_voter_before_the_units_of_that_voter_move(stage:
 def test_an_agent_that_is_lost_with_the_leader_does_not_keep_its_long_lease(stage: Stage) -> None:
     run(stage, web=WEB + ON_AGENTS)
     machine = stage.machine(stage.where("web"))
+    for voter in machine.host.raft.view.addresses:  # a simulated link has no handshake
+        machine.host.router.ref(voter, "desk").ask(AgentStatus())
     stage.fleet.leader().host.raft.tell(TransferLeadership(machine.host.raft.view.asked))
     stage.world.run(6)  # its links to the other voters are idle
     machine.crash()

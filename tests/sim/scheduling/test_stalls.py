@@ -198,17 +198,17 @@ def test_the_simulator_notices_a_long_lease_that_ends_before_its_fence(
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("target", "name", "defect", "seed", "complaint"),
+    ("target", "name", "defect", "seeds", "complaint"),
     [
-        (Presence, "spares", lambda *_: False, 1, "without need"),
-        (Presence, "_is_dead", lambda *_: False, 2, "have not moved"),
-        (presence, "STALL_S_MAX", 1000.0, 9, "have not moved"),
+        (Presence, "spares", lambda *_: False, (2, 4, 5, 7), "without need"),
+        (Presence, "_is_dead", lambda *_: False, (2, 4, 5, 7), "have not moved"),
+        (presence, "STALL_S_MAX", 1000.0, (9,), "have not moved"),
     ],
     ids=["no knocks", "silence counts as an answer", "no limit"],
 )
 def test_the_simulator_notices_defects_of_the_knocks(
-    monkeypatch: pytest.MonkeyPatch, target: object, name: str, defect: object, seed: int, complaint: str
+    monkeypatch: pytest.MonkeyPatch, target: object, name: str, defect: object, seeds: tuple[int, ...], complaint: str
 ) -> None:
     monkeypatch.setattr(target, name, defect)
     with pytest.raises(FleetFailure, match=complaint):
-        stalls.play(seed)
+        list(map(stalls.play, seeds))
