@@ -237,6 +237,7 @@ class World:
             if machine.paused:
                 machine.held.append(lambda: self._arrive(source, target, frame))
             else:
+                machine.net._acknowledged_at[source] = self.now
                 machine.net.on_frame(sender, frame)
 
 
@@ -444,7 +445,6 @@ class SimNet(Net):
 
     def on_frame(self, source: str, frame: bytes) -> None:
         """A frame arrives."""
-        self._acknowledged_at[source] = self._machine.world.now
         self._on_frame(source, frame)
 
     def link_down(self, machine: str) -> None:
