@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import base64
 import hashlib
-import os
 import re
 import secrets
 import ssl
@@ -22,6 +21,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from fleet.ingress.certificates import AuthorityRecord, CertificateRecord, Source
 from fleet.ingress.issuer import Issued
+
+from ..machine import linux
 
 AUTHORITY_DAYS, INTERNAL_DAYS = 20 * 365, 90
 #: Certificates are valid from this long before they are signed, for clients whose clocks are behind.
@@ -104,7 +105,7 @@ def describe(source: Source, name: str, chain: list[x509.Certificate], key: Priv
 
 def check_loadable(pem: bytes) -> None:
     """Raise ``ValueError`` if OpenSSL refuses a chain and key: HAProxy would then refuse its whole configuration."""
-    with open(os.memfd_create("certificate"), "wb", buffering=0) as file:
+    with open(linux.memfd_create("certificate"), "wb", buffering=0) as file:
         file.write(pem)
         try:
             ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(f"/proc/self/fd/{file.fileno()}")

@@ -16,6 +16,7 @@ from contextlib import suppress
 from fleet.workloads import LogFilter, LogLine, LogPage
 from kernel.errors import BadRequest
 
+from ..machine import linux
 from ..shim.losses import utc
 
 #: Bytes of lines that are matched at a time, and the seconds that this may take.
@@ -83,7 +84,7 @@ class Search:
 
     def _grep(self, text: bytes) -> bytes:
         """The output of grep.  The expression is not among its arguments, which every user of the machine can see."""
-        with open(os.memfd_create("expression"), "w+b", buffering=0) as file:
+        with open(linux.memfd_create("expression"), "w+b", buffering=0) as file:
             file.write(self._wanted.pattern.encode(errors="replace") + b"\n")
             command = [*_GREP, *["--ignore-case"] * self._wanted.ignore_case, f"--file=/dev/fd/{file.fileno()}"]
             environment = {"PATH": os.environ.get("PATH", os.defpath), "LC_ALL": "C.UTF-8"}

@@ -14,6 +14,7 @@ from typing import IO
 
 from kernel.replicated import StorageError, StorageTimeout
 
+from ...machine import linux
 from ..helper import SYSTEM_PYTHON
 from . import syscalls
 
@@ -73,7 +74,7 @@ class Programs:
             time.sleep(poll_s)
 
     def _wait_for_exit(self, child: subprocess.Popen[bytes], failure: str, timeout_s: float) -> None:
-        descriptor, exits = os.pidfd_open(child.pid), select.poll()
+        descriptor, exits = linux.pidfd_open(child.pid), select.poll()
         try:
             exits.register(descriptor, select.POLLIN)
             self.wait(lambda: exits.poll(100), failure, timeout_s, poll_s=0)
@@ -104,6 +105,6 @@ def _reap(child: subprocess.Popen[bytes]) -> None:
 
 def _memory(text: str = "") -> IO[bytes]:
     """A file that needs no room on a disk."""
-    descriptor = os.memfd_create("program")
+    descriptor = linux.memfd_create("program")
     os.pwrite(descriptor, text.encode(), 0)
     return os.fdopen(descriptor, "r+b", buffering=0)

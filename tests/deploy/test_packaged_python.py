@@ -1,0 +1,74 @@
+"""The Python in the Debian package has everything that the source takes from the standard library.
+
+It is built for an old C library, so it lacks some functions and constants of the Python that runs the tests.
+"""
+
+from __future__ import annotations
+
+import ast
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from cli.provision import downloads, package, runtime
+
+from ..real.stock.packages import CACHE_HOME
+
+#: Uses that have a fallback, which their own tests cover.
+OPTIONAL = {"runners/shim/foreign.py os pidfd_open", "runners/units/probes.py os pidfd_open"}
+PRINT_MISSING = """
+import sys
+for line in sys.stdin:
+    _, module, name = line.split()
+    try:
+        exec(f"from {module} import {name}", {})
+    except ImportError:
+        print(line, end="")
+"""
+
+
+def uses(source: bytes) -> Iterator[tuple[str, str]]:
+    """Modules, each with a name that is taken from it."""
+    nodes = list(ast.walk(ast.parse(source)))
+    imported = {alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names}
+    for node in nodes:
+        if isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name) and node.value.id in imported:
+            yield node.value.id, node.attr
+        elif isinstance(node, ast.ImportFrom) and not node.level:
+            yield from ((node.module, alias.name) for alias in node.names)
+
+
+def unpack_python(sources: list[downloads.Source], folder: Path) -> Path:
+    downloads.fetch(sources, print)
+    for source in sources:
+        for name, file in runtime.conda_files(source.path).items():
+            (path := folder / name).parent.mkdir(parents=True, exist_ok=True)
+            if file.link:
+                path.symlink_to(file.link)
+            else:
+                path.write_bytes(file.content)
+                os.chmod(path, 0o755)
+    return folder / f"bin/python{runtime.PYTHON}"
+
+
+@pytest.mark.thorough
+def test_it_lacks_nothing_that_the_source_uses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(CACHE_HOME))
+    program, architecture = package.own_program(), subprocess.getoutput("dpkg --print-architecture")
+    sources = [one for one in package.sources_of(program, architecture) if one.path.suffix == ".conda"]
+    used = {
+        f"{path} {module} {name}\n"
+        for path, file in program.items()
+        if path.endswith(".py")
+        for module, name in uses(file.content)
+        if module.partition(".")[0] in sys.stdlib_module_names
+    }
+
+    def missing(python: Path | str) -> set[str]:
+        return set(subprocess.check_output([python, "-Ic", PRINT_MISSING], input="".join(used), text=True).splitlines())
+
+    assert missing(unpack_python(sources, tmp_path)) - missing(sys.executable) - OPTIONAL == set()
