@@ -44,7 +44,10 @@ console = _Console(file=terminal_of(sys.stdout), highlight=False, emoji=False)
 
 
 def table(lines: Sequence[Sequence[str]]) -> Table:
-    """A coloured table; the first line has the titles."""
+    """A coloured table; the first line has the titles.  Empty columns give way if the terminal is too narrow."""
+    columns = list(zip(*lines, strict=True))
+    if sum(max(map(len, column)) + 2 for column in columns) - 2 > console.width:
+        lines = list(zip(*(column for column in columns if set(column[1:]) != {"-"}), strict=True)) or lines
     built = Table(box=None, pad_edge=False, header_style="bold")
     for title in lines[0]:
         built.add_column(title)
