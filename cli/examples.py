@@ -22,8 +22,8 @@ def folder() -> Path:
 def examples(target: Path) -> None:
     """Copy the example files into a new folder.
 
-    They are the Compose file and the unit files that the manual names, the programs of the demo, and configurations for
-    Terraform.  FOLDER is 'examples' by default; if it exists, it must be empty.
+    The examples are the Compose file and unit files from the manual, the demo's programs, and Terraform configurations.
+    FOLDER is 'examples' by default; if it exists, it must be empty.
     """
     try:
         if target.exists() and (not target.is_dir() or any(target.iterdir())):

@@ -92,7 +92,12 @@ _SETTINGS = {"help_option_names": ["-h", "--help"], "color": True}
 @click.group(
     cls=RootGroup, context_settings=_SETTINGS, epilog="New here?  Start with 'argosy up --detach', then 'argosy top'."
 )
-@click.option("--context", envvar="ARGOSY_CONTEXT", default="", help="File with a cluster's endpoints and your key.")
+@click.option(
+    "--context",
+    envvar="ARGOSY_CONTEXT",
+    default="",
+    help="The context file, with a cluster's endpoints and your credentials.",
+)
 @click.option(
     "--endpoint",
     envvar="ARGOSY_ENDPOINT",
@@ -110,7 +115,7 @@ _SETTINGS = {"help_option_names": ["-h", "--help"], "color": True}
 @click.version_option(VERSION, prog_name="argosy")
 @click.pass_context
 def cli(invocation: click.Context, context: str, endpoint: str, timeout: float) -> None:
-    """Argosy runs a fleet of Linux machines as one."""
+    """Argosy runs containers and services on a cluster of Linux machines."""
     invocation.obj = ClientSession(context, endpoint, timeout)
 
 

@@ -47,7 +47,7 @@ class HostConfig:
 
     name: str = _option("This host's name in the cluster; default: the machine's host name.")
     data_dir: str = _option("Where this host keeps its state.")
-    transport: str = _option("HOST:PORT or INTERFACE:PORT for other hosts.", "127.0.0.1:7001")
+    transport: str = _option("HOST:PORT or INTERFACE:PORT for cluster traffic between hosts.", "127.0.0.1:7001")
     client: list[str] = field(
         default_factory=lambda: ["127.0.0.1:4001"],
         metadata={"help": "HOST:PORT or INTERFACE:PORT for HTTP; repeatable."},
@@ -56,47 +56,59 @@ class HostConfig:
     client_tls: list[str] = field(
         default_factory=list, metadata={"help": "HOST:PORT or INTERFACE:PORT for HTTP and gRPC with TLS; repeatable."}
     )
-    tls_certificate: str = _option("The certificate of these addresses; default: the cluster's authority signs one.")
-    tls_key: str = _option("The key of that certificate.")
+    tls_certificate: str = _option("The server certificate for --client-tls; default: one signed by the cluster's CA.")
+    tls_key: str = _option("The private key for --tls-certificate.")
     tls_name: list[str] = field(
-        default_factory=list, metadata={"help": "A name or address by which clients reach these addresses; repeatable."}
+        default_factory=list,
+        metadata={"help": "A host name or IP address that clients use to reach --client-tls; repeatable."},
     )
-    tls_client_ca: str = _option("The authorities of clients' certificates, whose common names are etcd's users.")
-    tls_client_required: bool = _option("Whether clients then need a certificate; default: they do.", True)
-    tls_crl: str = _option("A list of revoked certificates of clients.")
-    bootstrap: bool = _option("Found a new cluster with this host.", False)
+    tls_client_ca: str = _option(
+        "The CA bundle that verifies client certificates; a certificate's common name is its etcd user."
+    )
+    tls_client_required: bool = _option(
+        "With --tls-client-ca, whether clients must present a certificate; default: true.", True
+    )
+    tls_crl: str = _option("A certificate revocation list (CRL) for client certificates.")
+    bootstrap: bool = _option("Create a new cluster with this host.", False)
     join: list[str] = field(
         default_factory=list,
-        metadata={"help": "HOST:PORT[,HOST:PORT...] of the cluster to join, or of its moved voters."},
+        metadata={
+            "help": (
+                "HOST:PORT[,HOST:PORT...] of the cluster to join, or the voters' new addresses if they have changed."
+            )
+        },
     )
-    token: str = _option("What 'argosy cluster token' printed.")
+    token: str = _option("The join token from 'argosy cluster token'.")
     metadata: dict[str, str] = field(
-        default_factory=dict, metadata={"help": "KEY=VALUE, a label that units choose machines by; repeatable."}
+        default_factory=dict, metadata={"help": "KEY=VALUE, a machine label for placement constraints; repeatable."}
     )
     role: str = _option("voter (default) or agent, which keeps no copy of the store.", "voter")
-    advertise: str = _option("The address that this machine's units are announced with.")
-    insecure: bool = _option("Let the network reach HTTP and gRPC without TLS.", False)
+    advertise: str = _option("The address to advertise for this machine's units.")
+    insecure: bool = _option("Allow HTTP and gRPC without TLS on addresses that other machines can reach.", False)
     ingress_http: str = _option("[ADDRESS]:PORT on which the ingress serves HTTP; default: :80.", ":80")
-    ingress_https: str = _option("The same for HTTPS; default: :443.", ":443")
+    ingress_https: str = _option("[ADDRESS]:PORT on which the ingress serves HTTPS; default: :443.", ":443")
     engine: str = _option("The address of the Docker Engine, for containers.", "unix:///var/run/docker.sock")
-    dns: str = _option("A loopback ADDRESS:PORT at which the resolver answers for services, besides the bridge.")
+    dns: str = _option(
+        "A loopback ADDRESS:PORT on which to serve DNS for services, in addition to the container bridge."
+    )
     dns_forward: list[str] = field(
         default_factory=list,
-        metadata={"help": "IP[:PORT] of a DNS server for other names, or none; default: the machine's; repeatable."},
+        metadata={"help": "IP[:PORT] of an upstream DNS server, or none; default: the machine's; repeatable."},
     )
     store: str = _option(
-        "etcd://HOST:PORT[,HOST:PORT...][/PREFIX]: an etcd that keeps the log and votes; default: the hosts do."
+        "etcd://HOST:PORT[,HOST:PORT...][/PREFIX] of an external etcd to use as the store; default: the built-in store."
     )
-    store_ca: str = _option("The certificate of etcd's authority.")
-    store_certificate: str = _option("This host's certificate for etcd, if it wants one.")
-    store_key: str = _option("The key of that certificate.")
-    store_user: str = _option("This cluster's user of etcd.")
-    store_password: str = _option("A file with that user's password.")
+    store_ca: str = _option("The CA certificate of the external etcd.")
+    store_certificate: str = _option("The client certificate for the external etcd, if it requires one.")
+    store_key: str = _option("The private key for --store-certificate.")
+    store_user: str = _option("The user name for the external etcd.")
+    store_password: str = _option("A file with the password of --store-user.")
     supervisor: str = _option(
-        "What runs the processes of units: systemd, built-in, or auto (default) for systemd where it can.", AUTO
+        "The process supervisor for units: systemd, built-in, or auto (default), which prefers systemd.", AUTO
     )
     slot_devices: list[str] = field(
-        default_factory=list, metadata={"help": "The two block devices of the system images; default: directories."}
+        default_factory=list,
+        metadata={"help": "The two block devices for A/B system images; by default, directories are used."},
     )
     efi: str = _option(
         "Where the EFI system partition is mounted, on a machine that boots an image of 'argosy os build'."
@@ -105,12 +117,16 @@ class HostConfig:
         "A command that reboots this machine, like 'systemctl reboot'; default: only the host process restarts."
     )
     locksmith_clients: bool = _option("Let locksmith's clients take and release the reboot lock.", False)
-    seal_keys: str = _option("auto (default) or no: whether systemd-creds seals the keys of secrets.", "auto")
-    open_keys: bool = _option("Whether clients without a certificate or token may use keys; default: they may.", True)
-    private_network: bool = _option(
-        "Whether this host may set up the private network on its machine; default: it may, as root.", True
+    seal_keys: str = _option(
+        "auto (default) or no: whether systemd-creds encrypts the keys that protect secrets.", "auto"
     )
-    resync: bool = _option("Replace a damaged store with that of the other hosts.", False)
+    open_keys: bool = _option(
+        "Whether clients without a certificate or token may use the key-value API; default: true.", True
+    )
+    private_network: bool = _option(
+        "Whether this host may set up the private network on its machine, which requires root; default: true.", True
+    )
+    resync: bool = _option("Replace this host's damaged store with a copy from the other hosts.", False)
     public_address: str = _option("Behind 1:1 NAT, the IP address at which other hosts reach --transport.")
 
     @property

@@ -36,7 +36,7 @@ _COLUMNS: show.Columns = [
 
 @click.group()
 def access() -> None:
-    """Let others operate the fleet, and see what they did."""
+    """Manage access to the cluster, and read the audit log."""
 
 
 @access.command("grant")
@@ -45,20 +45,31 @@ def access() -> None:
 @click.option(
     "--units",
     multiple=True,
-    help="An operator's units, as a pattern of names like 'api@*'; repeatable.",
+    help="The units that an operator may manage, as a pattern like 'api@*'; repeatable.",
     shell_complete=complete.units,
 )
 @click.option(
     "--app",
     "apps",
     multiple=True,
-    help="An application that an operator deploys and runs; repeatable.",
+    help="An application that an operator may deploy and manage; repeatable.",
     shell_complete=complete.applications,
 )
-@click.option("--ttl", default="365d", show_default=True, help="How long the access lasts.")
-@click.option("--out", type=click.Path(dir_okay=False, path_type=Path), help="The context file; default: NAME.toml.")
-@click.option("--token", "wants_token", is_flag=True, help="Print a token for the HTTP API instead.")
-@click.option("--ssh-user", default="", metavar="USER", help="Where port 7001 is closed, ssh logs in as this user.")
+@click.option("--ttl", default="365d", show_default=True, help="How long until the access expires.")
+@click.option(
+    "--out",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="Where to write the context file; default: NAME.toml.",
+)
+@click.option(
+    "--token", "wants_token", is_flag=True, help="Print a token for the HTTP API instead of writing a context file."
+)
+@click.option(
+    "--ssh-user",
+    default="",
+    metavar="USER",
+    help="The user for the SSH tunnel that is used when port 7001 is not reachable.",
+)
 @answers
 @pass_session
 def access_grant(
@@ -72,9 +83,9 @@ def access_grant(
     wants_token: bool,
     ssh_user: str = "",
 ) -> Answer:
-    """Let a person or program operate the fleet in a role.
+    """Grant a role to a person or program.
 
-    Writes a context file to hand over.  A second grant changes the role, or extends the time.
+    This writes a context file with their credentials. Run it again to change the role or extend the access.
     """
     try:
         ttl_s = int(syntax.duration(ttl))
@@ -117,7 +128,7 @@ def access_grant(
 @click.argument("name")
 @pass_session
 def access_revoke(session: ClientSession, name: str) -> None:
-    """End somebody's access at once, on all hosts."""
+    """Revoke access immediately, on all hosts."""
     session.call(access_verbs.REVOKE(name=name))
     click.echo(f"{name}: access revoked")
 
@@ -133,14 +144,15 @@ def access_list(session: ClientSession) -> Answer:
 
 @access.command("log")
 @click.option("--follow", "-f", "--watch", "-w", "following", is_flag=True, help="Print new entries until Ctrl-C.")
-@click.option("--lines", "-n", default=50, show_default=True, help="How many of the last entries.")
-@click.option("--no-refused", is_flag=True, help="Leave out the commands that a role refused.")
+@click.option("--lines", "-n", default=50, show_default=True, help="The number of recent entries to show.")
+@click.option("--no-refused", is_flag=True, help="Hide the commands that were denied.")
 @as_json_option
 @pass_session
 def access_log(session: ClientSession, following: bool, lines: int, as_json: bool, no_refused: bool = False) -> None:
-    """List the commands that changed something or were refused, oldest first.
+    """Show the audit log of changes and denied commands, oldest first.
 
-    Each line says when, who, from where, what, and the result.  With --follow and --json, one object a line.
+    Each line shows the time, user, source address, command and result. With --follow and --json, each line is a JSON
+    object.
     """
     answer = session.call(access_verbs.LOG(lines=lines, refused=not no_refused))
     if as_json and not following:

@@ -28,15 +28,15 @@ def acme_options(command: Callable[..., Any]) -> Callable[..., Any]:
         click.option(
             "--acme-authority",
             type=click.Path(exists=True, dir_okay=False, path_type=Path),
-            help="Check the ACME server's own certificate against this PEM file, instead of the system's authorities.",
+            help="Verify the ACME server against the CA certificates in this PEM file, instead of the system's.",
         ),
-        click.option("--acme-email", metavar="ADDRESS", help="The contact of the ACME account."),
+        click.option("--acme-email", metavar="ADDRESS", help="The contact email address of the ACME account."),
         click.option(
             "--acme",
             metavar="URL",
             callback=lambda _context, _option, value: DIRECTORIES.get(value, value),
-            help="Order certificates from this ACME directory, or from letsencrypt or letsencrypt-staging, and accept "
-            "its terms of service; '' ends that.",
+            help="Order certificates from this ACME directory, or from letsencrypt or letsencrypt-staging, and "
+            "accept its terms of service; '' disables ACME.",
         ),
     ):
         command = option(command)

@@ -25,7 +25,7 @@ _COLUMNS = [
 
 @click.group()
 def actor() -> None:
-    """Look inside hosts: list, ask and crash their actors."""
+    """Inspect and debug the actors inside host processes."""
 
 
 @actor.command("list")

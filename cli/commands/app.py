@@ -82,19 +82,22 @@ def app() -> None:
     """Deploy applications, and roll them back."""
 
 
-pull_option = click.option("--pull", is_flag=True, help="Ask the registries for the newest image of each tag.")
+pull_option = click.option("--pull", is_flag=True, help="Pull the latest image for each tag from its registry.")
 
 
 def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The arguments of the commands that read a project."""
-    text = "The application's name; default: that of the project."
+    text = "The application's name; default: the project's name."
     command = click.option("--name", default="", help=text, shell_complete=complete.applications)(command)
-    command = click.option("--profile", "profiles", multiple=True, help="A profile of the Compose file.")(command)
-    text = "Publish the routes that Traefik's labels describe, or remove those that were adopted."
+    command = click.option("--profile", "profiles", multiple=True, help="A Compose profile to enable.")(command)
+    text = "Create routes from Traefik labels, or remove the routes that were created from them."
     command = click.option("--adopt-routes/--no-adopt-routes", default=None, help=text)(command)
     for names, text in (
-        (("--env-file", "env_files"), "Variables for the Compose file, instead of its .env."),
-        (("--file", "-f", "files"), "A Compose file to merge into PATH, or to read instead of those in that folder."),
+        (("--env-file", "env_files"), "Read the variables for the Compose file from this file instead of .env."),
+        (
+            ("--file", "-f", "files"),
+            "A Compose file to merge into PATH; if PATH is a folder, it is read instead of the default files there.",
+        ),
     ):
         file = click.Path(exists=True, dir_okay=False, path_type=Path)
         command = click.option(*names, multiple=True, type=file, help=text)(command)
@@ -124,14 +127,14 @@ def _is_for_person() -> bool:
 def adopt_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The options about data that the machines have already."""
     for option in (
-        click.option("--no-adopt", is_flag=True, help="Start without the data in Docker Compose's volumes."),
+        click.option("--no-adopt", is_flag=True, help="Do not copy data from existing Docker Compose volumes."),
         click.option("--adopt-project", default="", metavar="NAME", help="Copy the volumes of this Compose project."),
         click.option(
             "--adopt-from",
             multiple=True,
             metavar="MACHINE",
             shell_complete=complete.machines,
-            help="Use only the existing data on this machine; may be repeated.",
+            help="Adopt existing data only from this machine; repeatable.",
         ),
     ):
         command = option(command)
@@ -152,11 +155,17 @@ def _adopt_choice(choices: dict[str, Any]) -> AdoptOptions:
 
 @app.command("convert")
 @project_options
-@click.option("--out", required=True, type=click.Path(path_type=Path), metavar="DIR", help="A new or empty folder.")
+@click.option(
+    "--out",
+    required=True,
+    type=click.Path(path_type=Path),
+    metavar="DIR",
+    help="The output folder, which must be new or empty.",
+)
 def app_convert(path: Path, name: str, out: Path, **choices: Any) -> None:
-    """Write the unit files of a Compose file, and explain each choice.
+    """Convert a Compose file to unit files, and explain each choice.
 
-    It needs no cluster.  Deploying the folder means the same as deploying the Compose file.
+    This command needs no cluster. Deploying the folder is equivalent to deploying the Compose file.
     """
     from fleet.apps.project import ProjectError
 
@@ -176,7 +185,7 @@ def app_convert(path: Path, name: str, out: Path, **choices: Any) -> None:
 @project_options
 @adopt_options
 @pull_option
-@click.option("--push", is_flag=True, help="Also send the built and local images now, so that `deploy` need not.")
+@click.option("--push", is_flag=True, help="Also push built and local images now, so that `deploy` does not have to.")
 @as_json_option
 @pass_session
 def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_json: bool, **choices: Any) -> None:
@@ -205,23 +214,25 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
 @project_options
 @adopt_options
 @pull_option
-@click.option("--no-snapshot", is_flag=True, help="Take no snapshots of replicated volumes first.")
-@click.option("--backup", is_flag=True, help="Run `argosy app backup` first: the way back for local volumes.")
+@click.option("--no-snapshot", is_flag=True, help="Do not snapshot replicated volumes before deploying.")
+@click.option(
+    "--backup", is_flag=True, help="Run `argosy app backup` first, so that local volumes can be rolled back too."
+)
 @click.option(
     "--rehearse", is_flag=True, help="First deploy to a sealed clone with the real data; stop unless it passes."
 )
 @tests_option
-@click.option("--verbose", "-v", is_flag=True, help="In a terminal, also show the notes that are as before.")
+@click.option("--verbose", "-v", is_flag=True, help="In a terminal, also show the notes that you have already seen.")
 @no_block_option
 @as_json_option
 @pass_session
 def app_deploy(
     session: ClientSession, /, path: Path, name: str, pull: bool, no_block: bool, as_json: bool, **choices: Any
 ) -> None:
-    """Make a project the next release of its application.
+    """Deploy a project as a new release of its application.
 
-    The cluster fetches the images, runs the jobs that others require, and rolls the services, even if this command is
-    interrupted.  If one of them fails, the whole release is rolled back, and the command exits with 1.  In a
+    The cluster pulls the images, runs the jobs that services depend on, and performs a rolling update, even if this
+    command is interrupted. If a step fails, the whole release is rolled back, and the command exits with 1. In a
     terminal, PATH defaults to the Compose file in the current directory.
     """
     from ..apps import loading
@@ -259,12 +270,19 @@ def app_deploy(
 
 @app.command("rollback")
 @click.argument("name", metavar="APP", shell_complete=complete.applications)
-@click.option("--to", default=0, type=click.IntRange(0), help="The number of a release; default: the one before.")
-@click.option("--data", is_flag=True, help="Also return its volumes to the moment before the release that is undone.")
+@click.option(
+    "--to",
+    default=0,
+    type=click.IntRange(0),
+    help="The number of the release to roll back to; default: the previous release.",
+)
+@click.option(
+    "--data", is_flag=True, help="Also restore the volumes to their state before the release that is being undone."
+)
 @click.option("--before", default=0, type=click.IntRange(0), help="With --data: the number of the release to undo.")
-@click.option("--leave", multiple=True, metavar="VOLUME", help="With --data: a volume that keeps its present data.")
+@click.option("--leave", multiple=True, metavar="VOLUME", help="With --data: do not roll back this volume.")
 @no_keep_option
-@click.option("--yes", "-y", is_flag=True, help="In a terminal, do not ask before data is replaced.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation before replacing data.")
 @no_block_option
 @as_json_option
 @pass_session
@@ -282,10 +300,10 @@ def app_rollback(
 ) -> None:
     """Roll back to an earlier release, without running its jobs.
 
-    During a deployment, roll that deployment back.
+    If a deployment is in progress, that deployment is rolled back.
 
     With --data, which only administrators may use, the application is stopped, and its volumes return to their state
-    before the bad release or the mistaken `argosy app restore`.  What was written since is kept for 7 days.
+    before the bad release or the mistaken `argosy app restore`. The data that this replaces is kept for 7 days.
     """
     if data:
         from ..apps.rollbacks import begin_with_data
@@ -404,7 +422,7 @@ def app_status(session: ClientSession, name: str) -> Answer:
     "--keep",
     type=click.IntRange(KEEP_MIN, KEEP_MAX),
     metavar="N",
-    help=f"From now on, keep only the last N releases and their images; at first {RELEASES_KEPT}.",
+    help=f"From now on, keep only the last N releases and their images; initially {RELEASES_KEPT}.",
 )
 @lists
 @pass_session
@@ -423,7 +441,7 @@ def app_releases(session: ClientSession, name: str, keep: int | None = None) -> 
 @answers
 @pass_session
 def app_restart(session: ClientSession, name: str, no_block: bool, services: tuple[str, ...] = ()) -> Answer:
-    """Restart some or all services of an application, instance by instance.
+    """Restart some or all services of an application with a rolling restart.
 
     Jobs are not run again.
     """
@@ -444,10 +462,10 @@ def app_restart(session: ClientSession, name: str, no_block: bool, services: tup
 @answers
 @pass_session
 def app_remove(session: ClientSession, name: str, volumes: bool, secrets: bool, no_block: bool) -> Answer:
-    """Destroy an application with its units and releases.
+    """Remove an application with its units and releases.
 
-    Its volumes and secrets are kept, and a new deployment of the same name uses them.  Its schedule of backups ends;
-    the backups themselves are kept.  A clone is always removed with its volumes and secrets.
+    Its volumes and secrets are kept, and a new deployment of the same name uses them. Scheduled backups stop, but
+    existing backups are kept. A clone is always removed with its volumes and secrets.
     """
     command = app_verbs.REMOVE(name, within=session.timeout, no_block=no_block, volumes=volumes, secrets=secrets)
     answer = session.call(command, session.timeout + 5)

@@ -58,13 +58,13 @@ _repository_argument = click.argument("repository", default="", required=False)
 @click.command("backup")
 @_app_argument
 @_repository_argument
-@click.option("--every", default="", help="Repeat it: daily, hourly, or any value of OnCalendar=.")
+@click.option("--every", default="", help="Back up on this schedule: daily, hourly, or any systemd OnCalendar= value.")
 @keep_option(None, f"as before, or {KEEP}")
 @policy_options
 @click.option(
     "--max-pause",
     type=click.FloatRange(0, PAUSE_S_MAX),
-    help=f"The seconds for which services may be paused; default: as before, or {PAUSE_S:g}.",
+    help=f"The maximum time to pause services, in seconds; default: the previous setting, or {PAUSE_S:g}.",
 )
 @click.option(
     "--verify",
@@ -89,8 +89,9 @@ def app_backup(
 ) -> Answer:
     """Back up an application: its volumes, release, files, secrets and pushed images.
 
-    REPOSITORY is an address like s3:https://HOST/BUCKET, or a directory that the machines share; by default that of the
-    last backup.  First set the password that encrypts it, and keep a copy: `argosy secret set restic-password`.
+    REPOSITORY is a restic repository, such as s3:https://HOST/BUCKET or a directory that the machines share. It
+    defaults to the repository of the last backup. First set the encryption password with `argosy secret set
+    restic-password`, and keep a copy of it.
 
     With only --verify and --test, no new backup is made.
     """
@@ -124,9 +125,9 @@ def app_backup(
 @lists
 @pass_session
 def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
-    """List the backups of an application, the newest last.
+    """List the backups of an application, oldest first.
 
-    REPOSITORY is by default that of the last `argosy app backup`.
+    REPOSITORY defaults to the repository of the last `argosy app backup`.
     """
     verified, summary = rehearsals.drills(session, name)
     rows = [
@@ -155,24 +156,36 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
 @click.command("restore")
 @_app_argument
 @_repository_argument
-@click.option("--snapshot", default="latest", show_default=True, help="An id that `argosy app backups` shows.")
-@click.option("--machine", default="", help="For volumes that no live machine has.", shell_complete=complete.machines)
-@click.option("--overwrite", is_flag=True, help="Also replace data that is not known to be the application's.")
-@click.option("--partial", is_flag=True, help="Start it although some of its data is not in the backup.")
-@click.option("--data-only", is_flag=True, help="Leave it stopped, for a deployment of other files.")
+@click.option("--snapshot", default="latest", show_default=True, help="The ID of a backup, from `argosy app backups`.")
 @click.option(
-    "--trust", is_flag=True, help="Also restore what reaches beyond the application, such as paths of machines."
+    "--machine",
+    default="",
+    help="Where to restore the volumes that are not on any running machine.",
+    shell_complete=complete.machines,
+)
+@click.option("--overwrite", is_flag=True, help="Also overwrite existing data that may not belong to the application.")
+@click.option("--partial", is_flag=True, help="Start the application even if the backup lacks some of its data.")
+@click.option(
+    "--data-only",
+    is_flag=True,
+    help="Restore only the data and leave the application stopped, so that you can deploy it yourself.",
+)
+@click.option(
+    "--trust",
+    is_flag=True,
+    help="Also restore what needs access outside the application, such as bind mounts of host paths.",
 )
 @no_keep_option
-@click.option("--yes", "-y", is_flag=True, help="In a terminal, do not ask before data is replaced.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation before replacing data.")
 @no_block_option
 @answers
 @pass_session
 def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options: str | bool) -> Answer:
     """Restore an application from a backup, in this cluster or a new one.
 
-    It keeps running until the whole backup has arrived; then its data is replaced, and its saved release starts.  The
-    cluster completes that without this command.  A new cluster needs REPOSITORY and the secret restic-password.
+    The application keeps running until the whole backup has been downloaded. Then its data is replaced, and the
+    backed-up release starts. The cluster finishes the restore even if this command is interrupted. In a new cluster,
+    pass REPOSITORY and set the secret restic-password first.
     """
     args = msgspec.convert(options, RestoreArguments)
     _warn_of_password(args.repository)

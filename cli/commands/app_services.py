@@ -26,7 +26,7 @@ from .options import answers, no_block_option, pass_session
 _application = click.argument("name", metavar="APP", shell_complete=complete.applications)
 _service = click.argument("service", shell_complete=complete.services)
 _services = click.argument("services", metavar="[SERVICE]...", nargs=-1, shell_complete=complete.services)
-_index = click.option("--index", default=0, type=click.IntRange(0), help="The number of a replica.")
+_index = click.option("--index", default=0, type=click.IntRange(0), help="The index of the replica to use.")
 
 
 class _WithCommand(click.Command):
@@ -80,7 +80,12 @@ def _process_options(command: Callable[..., Any]) -> Callable[..., Any]:
         click.argument("command", nargs=-1),
         _service,
         _application,
-        click.option("--privileged", "is_privileged", is_flag=True, help="With all capabilities; for administrators."),
+        click.option(
+            "--privileged",
+            "is_privileged",
+            is_flag=True,
+            help="Give the command all capabilities; administrators only.",
+        ),
         click.option("--workdir", "-w", default="", metavar="PATH", help="The working directory."),
         click.option("--user", "-u", default="", metavar="USER[:GROUP]", help="Run as this user."),
         click.option(
@@ -90,11 +95,13 @@ def _process_options(command: Callable[..., Any]) -> Callable[..., Any]:
             multiple=True,
             callback=_variables,
             metavar="NAME[=VALUE]",
-            help="Set a variable.",
+            help="Set an environment variable.",
         ),
-        click.option("--detach", "-d", "is_detached", is_flag=True, help="Leave it running in the background."),
-        click.option("--interactive/--no-interactive", "-i", default=True, help="Pass on standard input (default)."),
-        click.option("--tty/--no-tty", "-t/-T", default=None, help="With a terminal; default: as here."),
+        click.option("--detach", "-d", "is_detached", is_flag=True, help="Run the command in the background."),
+        click.option("--interactive/--no-interactive", "-i", default=True, help="Attach standard input (default)."),
+        click.option(
+            "--tty/--no-tty", "-t/-T", default=None, help="Allocate a pseudo-TTY; default: only when run in a terminal."
+        ),
     ):
         command = decorate(command)
     return command
@@ -112,7 +119,7 @@ def _size(tty: bool | None, is_detached: bool) -> tuple[int, int] | None:
 def app_exec(
     session: ClientSession, /, name: str, service: str, command: tuple[str, ...], index: int, **given: Any
 ) -> None:
-    """Run a command in a service's running container, or a shell.
+    """Run a command or a shell in a service's running container.
 
     Exits with the status of the command.
     """
@@ -131,7 +138,7 @@ def app_exec(
     multiple=True,
     type=click.File("rb"),
     callback=_from_files,
-    help="Set the variables in a local file, without interpolation.",
+    help="Read environment variables from a local file, without interpolation.",
 )
 @click.option("--entrypoint", callback=_words, help="Replace the image's entrypoint.")
 @click.option(
@@ -140,14 +147,16 @@ def app_exec(
     "mounts",
     multiple=True,
     metavar="SOURCE:PATH[:ro]",
-    help="Mount a volume of the application, or a path of the machine.",
+    help="Mount one of the application's volumes, or a host path.",
 )
-@click.option("--publish", "-p", "ports", multiple=True, metavar="PORT:PORT", help="Publish a port on its machine.")
+@click.option(
+    "--publish", "-p", "ports", multiple=True, metavar="PORT:PORT", help="Publish a port on the container's machine."
+)
 @click.option("--service-ports", "-P", "has_service_ports", is_flag=True, help="Publish the service's ports.")
 @click.option("--label", "-l", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label.")
-@click.option("--cap-add", multiple=True, help="Add a capability; for administrators.")
+@click.option("--cap-add", multiple=True, help="Add a capability; administrators only.")
 @click.option("--cap-drop", multiple=True, help="Drop a capability.")
-@click.option("--name", "container", default="", help="The container's name, after 'APP.'.")
+@click.option("--name", "container", default="", help="The container's name; it is prefixed with 'APP.'.")
 @click.option("--no-deps", is_flag=True, help="Do not start the services that it depends on.")
 @click.option("--rm", is_flag=True, expose_value=False, help="Has no effect: the container is always removed.")
 @pass_session
@@ -175,12 +184,14 @@ def app_run(
 @click.command("stop")
 @_application
 @_services
-@click.option("--timeout", "-t", "grace", type=click.IntRange(0, 86_400), help="Seconds before containers are killed.")
+@click.option(
+    "--timeout", "-t", "grace", type=click.IntRange(0, 86_400), help="Seconds to wait before killing containers."
+)
 @no_block_option
 @answers
 @pass_session
 def app_stop(session: ClientSession, name: str, services: tuple[str, ...], no_block: bool, grace: int | None) -> Answer:
-    """Stop services and schedules, or all of them.
+    """Stop some or all services and scheduled jobs.
 
     They stay stopped until `start` or the next deployment.
     """
@@ -196,7 +207,7 @@ def app_stop(session: ClientSession, name: str, services: tuple[str, ...], no_bl
 @answers
 @pass_session
 def app_start(session: ClientSession, name: str, services: tuple[str, ...], no_block: bool) -> Answer:
-    """Start stopped services, and those that they depend on.
+    """Start stopped services and their dependencies.
 
     Completed jobs are not run again.
     """
@@ -228,16 +239,16 @@ def app_scale(session: ClientSession, name: str, counts: tuple[str, ...], no_blo
 @click.argument("source", metavar="SRC", type=click.Path(readable=False))
 @click.argument("destination", metavar="DEST", type=click.Path(readable=False))
 @_index
-@click.option("--archive", "-a", is_flag=True, help="Keep the ids of owners and groups.")
-@click.option("--follow-link", "-L", is_flag=True, help="If SRC is a link, copy its target.")
+@click.option("--archive", "-a", is_flag=True, help="Preserve user and group IDs.")
+@click.option("--follow-link", "-L", is_flag=True, help="If SRC is a symbolic link, copy its target.")
 @pass_session
 def app_cp(
     session: ClientSession, name: str, source: str, destination: str, index: int, archive: bool, follow_link: bool
 ) -> None:
     """Copy files to or from a service.
 
-    One of SRC and DEST is SERVICE:PATH; the other is a local path, or - for a tar archive.  Files go to all replicas,
-    and come from the first.  The volumes of a stopped service can be reached too.
+    One of SRC and DEST is SERVICE:PATH; the other is a local path, or - for a tar archive. Uploads go to all replicas,
+    and downloads come from the first. You can also copy to and from the volumes of a stopped service.
     """
     from ..apps.copying import Copier
 
@@ -271,9 +282,9 @@ def app_cp(
 @_index
 @pass_session
 def app_forward(session: ClientSession, name: str, service: str, ports: str, index: int) -> None:
-    """Forward a port of 127.0.0.1 to a service, until Ctrl-C.
+    """Forward a local port on 127.0.0.1 to a service, until Ctrl-C.
 
-    The service need not publish PORT.  LOCAL is the same by default; 0 chooses a free one.
+    The service does not have to publish PORT. LOCAL defaults to PORT; 0 picks a free port.
     """
     from actors.operator.verbs import access as access_verbs
 

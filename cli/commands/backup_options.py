@@ -52,28 +52,29 @@ _OPTIONS = [
     click.option(
         "--take-over",
         is_flag=True,
-        help="Let the backups that other clusters and earlier versions have made until now expire with this one's.",
+        help="Apply this retention policy to the existing backups from other clusters and earlier versions too.",
     ),
     click.option("--yes", is_flag=True, help="Do not ask before --take-over deletes backups."),
     click.option(
         "--check-days",
         type=click.IntRange(0, 3650),
         metavar="DAYS",
-        help=f"Read all data of the repository back within this time; 0: never. Default: as before, or {CHECK_DAYS}.",
+        help="Verify all data in the repository over this many days; 0 disables it. Default: the previous setting, "
+        f"or {CHECK_DAYS}.",
     ),
     click.option(
         "--dump-timeout",
         "dump_s",
         metavar="TIME",
         callback=_seconds,
-        help=f"The time limit of each dump command; default: as before, or {DUMP_S // 3600}h.",
+        help=f"The time limit of each dump command; default: the previous setting, or {DUMP_S // 3600}h.",
     ),
 ]
 
 
 def keep_option(default: str | None, default_help: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     """``--keep``, which goes above :func:`policy_options`.  The command gets None unless it is given."""
-    text = f"Keep the last N backups, or all, as an append-only repository needs; default: {default_help}."
+    text = f"Keep the last N backups; use 'all' for an append-only repository. Default: {default_help}."
     return click.option("--keep", metavar="N|all", default=default, callback=_keep, help=text)
 
 

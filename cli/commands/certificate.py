@@ -35,9 +35,9 @@ _COLUMNS: Columns = [
 
 @click.group()
 def certificate() -> None:
-    """Manage the certificates of the ingress.
+    """Manage TLS certificates for the ingress.
 
-    Every route gets one by itself, from the cluster's authority or by ACME, unless you add your own.
+    Routes get certificates automatically, from the cluster's CA or through ACME, unless you add your own.
     """
 
 
@@ -45,7 +45,7 @@ def certificate() -> None:
 @lists
 @pass_session
 def certificate_list(session: ClientSession) -> Answer:
-    """List certificates, when they end, and why one is missing."""
+    """List certificates, their expiry dates, and any problems."""
     rows = session.call(certificate_verbs.LIST(), max(session.timeout, WAIT_S))
     return Answer(rows, Table(rows, _COLUMNS), *(_problem(row) for row in rows if row["problem"]))
 
@@ -61,15 +61,21 @@ def _problem(row: Mapping[str, Any]) -> str:
 
 @certificate.command("add")
 @click.argument("files", nargs=-1, required=True, metavar="FILE...")
-@click.option("--name", default="", help="Its name; by default its first host name. One of that name is replaced.")
-@click.option("--passphrase-file", metavar="FILE", help="Has the passphrase of an encrypted key; - is standard input.")
+@click.option(
+    "--name",
+    default="",
+    help="The certificate's name; default: its first host name. It replaces a certificate of that name.",
+)
+@click.option(
+    "--passphrase-file", metavar="FILE", help="A file with the passphrase of an encrypted key; - is standard input."
+)
 @answers
 @pass_session
 def certificate_add(session: ClientSession, files: tuple[str, ...], name: str, passphrase_file: str | None) -> Answer:
     """Add a certificate of your own.
 
     The files hold the certificate, its chain and its key, in any order, as PEM, DER or PKCS #12; - is standard input.
-    It serves every route whose host name it covers.
+    The certificate is used for every route whose host name it covers.
     """
     from runners.ingress.certificate_files import Contents
     from runners.ingress.chain import assemble
@@ -125,7 +131,8 @@ def _passphrase(file: str | None, encrypted: str) -> bytes:
 def certificate_remove(session: ClientSession, name: str) -> Answer:
     """Remove a certificate and its key.
 
-    NAME may have its source before it, as in acme/shop.example.com.  Routes that used it get another certificate.
+    NAME can be prefixed with the certificate's source, as in acme/shop.example.com. Routes that used the certificate
+    get another one.
     """
     removed = session.call(certificate_verbs.REMOVE(name=name))
     rest = f"; another certificate will serve {_some(removed['served'])}" if removed["served"] else ""
@@ -137,9 +144,9 @@ def certificate_remove(session: ClientSession, name: str) -> Answer:
 @answers
 @pass_session
 def certificate_renew(session: ClientSession, name: str) -> Answer:
-    """Renew a certificate now, or repeat an order that failed.
+    """Renew a certificate now, or retry a failed order.
 
-    The current certificate serves until the new one arrives.  The ACME server's rate limits are still observed.
+    The current certificate stays in use until the new one arrives. The ACME server's rate limits are still observed.
     """
     renewal = session.call(certificate_verbs.RENEW(name=name))
     is_limited = renewal["not_before"] > time.time() + 5
@@ -148,13 +155,13 @@ def certificate_renew(session: ClientSession, name: str) -> Answer:
 
 
 @certificate.command("authority")
-@click.option("--replace", is_flag=True, help="Create a new authority; clients must then trust that one.")
+@click.option("--replace", is_flag=True, help="Create a new CA; clients must then trust the new one.")
 @answers
 @pass_session
 def certificate_authority(session: ClientSession, replace: bool) -> Answer:
-    """Print the authority of internal certificates.
+    """Print the CA certificate that signs internal certificates.
 
-    Clients of routes with tls=internal must trust it, as with curl --cacert.
+    Clients of routes with tls=internal must trust it, for example with curl --cacert.
     """
     authority = session.call(certificate_verbs.AUTHORITY(replace=replace), max(session.timeout, WAIT_S))
     return Answer(authority, authority["certificate"].rstrip("\n"))

@@ -44,7 +44,7 @@ def _more_commands() -> list[click.Command]:
 
 @click.group(cls=LazyGroup, load=_more_commands)
 def cluster() -> None:
-    """Add hosts, back the cluster up, and see how it is."""
+    """Inspect, extend, upgrade and back up the cluster."""
 
 
 def _only_answers(member: dict[str, Any]) -> bool:
@@ -64,7 +64,7 @@ def quorum(status: dict[str, Any]) -> str:
 @lists
 @pass_session
 def cluster_status(session: ClientSession) -> Answer:
-    """Show the members, the leader, how many may fail, and problems."""
+    """Show the members, the leader, failure tolerance and problems."""
     status = session.call(cluster_verbs.STATUS())
     head = (
         f"cluster {status['name'][:8]}  leader {status['leader'] or '-'}  term {status['term']}  "
@@ -84,7 +84,7 @@ def cluster_status(session: ClientSession) -> Answer:
 @cluster.command("authority")
 @pass_session
 def cluster_authority(session: ClientSession) -> None:
-    """Print the cluster's authority, for clients of addresses with TLS."""
+    """Print the cluster's CA certificate, for TLS clients."""
     from actors.operator.verbs import identity as identity_verbs
 
     click.echo(session.call(identity_verbs.AUTHORITY())["certificate"].decode(), nl=False)
@@ -94,7 +94,7 @@ def cluster_authority(session: ClientSession) -> None:
 @click.argument("name", shell_complete=complete.machines)
 @click.pass_context
 def cluster_remove(context: click.Context, name: str) -> None:
-    """Remove a lost machine for good, like `machine remove`."""
+    """Remove a lost machine permanently, like `machine remove`."""
     context.invoke(machine_remove, name=name)
 
 
@@ -103,9 +103,9 @@ def cluster_remove(context: click.Context, name: str) -> None:
 @answers
 @pass_session
 def cluster_voters(session: ClientSession, size: int | None) -> Answer:
-    """Show which machines vote, or set how many do.
+    """Show the voters, or set their number.
 
-    SIZE is 1, 3, 5, 7 or 9.  Machines beyond it stand by, and replace voters that are lost.
+    SIZE is 1, 3, 5, 7 or 9. Additional members are standbys, which replace lost voters.
     """
     answer = session.call(cluster_verbs.VOTERS(size=size))
     return Answer(
@@ -120,9 +120,9 @@ def cluster_voters(session: ClientSession, size: int | None) -> Answer:
 @answers
 @pass_session
 def cluster_move_store(session: ClientSession, store: str) -> Answer:
-    """Let etcd keep the log and vote, or the hosts themselves.  Units go on meanwhile.
+    """Migrate the store to an external etcd, or back to the hosts.
 
-    Every host must know the etcd before (argosy start --store).
+    Units keep running. First configure the etcd on every host (argosy start --store).
     """
     answer = session.call(cluster_verbs.MOVE_STORE(to=store), 90.0)
     return Answer(answer, f"the log is kept by {'etcd' if store == 'etcd' else 'the hosts themselves'}")
@@ -145,12 +145,18 @@ def cluster_operations(session: ClientSession) -> Answer:
 
 
 @cluster.command("rebalance")
-@click.option("--apply", "apply_", is_flag=True, help="Make these moves; without it they are only shown.")
-@click.option("--per-minute", default=6, show_default=True, type=click.IntRange(1, 600), help="Moves a minute.")
+@click.option("--apply", "apply_", is_flag=True, help="Move the units; by default, the moves are only shown.")
+@click.option(
+    "--per-minute",
+    default=6,
+    show_default=True,
+    type=click.IntRange(1, 600),
+    help="The maximum number of moves per minute.",
+)
 @answers
 @pass_session
 def cluster_rebalance(session: ClientSession, apply_: bool, per_minute: int) -> Answer:
-    """Show which units would move to even out machines, or move them."""
+    """Plan or apply moves that spread units evenly across machines."""
     answer = session.call(cluster_verbs.REBALANCE(apply=apply_, per_minute=per_minute))
     if not answer["moves"]:
         return Answer([], "the machines are even: nothing would move")
@@ -165,8 +171,8 @@ def cluster_rebalance(session: ClientSession, apply_: bool, per_minute: int) -> 
 def cluster_format(session: ClientSession, choice: str | None) -> Answer:
     """Show or choose the format of the store's files.
 
-    With auto, the default, the store of a large fleet gets the compact format, which version 0.2.0 cannot read.
-    Before a downgrade, choose plain, and repeat the command until no member is left to rewrite its files.
+    With auto, the default, the store of a large fleet gets the compact format, which version 0.2.0 cannot read. Before
+    a downgrade, choose plain, and repeat the command until every member has rewritten its files.
     """
     answer = session.call(cluster_verbs.FORMAT(to=choice or ""))
     sizes = f"the keys take {show.amount(answer['bytes'])}, and {show.amount(answer['plain_bytes'])} in full"
@@ -179,15 +185,16 @@ def cluster_format(session: ClientSession, choice: str | None) -> Answer:
 
 
 @cluster.command("history")
-@click.option("--revisions", type=click.IntRange(1_000, 1_000_000), help="Keep at most so many revisions.")
-@click.option("--age", type=click.IntRange(60), help="Keep none that is older than so many seconds.")
+@click.option("--revisions", type=click.IntRange(1_000, 1_000_000), help="Keep at most this many revisions.")
+@click.option("--age", type=click.IntRange(60), help="Compact revisions that are older than this many seconds.")
 @answers
 @pass_session
 def cluster_history(session: ClientSession, revisions: int | None, age: int | None) -> Answer:
     """Show or set how many old revisions of keys are kept.
 
-    Watches and reads may begin at any of them. By default the last ten minutes are kept, and beyond them 10,000
-    revisions up to an age of an hour; --revisions 10000 --age 3600 returns to that. History is also limited to 256 MiB.
+    Watches and reads can start at any retained revision. By default, the store keeps the last ten minutes, and beyond
+    that 10,000 revisions that are up to an hour old. To restore the default, pass --revisions 10000 --age 3600. History
+    is also limited to 256 MiB.
     """
     answer = session.call(cluster_verbs.HISTORY(revisions=revisions or 0, age_s=age or 0))
     recent = f", and all of the last {answer['least_age_s']} s" if answer.get("least_age_s") else ""

@@ -23,13 +23,18 @@ LINK_CHARS_MAX = 8192
     "--port", default=0, type=click.IntRange(0, 65535), metavar="PORT", help="Listen on this port, not on a random one."
 )
 @click.option("--no-browser", is_flag=True, help="Only print the URL.")
-@click.option("--token", "has_token", is_flag=True, help="Print a URL that admits one browser of any user; for WSL.")
+@click.option(
+    "--token",
+    "has_token",
+    is_flag=True,
+    help="Print a URL that logs in one browser, whichever local user runs it; useful in WSL.",
+)
 @pass_session
 def console(session: ClientSession, link: str, port: int, no_browser: bool, has_token: bool = False) -> None:
-    """Open the web console, with your role, until Ctrl-C.
+    """Open the web console in your browser.
 
-    It listens on 127.0.0.1, and answers only your own user.  LINK is the address of a view in somebody's console,
-    or its part from # on; that view is opened in yours.
+    The console runs with your role until you press Ctrl-C. It listens on 127.0.0.1, and accepts connections only from
+    your own user. To open a view that somebody has shared, pass its URL, or the part starting at #, as LINK.
     """
     from ..console import launch
 

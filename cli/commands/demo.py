@@ -14,8 +14,8 @@ from .options import directory
 @directory
 @click.option("--port-offset", "offset", default=0, show_default=True)
 @click.option("--once", is_flag=True, help="Stop everything at the end.")
-@click.option("--engine", default="", help="Run it in containers: 'docker', or the address of an engine.")
-@click.option("--store", type=click.Choice(["etcd"]), help="Let an etcd of the demo's own keep the cluster's log.")
+@click.option("--engine", default="", help="Run the demo in containers: 'docker', or the address of a Docker Engine.")
+@click.option("--store", type=click.Choice(["etcd"]), help="Start an etcd, and use it as the cluster's store.")
 @click.option("--app", type=click.Choice(["wordpress"]), help="Deploy this example instead; needs root.")
 def demo(folder: str, offset: int, once: bool, engine: str, store: str | None, app: str | None) -> None:
     """Watch a service survive the loss of a machine.
@@ -45,7 +45,7 @@ def demo(folder: str, offset: int, once: bool, engine: str, store: str | None, a
 def demo_update(folder: str, offset: int, once: bool) -> None:
     """Watch machines update themselves under a running service.
 
-    A broken version follows, and the first machine that tries it rolls back by itself.
+    Then a broken version is released, and the first machine that tries it rolls back automatically.
     """
     from ..demo.update import run
 

@@ -37,7 +37,7 @@ _VERSION_COLUMNS: show.Columns = [
 def unit_scale(session: ClientSession, template: str, count: int, no_block: bool) -> Answer:
     """Run COUNT instances of a template, like api@.
 
-    They are numbered from 1; those with higher numbers are destroyed.
+    Instances are numbered from 1. Instances with a number above COUNT are destroyed.
     """
     answer = session.call(deploy_verbs.SCALE(unit=template, count=count))
     if answer["running"] and not no_block:
@@ -48,12 +48,14 @@ def unit_scale(session: ClientSession, template: str, count: int, no_block: bool
 
 @click.command("update")
 @click.argument("files", nargs=-1, required=True, type=click.Path())
-@click.option("--policy", default="", help='Instead of the file\'s Update=, like "parallel 2, canary 1, monitor 30s".')
+@click.option(
+    "--policy", default="", help="Override the file's Update= policy, as in 'parallel 2, canary 1, monitor 30s'."
+)
 @no_block_option
 @as_json_option
 @pass_session
 def unit_update(session: ClientSession, files: tuple[str, ...], policy: str, no_block: bool, as_json: bool) -> None:
-    """Replace the files of units, instance by instance.
+    """Replace unit files with a rolling update.
 
     Instances that do not become healthy are rolled back.  Exits with 1 when an update was rolled
     back, paused or failed.
@@ -76,14 +78,14 @@ def unit_update(session: ClientSession, files: tuple[str, ...], policy: str, no_
 
 @click.command("rollback")
 @click.argument("name", callback=as_name, shell_complete=complete.units)
-@click.option("--to", default="", help="A prefix of a version's hash, as `unit versions` shows it.")
+@click.option("--to", default="", help="The version to roll back to: a prefix of its hash from `unit versions`.")
 @no_block_option
 @as_json_option
 @pass_session
 def unit_rollback(session: ClientSession, name: str, to: str, no_block: bool, as_json: bool) -> None:
     """Roll a unit back to its last good version.
 
-    During a rollout that is the version before it.
+    If a rollout is in progress, the unit returns to the version that it had before the rollout.
     """
     row = session.call(deploy_verbs.ROLLBACK(unit=name, to=to))
     if row["change"] == "rollout":
@@ -100,7 +102,7 @@ def unit_rollback(session: ClientSession, name: str, to: str, no_block: bool, as
 def unit_rollout(session: ClientSession, name: str, action: str) -> Answer:
     """Show, pause or resume the update of a unit.
 
-    `promote` ends the wait of an update that watches its canaries.
+    `promote` accepts the canaries without waiting any longer, and continues the update.
     """
     row = session.call(deploy_verbs.ROLLOUT(unit=name, action=action))
     return Answer(row, Table([row], show.ROLLOUT_COLUMNS))

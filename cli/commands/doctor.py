@@ -29,15 +29,15 @@ _STYLES = {Severity.CRITICAL: "bold red", Severity.WARNING: "bold yellow"}
     multiple=True,
     type=click.Choice([check.value for check in Check]),
     metavar="CHECK",
-    help=f"Leave a check out; repeatable.  One of {', '.join(Check)}.",
+    help=f"Skip a check; repeatable. One of {', '.join(Check)}.",
 )
 @as_json_option
 @pass_session
 def doctor(session: ClientSession, skip: tuple[str, ...], as_json: bool) -> None:
     """Check the cluster, and print each problem with its fix.
 
-    It changes nothing, and needs no quorum.  What cannot be checked is listed as such.  Exits with 1 if there is a
-    problem, and with 3 if no host answers.  In a fix, words in capitals are for you to fill in.
+    This command changes nothing, and needs no quorum. It also lists the checks that it could not run. It exits with 1
+    if there is a problem, and with 3 if no host responds. Words in capitals in a suggested command are placeholders.
     """
     if session.is_http:
         die(f"{session.endpoint} is an HTTP endpoint, which serves keys only; give a transport endpoint", USAGE)

@@ -38,26 +38,24 @@ Row = dict[str, Any]
     "--since",
     default="",
     metavar="TIME|REVISION",
-    help="All events from a time on, like 1h, yesterday or 03:00; or after a revision, which each event shows.",
+    help="Show all events since a time, like 1h, yesterday or 03:00, or after the revision of an event.",
 )
-@click.option("--until", default="", metavar="TIME", help="Only events up to this time.")
-@click.option("--lines", "-n", default=50, show_default=True, help="How many of the last events.")
-@click.option("--app", default="", help="Only of this application.", shell_complete=complete.applications)
-@click.option(
-    "--unit", default="", help="Only of this unit, or of the instances of this template.", shell_complete=complete.units
-)
-@click.option("--machine", default="", help="Only on this machine.", shell_complete=complete.machines)
-@click.option("--kind", "kinds", multiple=True, help="Only of these kinds, like restarted, moved or release.")
-@click.option("--trouble", is_flag=True, help="Only failures, lost machines and problems.")
+@click.option("--until", default="", metavar="TIME", help="Show only events up to this time.")
+@click.option("--lines", "-n", default=50, show_default=True, help="The number of recent events to show.")
+@click.option("--app", default="", help="Filter by application.", shell_complete=complete.applications)
+@click.option("--unit", default="", help="Filter by unit or template.", shell_complete=complete.units)
+@click.option("--machine", default="", help="Filter by machine.", shell_complete=complete.machines)
+@click.option("--kind", "kinds", multiple=True, help="Filter by kind, like restarted, moved or release.")
+@click.option("--trouble", is_flag=True, help="Show only failures, lost machines and problems.")
 @as_json_option
 @pass_session
 def events(
     session: ClientSession, /, following: bool, since: str, until: str, lines: int, as_json: bool, **filters: Any
 ) -> None:
-    """List what happened to applications, units and machines, and why.
+    """List the events of applications, units and machines.
 
-    The oldest comes first.  Events that may be missing are named on standard error.  With --follow and --json, each
-    line is an object; the revision of the last one is where to go on.
+    Events are listed oldest first, with their causes. Possible gaps are reported on standard error. With --follow and
+    --json, each line is a JSON object; to resume later, pass the last revision to --since.
     """
     if following and until:
         die("--follow prints new events, so it takes no --until", USAGE)

@@ -27,9 +27,10 @@ def host_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.option("--config", "path", type=click.Path(dir_okay=False), help="A configuration file (TOML).")
 @host_options
 def start(path: str | None, **flags: Any) -> None:
-    """Run this machine's host in the foreground.
+    """Run the Argosy daemon (the host) in the foreground.
 
-    Every option is also a key of the configuration file, and a variable: --data-dir is ARGOSY_DATA_DIR.
+    You can also set every option in the configuration file, or as an environment variable: --data-dir is
+    ARGOSY_DATA_DIR.
     """
     from host.membership import HostError
     from host.process import run

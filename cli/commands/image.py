@@ -33,22 +33,22 @@ _COLUMNS: show.Columns = [
 
 @click.group()
 def image() -> None:
-    """Keep container images in the cluster, without a registry."""
+    """Store container images in the cluster, without a registry."""
 
 
 @image.command("push")
 @click.argument("name", metavar="IMAGE")
-@click.option("--as", "tag", default="", metavar="TAG", help="Its name in the cluster; default: IMAGE.")
+@click.option("--as", "tag", default="", metavar="TAG", help="The image's name in the cluster; default: IMAGE.")
 @click.option(
     "--input",
     "path",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="Read it from this archive of `docker save`, not from the engine.",
+    help="Read the image from this `docker save` archive instead of the Docker Engine.",
 )
 @as_json_option
 @pass_session
 def image_push(session: ClientSession, name: str, tag: str, path: Path | None, as_json: bool) -> None:
-    """Send an image from your Docker engine to the cluster.
+    """Push an image from your Docker Engine to the cluster.
 
     Only the layers that the cluster lacks are sent.  Units that are submitted or updated afterwards with this tag in
     Image= run exactly this image.
@@ -79,13 +79,13 @@ def image_push(session: ClientSession, name: str, tag: str, path: Path | None, a
     "application",
     default="",
     metavar="NAME",
-    help="Only the images of this application.",
+    help="Filter by application.",
     shell_complete=complete.applications,
 )
 @lists
 @pass_session
 def image_list(session: ClientSession, application: str) -> Answer:
-    """List the pushed images, and the machines that keep them."""
+    """List the pushed images, and the machines that store them."""
     rows = session.call(image_verbs.LIST(application))
     shown = [{**row, "image": row["tags"] or f"{row['image']}:<none>"} for row in rows]
     return Answer(rows, Table(shown, _COLUMNS))
@@ -98,7 +98,7 @@ def image_list(session: ClientSession, application: str) -> Answer:
 def image_prune(session: ClientSession, dry_run: bool) -> Answer:
     """Remove the images that no unit, stored version or release uses.
 
-    These are pushed images, also new ones, and the images that Argosy has pulled into the machines' engines.
+    This removes unused pushed images, even recent ones, and unused images that Argosy has pulled onto the machines.
     """
     answer = session.call(image_verbs.PRUNE(dry_run), max(session.timeout, PRUNE_S))
     verb = "would remove" if dry_run else "removed"

@@ -37,26 +37,33 @@ _REQUEST_COLUMNS: Columns = [
 
 @click.group()
 def ingress() -> None:
-    """Serve units over HTTP and HTTPS.
+    """Route HTTP and HTTPS requests to services.
 
-    A unit asks for the requests of a host name with Route= in [X-Argosy].
+    The ingress is the cluster's reverse proxy. A unit receives the requests for a host name by setting Route= in
+    [X-Argosy].
     """
 
 
 @ingress.command("enable")
 @acme_options
 @click.option("--acme-eab-id", metavar="ID", help="The key id of an external account binding; '' for none.")
-@click.option("--acme-eab-secret", metavar="NAME", help="The secret with the HMAC key of that binding.")
 @click.option(
-    "--acme-dns", metavar="PROVIDER", help="Validate wildcards through this DNS provider of lego; '' for none."
+    "--acme-eab-secret", metavar="NAME", help="The secret that holds the HMAC key of the external account binding."
 )
 @click.option(
-    "--acme-dns-secret", metavar="NAME", help="The secret with that provider's variables, as NAME=VALUE lines."
+    "--acme-dns",
+    metavar="PROVIDER",
+    help="The lego DNS provider for DNS-01 challenges, which wildcard certificates need; '' for none.",
+)
+@click.option(
+    "--acme-dns-secret",
+    metavar="NAME",
+    help="The secret that holds the DNS provider's environment variables, as NAME=VALUE lines.",
 )
 @click.option(
     "--acme-dns-resolver",
     metavar="HOST:PORT",
-    help="Let lego ask only this resolver, and not wait for the zone's servers.",
+    help="Make lego query only this resolver, without waiting for the authoritative name servers.",
 )
 @click.option(
     "--machine-metadata",
@@ -64,37 +71,41 @@ def ingress() -> None:
     multiple=True,
     help="Run HAProxy only on machines with this metadata; repeatable.",
 )
-@click.option("--all-machines", is_flag=True, help="Run it on all machines again.")
+@click.option("--all-machines", is_flag=True, help="Run HAProxy on all machines again.")
 @click.option(
     "--trusted-proxy",
     metavar="CIDR",
     multiple=True,
-    help="Believe X-Forwarded-For and X-Forwarded-Proto from these addresses; repeatable, '' for none.",
+    help="Trust X-Forwarded-For and X-Forwarded-Proto from these addresses; repeatable, '' for none.",
 )
 @click.option(
     "--proxy-protocol",
     metavar="CIDR",
     multiple=True,
-    help="Require the PROXY protocol of these addresses, and believe it; repeatable, '' for none.",
+    help="Require and trust the PROXY protocol from these addresses; repeatable, '' for none.",
 )
 @click.option(
     "--stop-notice",
     metavar="SECONDS",
     type=int,
-    help="How long /.well-known/argosy/ready fails before a planned stop; at first 30.",
+    help="Seconds for which /.well-known/argosy/ready fails before a planned stop, so that load balancers can react; "
+    "initially 30.",
 )
 @click.option(
     "--floating-address",
     metavar="ADDRESS",
     multiple=True,
-    help="An unused IP address that one healthy ingress holds; repeatable, '' for none.",
+    help="An unused IP address to use as a virtual IP on one healthy ingress; repeatable, '' for none.",
 )
 @click.option(
     "--floating-command",
     metavar="COMMAND",
-    help="A shell command that each new holder runs as root, to move an address or a DNS record; '' for none.",
+    help="A shell command that an ingress runs as root when it takes over, to move an address or a DNS record; "
+    "'' for none.",
 )
-@click.option("--floating-secret", metavar="NAME", help="A secret that the command reads in $CREDENTIALS_DIRECTORY.")
+@click.option(
+    "--floating-secret", metavar="NAME", help="A secret that --floating-command can read from $CREDENTIALS_DIRECTORY."
+)
 @answers
 @pass_session
 def ingress_enable(
@@ -116,9 +127,9 @@ def ingress_enable(
     acme_dns_secret: str | None = None,
     acme_dns_resolver: str | None = None,
 ) -> Answer:
-    """Run HAProxy on the machines, and wait until it serves.
+    """Start HAProxy on the machines, and wait until it is ready.
 
-    Run it again to change settings; those that are not given keep their values.
+    Run the command again to change settings. Omitted settings keep their values.
     """
     if all_machines and machine_metadata:
         die("--all-machines and --machine-metadata exclude each other", USAGE)
@@ -158,7 +169,7 @@ def ingress_enable(
 @ingress.command("disable")
 @pass_session
 def ingress_disable(session: ClientSession) -> None:
-    """Stop HAProxy on all machines, and forget the settings.
+    """Stop HAProxy on all machines, and delete the ingress settings.
 
     Units keep their routes, and the cluster keeps its certificates.
     """
@@ -167,16 +178,18 @@ def ingress_disable(session: ClientSession) -> None:
 
 
 @ingress.command("logs")
-@click.option("--route", default="", metavar="HOST[/PATH]", help="Only of this route, or for this host name.")
-@click.option("--status", default="", help="Only with this status, like 404 or 5xx; 0 is no response.")
-@click.option("--machine", default="", help="Only through this machine's ingress.", shell_complete=complete.machines)
-@click.option("--lines", "-n", default=100, show_default=True, help="How many of the last requests.")
+@click.option("--route", default="", metavar="HOST[/PATH]", help="Filter by route or host name.")
+@click.option("--status", default="", help="Filter by HTTP status, like 404 or 5xx; 0 means no response.")
+@click.option(
+    "--machine", default="", help="Filter by the machine that received the request.", shell_complete=complete.machines
+)
+@click.option("--lines", "-n", default=100, show_default=True, help="The number of recent requests to show.")
 @lists
 @pass_session
 def ingress_logs(session: ClientSession, route: str, status: str, machine: str, lines: int) -> Answer:
-    """Show the latest requests, and the reason for each error of the ingress itself.
+    """Show the access log, with the reason for each error that the ingress generated.
 
-    Queries, cookies and passwords are not logged.
+    Query strings, cookies and passwords are not logged.
     """
     answer = session.call(ingress_verbs.LOGS(route=route, status=status, machine=machine, lines=lines))
     rows = answer["requests"]

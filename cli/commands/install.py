@@ -28,7 +28,11 @@ TOKEN_S = addition.TOKEN_S
 @click.argument("destinations", metavar="[USER@]HOST...", nargs=-1, required=True)
 @role_option
 @metadata_option
-@click.option("--package", type=FILE, help="A Debian package of Argosy; by default one is assembled from this program.")
+@click.option(
+    "--package",
+    type=FILE,
+    help="The Argosy Debian package to install; by default, one is built from this installation.",
+)
 @click.option(
     "--bootstrap", is_flag=True, help="Create a cluster on the first machine, and save its context file here."
 )
@@ -36,7 +40,7 @@ TOKEN_S = addition.TOKEN_S
 @click.option("--ingress", is_flag=True, help="Then run 'argosy ingress enable', which opens ports 80 and 443.")
 @acme_options
 @click.option("--storage", is_flag=True, help="Install the distribution's Ceph, for replicated storage.")
-@click.option("--public", is_flag=True, help="Hosts advertise the address that ssh connects to, also behind 1:1 NAT.")
+@click.option("--public", is_flag=True, help="Advertise the address that SSH connects to, even behind 1:1 NAT.")
 @wireguard_option
 @answers
 @pass_session
@@ -56,10 +60,10 @@ def machine_add(
     acme_email: str | None = None,
     acme_authority: Path | None = None,
 ) -> Answer:
-    """Install hosts on Debian or Ubuntu machines, and let them join.
+    """Install Argosy on Debian or Ubuntu machines, and join them to the cluster.
 
-    The machines are reached by ssh, with your configuration and keys.  All are checked before one is changed.  The
-    command can be interrupted and repeated.  --acme implies --ingress.
+    The command connects over SSH, with your configuration and keys. It checks all machines before it changes any, and
+    is safe to interrupt and run again. --acme implies --ingress.
     """
     if wireguard is not None and len(destinations) > 1:
         die("--wireguard: each machine needs its own configuration; add one at a time", USAGE)

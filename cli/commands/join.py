@@ -34,7 +34,7 @@ from .options import answers, pass_session
 @answers
 @pass_session
 def cluster_add(session: ClientSession, role: str, ttl: int) -> Answer:
-    """Print the command that lets a new machine join."""
+    """Print the command that joins a new machine to the cluster."""
     invitation = invite(session, role, ttl, {})
     join = ",".join(invitation.members)
     command = f"argosy start --join {join} --token {invitation.token}"
@@ -51,7 +51,7 @@ def cluster_add(session: ClientSession, role: str, ttl: int) -> Answer:
 @answers
 @pass_session
 def cluster_token(session: ClientSession, role: str, ttl: int) -> Answer:
-    """Print a token with which one host may join."""
+    """Print a single-use join token."""
     answer = session.call(identity_verbs.TOKEN(role=role, ttl_s=ttl))
     return Answer(answer, answer["token"])
 
@@ -66,9 +66,9 @@ def cluster_token(session: ClientSession, role: str, ttl: int) -> Answer:
     help="Where the machine finds Argosy's package: https://..., http://...#sha256=DIGEST, or a path; "
     "not needed if its image has Argosy.",
 )
-@click.option("--bootstrap", is_flag=True, help="For the first machine, which creates the cluster.")
-@click.option("--address", default="", help="The machine's address or network interface for other hosts.")
-@click.option("--ssh-key", "ssh_keys", multiple=True, type=FILE, help="A public key that may log in; repeatable.")
+@click.option("--bootstrap", is_flag=True, help="Generate user-data for the first machine, which creates the cluster.")
+@click.option("--address", default="", help="The machine's address or network interface for cluster traffic.")
+@click.option("--ssh-key", "ssh_keys", multiple=True, type=FILE, help="An SSH public key to authorize; repeatable.")
 @wireguard_option
 @pass_session
 def cluster_user_data(
@@ -82,9 +82,9 @@ def cluster_user_data(
     ssh_keys: tuple[Path, ...],
     wireguard: Path | None,
 ) -> None:
-    """Print cloud-init user-data with which one machine joins by itself.
+    """Print cloud-init user-data that joins one machine to the cluster.
 
-    Give it to the cloud when you create the machine.  It contains a token that admits one machine.
+    Pass it to your cloud provider when you create the machine. It contains a single-use join token.
     """
     labels, tunnel, keys = labels_of(metadata), tunnel_of(wireguard), public_keys_of(ssh_keys)
     if address and tunnel:

@@ -15,19 +15,19 @@ from ..output.show import Answer, Table
 from ..session import FAILED, UNREACHABLE, USAGE, ClientSession, die
 from .options import answers, as_json_option, lists, pass_session
 
-prefix_option = click.option("--prefix", is_flag=True, help="Every key that starts with KEY.")
-revision_option = click.option("--revision", default=0, help="Start with the changes of this revision; default: now.")
+prefix_option = click.option("--prefix", is_flag=True, help="Match every key that starts with KEY.")
+revision_option = click.option("--revision", default=0, help="Start watching at this revision; default: now.")
 _COLUMNS = [("KEY", "key"), ("VALUE", "value"), ("REVISION", "mod_revision")]
 
 
 @click.group()
 def kv() -> None:
-    """Read, write and watch keys of the store."""
+    """Read, write and watch keys in the key-value store."""
 
 
 @kv.command("get")
 @click.argument("key")
-@click.option("--local", "stale", is_flag=True, help="From this host's copy, which may be out of date.")
+@click.option("--local", "stale", is_flag=True, help="Read from the host's local replica, which may be stale.")
 @answers
 @pass_session
 def kv_get(session: ClientSession, key: str, stale: bool) -> Answer:
@@ -70,9 +70,9 @@ def kv_put(session: ClientSession, key: str, value: str, ttl: float | None) -> A
 @answers
 @pass_session
 def kv_del(session: ClientSession, key: str, prefix: bool) -> Answer:
-    """Delete keys, and print how many there were.
+    """Delete keys, and print how many were deleted.
 
-    Exits with 1 if there was none.
+    Exits with 1 if no key matched.
     """
     answer = session.call(kv_verbs.DELETE(key=key, prefix=prefix))
     return Answer(answer, str(answer["deleted"]), status=0 if answer["deleted"] else FAILED)
@@ -92,7 +92,7 @@ def kv_ls(session: ClientSession, prefix: str) -> Answer:
 @click.argument("key")
 @prefix_option
 @revision_option
-@click.option("--count", default=0, help="End after so many changes.")
+@click.option("--count", default=0, help="Exit after this many changes.")
 @as_json_option
 @pass_session
 def kv_watch(session: ClientSession, key: str, prefix: bool, revision: int, count: int, as_json: bool) -> None:
@@ -115,7 +115,7 @@ def kv_watch(session: ClientSession, key: str, prefix: bool, revision: int, coun
 @kv.command("watch-exec", context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})
 @prefix_option
 @revision_option
-@click.option("--count", default=0, help="End after so many changes.")
+@click.option("--count", default=0, help="Exit after this many changes.")
 @click.argument("key")
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
 @pass_session
@@ -124,8 +124,8 @@ def kv_watch_exec(
 ) -> None:
     """Run a command for each change of a key: KEY -- COMMAND.
 
-    Changes come in their order, in the variables ETCD_WATCH_EVENT_TYPE (PUT, DELETE), ETCD_WATCH_KEY,
-    ETCD_WATCH_VALUE and ETCD_WATCH_REVISION.  It works inside units, too.
+    The command receives the changes in order, in the environment variables ETCD_WATCH_EVENT_TYPE (PUT, DELETE),
+    ETCD_WATCH_KEY, ETCD_WATCH_VALUE and ETCD_WATCH_REVISION. It works inside units, too.
     """
     from ..kv import watch_exec
 
@@ -138,17 +138,17 @@ def kv_watch_exec(
 @kv.command("render")
 @click.argument("template", type=click.Path(exists=True, dir_okay=False))
 @click.argument("out", type=click.Path(dir_okay=False))
-@click.option("--check", default="", help="A command that must accept the new file; {} stands for its name.")
+@click.option("--check", default="", help="A command that validates the new file; {} is replaced with the file's path.")
 @click.option("--exec", "execute", default="", help="A command to run after each change, at most every 0.4 s.")
-@click.option("--once", is_flag=True, help="Write the file and end.")
+@click.option("--once", is_flag=True, help="Write the file once and exit.")
 @click.option("--splay", default=0.0, help="Seconds to wait for more changes before the file is written.")
 @pass_session
 def kv_render(
     session: ClientSession, template: str, out: str, check: str, execute: str, once: bool, splay: float
 ) -> None:
-    """Keep a file up to date with keys, from a Jinja2 template.
+    """Render a Jinja2 template to a file whenever its keys change.
 
-    The template asks with ls(prefix), get(key) and names(prefix).
+    The template reads keys with ls(prefix), get(key) and names(prefix).
     """
     from ..kv.render import render
 

@@ -16,14 +16,18 @@ UP_S = 120.0
 
 
 @click.command()
-@click.option("--machines", default=3, show_default=True, help="How many hosts.")
+@click.option("--machines", default=3, show_default=True, help="The number of machines.")
 @directory
-@click.option("--port-offset", "offset", default=0, show_default=True, help="Added to every port.")
-@click.option("--detach", is_flag=True, help="Return when the cluster is up.")
-@click.option("--no-default", is_flag=True, help="Leave the default context alone.")
-@click.option("--slots", is_flag=True, help="Let the machines take releases, with two system images each.")
-@click.option("--store", default="", help="etcd://HOST:PORT of an etcd that keeps the log; only with --insecure.")
-@click.option("--insecure", is_flag=True, help="Use that etcd without TLS and without a user.")
+@click.option("--port-offset", "offset", default=0, show_default=True, help="Add this number to every port.")
+@click.option("--detach", is_flag=True, help="Run the cluster in the background, and return when it is up.")
+@click.option("--no-default", is_flag=True, help="Do not change the default context.")
+@click.option(
+    "--slots", is_flag=True, help="Give each machine two system image slots, so that you can try A/B updates."
+)
+@click.option(
+    "--store", default="", help="Use the external etcd at etcd://HOST:PORT as the store; requires --insecure."
+)
+@click.option("--insecure", is_flag=True, help="Connect to the external etcd without TLS or authentication.")
 def up(
     machines: int, folder: str, offset: int, detach: bool, no_default: bool, slots: bool, store: str, insecure: bool
 ) -> None:
@@ -59,7 +63,7 @@ def up(
 @click.command()
 @directory
 def down(folder: str) -> None:
-    """Stop the cluster on this machine, and all that it runs."""
+    """Stop the local cluster and everything that it runs."""
     _locally(lambda: local_cluster.down(local_cluster.locate(folder)))
 
 
@@ -72,7 +76,7 @@ def _locally(action: Any) -> None:
 
 @click.group()
 def local() -> None:
-    """Break machines of the cluster on this machine."""
+    """Simulate machine failures in a local cluster."""
 
 
 @local.command("watch", hidden=True)
@@ -86,7 +90,7 @@ def local_watch(folder: str) -> None:
 @click.argument("machine", shell_complete=complete.local_machines)
 @directory
 def local_kill(machine: str, folder: str) -> None:
-    """Cut a machine's power: its host and all that it runs end."""
+    """Simulate a power cut: kill a machine's host process and units."""
     _locally(lambda: local_cluster.kill(local_cluster.locate(folder), machine))
 
 
@@ -110,5 +114,5 @@ def local_pause(machine: str, folder: str) -> None:
 @click.argument("machine", shell_complete=complete.local_machines)
 @directory
 def local_resume(machine: str, folder: str) -> None:
-    """Let a frozen host process go on (SIGCONT)."""
+    """Resume a frozen host process (SIGCONT)."""
     _locally(lambda: local_cluster.pause(local_cluster.locate(folder), machine, False))

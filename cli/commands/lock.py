@@ -38,7 +38,7 @@ _HISTORY_COLUMNS: show.Columns = [
 
 @click.group()
 def lock() -> None:
-    """Let machines reboot one after another."""
+    """Manage the reboot lock, which limits concurrent reboots."""
 
 
 @lock.command("status")
@@ -66,14 +66,14 @@ def _group_lines(row: dict[str, Any]) -> list[str]:
 @lock.command("acquire")
 @machine_argument
 @group_option
-@click.option("--reason", default="", help="Shown to others while the lock is held.")
+@click.option("--reason", default="", help="A reason to show while the lock is held.")
 @click.option("--wait", default=0.0, help="Seconds to wait in the queue.")
 @answers
 @pass_session
 def lock_acquire(session: ClientSession, machine: str, group: str, reason: str, wait: float) -> Answer:
-    """Take the lock for a machine, by default this one.
+    """Acquire the lock for a machine, by default this one.
 
-    Exits with 1 if it is not free.
+    Exits with 1 if the lock is not free.
     """
     who = machine or socket.gethostname()
     answer = session.call(lock_verbs.ACQUIRE(group=group, machine=who, reason=reason, wait=wait), wait + 10)
@@ -88,12 +88,12 @@ def lock_acquire(session: ClientSession, machine: str, group: str, reason: str, 
 @lock.command("wait")
 @machine_argument
 @group_option
-@click.option("--wait", default=60.0, show_default=True, help="Seconds to wait at most.")
+@click.option("--wait", default=60.0, show_default=True, help="The maximum number of seconds to wait.")
 @pass_session
 def lock_wait(session: ClientSession, machine: str, group: str, wait: float) -> None:
-    """Wait until the lock is free, or MACHINE does not hold it.
+    """Wait until the lock is free, or until MACHINE has released it.
 
-    Exits with 4 if the time is over before.
+    Exits with 4 on a timeout.
     """
     until = time.monotonic() + wait
     while True:
@@ -111,7 +111,7 @@ def lock_wait(session: ClientSession, machine: str, group: str, wait: float) -> 
 @machine_argument
 @group_option
 @click.option("--token", default=0, help="The token that `lock acquire` printed.")
-@click.option("--force", is_flag=True, help="Without the token.")
+@click.option("--force", is_flag=True, help="Release the lock without its token.")
 @answers
 @pass_session
 def lock_release(session: ClientSession, machine: str, group: str, token: int, force: bool) -> Answer:
@@ -137,7 +137,7 @@ def lock_set_max(session: ClientSession, count: int, group: str) -> Answer:
 @lists
 @pass_session
 def lock_queue(session: ClientSession, group: str) -> Answer:
-    """List the machines that wait, in their order."""
+    """List the machines that are waiting for the lock, in order."""
     rows = [
         {"group": row["group"], "position": position, **entry}
         for row in session.call(lock_verbs.STATUS(group=group))

@@ -32,13 +32,28 @@ def _log_options(command: Callable[..., None]) -> Callable[..., None]:
     for option in (
         pass_session,
         as_json_option,
-        click.option("--all", "everything", is_flag=True, help="Everything that is kept, also on earlier machines."),
-        click.option("--machine", default="", help="Only the log on this machine.", shell_complete=complete.machines),
-        click.option("--ignore-case", "-i", is_flag=True, help="Let --grep ignore the case of letters."),
-        click.option("--grep", "-g", default="", metavar="REGEX", help="All lines that match, as with grep -P."),
-        click.option("--until", default="", metavar="TIME", help="Only lines up to this time."),
-        click.option("--since", default="", metavar="TIME", help="All lines from a time on, like 1h or 03:00."),
-        click.option("--lines", "-n", default=10, show_default=True, help="How many of the last lines of each unit."),
+        click.option(
+            "--all",
+            "everything",
+            is_flag=True,
+            help="Show all retained logs, including those on machines where the unit ran before.",
+        ),
+        click.option(
+            "--machine", default="", help="Show only the logs on this machine.", shell_complete=complete.machines
+        ),
+        click.option("--ignore-case", "-i", is_flag=True, help="Make --grep case-insensitive."),
+        click.option(
+            "--grep",
+            "-g",
+            default="",
+            metavar="REGEX",
+            help="Show all lines that match this regular expression, as with grep -P.",
+        ),
+        click.option("--until", default="", metavar="TIME", help="Show only lines up to this time."),
+        click.option("--since", default="", metavar="TIME", help="Show all lines since a time, like 1h or 03:00."),
+        click.option(
+            "--lines", "-n", default=10, show_default=True, help="The number of recent lines to show for each unit."
+        ),
         click.option("--follow", "-f", "following", is_flag=True, help="Print new lines until Ctrl-C."),
     ):
         command = option(command)
@@ -47,14 +62,16 @@ def _log_options(command: Callable[..., None]) -> Callable[..., None]:
 
 @click.command("logs")
 @click.argument("names", nargs=-1, shell_complete=complete.units)
-@click.option("--app", default="", help="The units of this application.", shell_complete=complete.applications)
+@click.option(
+    "--app", default="", help="Show the logs of this application's units.", shell_complete=complete.applications
+)
 @_log_options
 def unit_logs(session: ClientSession, /, names: tuple[str, ...], app: str, **options: Any) -> None:
-    """Print the output of units, merged by time.
+    """Show the logs of units, merged by time.
 
-    A template's name stands for all its instances.  A unit that was destroyed has its log for as long as its machine
-    keeps it.  With --json, each line is an object that names the invocation that wrote it.  What cannot be shown is
-    named on standard error.
+    A template's name selects all its instances. The log of a destroyed unit is available until its machine deletes it.
+    With --json, each line is an object that includes the unit's invocation. Unavailable logs are reported on standard
+    error.
     """
     if not names and not app:
         raise click.UsageError("name a unit, or an application with --app")
@@ -66,7 +83,7 @@ def unit_logs(session: ClientSession, /, names: tuple[str, ...], app: str, **opt
 @click.argument("services", nargs=-1, shell_complete=complete.services)
 @_log_options
 def app_logs(session: ClientSession, /, name: str, services: tuple[str, ...], **options: Any) -> None:
-    """Print the output of an application's units, or of some of its SERVICES, merged by time.
+    """Show the logs of an application or some of its SERVICES, merged by time.
 
     --since, --all and --grep include the units that releases and rollbacks have removed.
     """

@@ -26,14 +26,14 @@ def _more_commands() -> list[click.Command]:
 
 @click.group(cls=LazyGroup, load=_more_commands)
 def machine() -> None:
-    """See machines, empty them for maintenance, and label them."""
+    """Add, inspect, drain, reboot and label machines."""
 
 
 @machine.command("list")
 @lists
 @pass_session
 def machine_list(session: ClientSession) -> Answer:
-    """List all machines, their states, their usage and their problems."""
+    """List machines with their state, resource usage and problems."""
     rows = session.call(machine_verbs.LIST())
     warnings = show.outdated(rows) + show.machine_problems(rows)
     return Answer(rows, Table(rows, show.MACHINE_USAGE_COLUMNS), warnings=warnings)
@@ -44,7 +44,7 @@ def machine_list(session: ClientSession) -> Answer:
 @answers
 @pass_session
 def machine_show(session: ClientSession, name: str) -> Answer:
-    """Show one machine, by its name, its id, or the beginning of it."""
+    """Show a machine, given its name, its ID or a prefix of its ID."""
     found = session.call(machine_verbs.SHOW(machine=name))
     width = max(map(len, found))
     fields = [(key, value) for key, value in found.items() if key not in ("problems", "disks") or not value]
@@ -60,10 +60,10 @@ def _about_disk(disk: dict[str, Any]) -> str:
 
 @machine.command("remove")
 @click.argument("name", shell_complete=complete.machines)
-@click.option("--force", is_flag=True, help="Also a machine that is alive: it loses its access at once.")
+@click.option("--force", is_flag=True, help="Remove the machine even if it is running; it loses access immediately.")
 @pass_session
 def machine_remove(session: ClientSession, name: str, force: bool) -> None:
-    """Remove a lost machine from the cluster for good."""
+    """Remove a lost machine from the cluster permanently."""
     found = session.call(machine_verbs.SHOW(machine=name))  # the name may be a prefix of an id
     session.call(machine_verbs.REMOVE(machine=found["id"], force=force))
     click.echo(f"{found['name']} ({found['id']}): removed")
@@ -71,19 +71,24 @@ def machine_remove(session: ClientSession, name: str, force: bool) -> None:
 
 @machine.command("drain")
 @click.argument("name", shell_complete=complete.machines)
-@click.option("--deadline", default="1h", show_default=True, help="When units that are left are stopped.")
-@click.option("--reason", default="", help="Shown to whoever asks why units moved.")
+@click.option(
+    "--deadline",
+    default="1h",
+    show_default=True,
+    help="How long to wait before stopping the units that have not moved.",
+)
+@click.option("--reason", default="", help="A reason to show in the explanation of why units moved.")
 @no_block_option
 @answers
 @pass_session
 def machine_drain(session: ClientSession, name: str, deadline: str, reason: str, no_block: bool) -> Answer:
     """Move all units to other machines, and accept no new ones.
 
-    As many instances of a template leave at once as its MaxUnavailable= allows; global units go last.  A unit
-    that can run nowhere else stays until the deadline; when only such units are left, the command names them
-    and ends, and the machine goes on draining.
+    MaxUnavailable= limits how many instances of a template move at once. Global units stop last. A unit that cannot run
+    anywhere else stays until the deadline. When only such units are left, the command lists them and exits, and the
+    drain continues.
 
-    On a machine with replicated storage, the command also waits until all copies are current.
+    On a machine with replicated storage, the command also waits until all storage replicas are up to date.
     """
     try:
         seconds = syntax.duration(deadline)
@@ -105,7 +110,7 @@ def machine_drain(session: ClientSession, name: str, deadline: str, reason: str,
 def machine_undrain(session: ClientSession, name: str) -> Answer:
     """Accept units again after a drain.
 
-    Only new units come by themselves; `cluster rebalance` moves others there.
+    Existing units do not move back automatically; use `cluster rebalance` to move them.
     """
     answer = session.call(machine_verbs.UNDRAIN(machine=name))
     return Answer(answer, f"{answer['machine']}: ready")
@@ -117,10 +122,10 @@ def machine_undrain(session: ClientSession, name: str) -> Answer:
 @answers
 @pass_session
 def machine_metadata(session: ClientSession, name: str, changes: tuple[str, ...]) -> Answer:
-    """Show or set the labels that units choose machines by.
+    """Show or set a machine's labels, which placement constraints match.
 
-    KEY= removes one.  These override the machine's own configuration, also after a restart.  Units whose
-    rules the machine no longer meets move away.
+    KEY= removes a label. These labels override the machine's own configuration, and persist across restarts. Units move
+    away if the machine no longer meets their constraints.
     """
     for change in changes:
         if "=" not in change:

@@ -32,7 +32,7 @@ FINDINGS_SHOWN = 20
 
 @click.group()
 def network() -> None:
-    """Connect the containers of all machines."""
+    """Manage the private network between containers."""
 
 
 def _status(rows: list[dict[str, Any]], status: int = 0) -> Answer:
@@ -49,12 +49,18 @@ def _status(rows: list[dict[str, Any]], status: int = 0) -> Answer:
 @click.option(
     "--mode",
     type=click.Choice([mode.value for mode in Mode]),
-    help="How packets travel; only wireguard, the default, encrypts them.",
+    help="How traffic is carried between machines; only wireguard, the default, encrypts it.",
 )
-@click.option("--container-range", metavar="CIDR", help="Each machine gets a /24 of it; default: a free /11.")
-@click.option("--service-range", metavar="CIDR", help="Each service gets an address of it; default: a free /16.")
+@click.option(
+    "--container-range",
+    metavar="CIDR",
+    help="The address range for containers, of which each machine gets a /24; default: a free /11.",
+)
+@click.option(
+    "--service-range", metavar="CIDR", help="The address range for the virtual IPs of services; default: a free /16."
+)
 @click.option("--port", type=int, help=f"The UDP port of WireGuard or VXLAN; default: {UDP_PORT}.")
-@click.option("--mtu", type=int, help="Lower the largest packet between machines; 0, the default, derives it.")
+@click.option("--mtu", type=int, help="Lower the MTU between machines; 0, the default, detects it automatically.")
 @no_block_option
 @answers
 @pass_session
@@ -68,10 +74,11 @@ def network_enable(
     mtu: int | None,
     no_block: bool,
 ) -> Answer:
-    """Add the private network to the cluster, or change its settings.
+    """Enable the private network, or change its settings.
 
-    Settings that are not given stay as they are.  Nothing changes unless every live machine has what it needs, and no
-    unit is restarted.  After replacing the container range, restart units yourself: their resolver has a new address.
+    Omitted settings keep their values. Nothing changes unless every running machine meets the requirements. No unit is
+    restarted. If you change the container range, restart the units yourself, because the address of their DNS resolver
+    changes.
     """
     command = network_verbs.ENABLE(
         mode=Mode(mode) if mode else None,
@@ -99,9 +106,10 @@ def network_status(session: ClientSession) -> Answer:
 @answers
 @pass_session
 def network_check(session: ClientSession, machines: tuple[str, ...]) -> Answer:
-    """Test handshakes, firewall rules, MTU and names between machines.
+    """Test handshakes, firewall rules, MTU and DNS between machines.
 
-    Names each broken step, and then exits with 1.  Of a large fleet it tests a sample, unless machines are named.
+    The command reports each failed step, and exits with 1 if there is one. In a large cluster it tests a sample of the
+    machines, unless you name them.
     """
     rows = session.call(network_verbs.CHECK(machines=machines))
     counts = Counter((row["step"], row["result"]) for row in rows if row["machine"])

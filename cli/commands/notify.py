@@ -35,24 +35,26 @@ _COLUMNS: Columns = [
 
 @click.group()
 def notify() -> None:
-    """Report problems by mail, chat or webhook.
+    """Send alerts by email, chat or webhook.
 
-    The leader reports lost machines, full disks, storage problems, failed releases, restart loops, failed units,
-    failed backups, halted reboots and certificates that cannot be renewed, and their ends.
+    The leader reports lost machines, full disks, storage problems, failed releases, restart loops, failed units, failed
+    backups, halted reboots and certificates that cannot be renewed. It also reports when a problem is resolved.
     """
 
 
 @notify.command("add", context_settings={"allow_extra_args": True})
 @click.argument("url", required=False)
-@click.option("--name", default="", help="The target's name; default: its service. One of that name gets the new URL.")
+@click.option(
+    "--name", default="", help="The target's name; default: the name of its service. It replaces a target of that name."
+)
 @click.option("--file", type=click.Path(exists=True, dir_okay=False, path_type=Path), help="Read the URL from a file.")
 @answers
 @pass_session
 def notify_add(session: ClientSession, url: str | None, name: str, file: Path | None) -> Answer:
-    """Add a target.
+    """Add a notification target.
 
-    The URL is stored as a secret, and never shown again.  Without URL, or with -, it is read from standard input, which
-    keeps it out of the shell's history and the list of processes.  It has the syntax of apprise:
+    The URL is stored as a secret, and never shown again. Without URL, or with -, it is read from standard input, which
+    keeps it out of the shell's history and the list of processes. It uses Apprise's syntax:
 
     \b
       mailtos://USER:PASSWORD@smtp.example.com?from=argosy@example.com&to=ops@example.com
@@ -107,7 +109,7 @@ def _name(text: str) -> str:
 @lists
 @pass_session
 def notify_list(session: ClientSession) -> Answer:
-    """List the targets, and the last result of each."""
+    """List notification targets, and the result of their last delivery."""
     rows = session.call(notify_verbs.LIST())
     problems = [_problem(row) for row in rows if row["error"]]
     return Answer(rows, Table(rows, _COLUMNS), *problems, hint="" if rows else "argosy notify add URL")

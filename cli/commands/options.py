@@ -13,15 +13,17 @@ from ..session import ClientSession, default_dir, follow
 if TYPE_CHECKING:
     from ..output.show import Answer
 
-as_json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON for programs.")
+as_json_option = click.option("--json", "as_json", is_flag=True, help="Print the output as JSON.")
 directory = click.option(
     "--dir", "folder", default=default_dir, show_default=".argosy", help="Where the local cluster keeps its state."
 )
 group_option = click.option("--group", default="", help="A lock group; 'default' if not given.")
 no_keep_option = click.option(
-    "--no-keep", is_flag=True, help="Give up the data that is replaced, if there is no room to keep it."
+    "--no-keep",
+    is_flag=True,
+    help="Discard the replaced data instead of keeping it; use this when there is not enough space.",
 )
-no_block_option = click.option("--no-block", is_flag=True, help="Do not wait until it is done.")
+no_block_option = click.option("--no-block", is_flag=True, help="Do not wait for the operation to finish.")
 tests_option = click.option(
     "--test",
     "tests",
@@ -37,7 +39,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 def watched(listing: F) -> F:
     """``--watch`` for a listing: it is repeated until Ctrl-C."""
 
-    @click.option("--watch", "-w", "again", is_flag=True, help="Show it again and again until Ctrl-C.")
+    @click.option("--watch", "-w", "again", is_flag=True, help="Refresh the output until Ctrl-C.")
     @functools.wraps(listing)
     def run(*args: Any, again: bool, **kwargs: Any) -> None:
         follow(lambda: listing(*args, **kwargs), again)

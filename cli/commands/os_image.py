@@ -33,13 +33,16 @@ _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
 @click.group("os")
 def os_group() -> None:
-    """Build the system that machines boot from."""
+    """Build and install a bootable operating system image."""
 
 
 @os_group.command("build")
 @click.option("--out", required=True, type=click.Path(path_type=Path), help="The image to write.")
 @click.option(
-    "--format", "kind", type=click.Choice(["raw", "qcow2", "iso", "pxe"]), help="Default: by the name of the image."
+    "--format",
+    "kind",
+    type=click.Choice(["raw", "qcow2", "iso", "pxe"]),
+    help="The image format; by default, it is inferred from the file name.",
 )
 @click.option("--package", "packages", multiple=True, help="A Debian package to add; repeatable.")
 @click.option(
@@ -62,8 +65,8 @@ def os_build(
 ) -> Answer:
     """Build a bootable image of Debian and this version of Argosy.
 
-    The formats raw and qcow2 are disks; iso and pxe boot an installer.  The system alone is written beside the
-    image, as a .squashfs for `argosy release build`.
+    The formats raw and qcow2 are disk images; iso and pxe boot an installer. The root file system is also written next
+    to the image, as a .squashfs for `argosy release build`.
     """
     if system is not None and (packages or files):
         die("--system: a system that is already built takes neither --package nor --files", USAGE)
@@ -82,7 +85,10 @@ def os_build(
 @os_group.command("install")
 @click.argument("device", type=click.Path(path_type=Path))
 @click.option(
-    "--user-data", required=True, type=click.File("rb"), help="From `argosy cluster user-data`; - for standard input."
+    "--user-data",
+    required=True,
+    type=click.File("rb"),
+    help="A file with the output of `argosy cluster user-data`; - for standard input.",
 )
 @click.option("--network-config", type=click.File("rb"), help="cloud-init's network configuration; default: DHCP.")
 @click.option("--name", default="", help="The machine's name; default: a random one.")

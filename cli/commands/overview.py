@@ -52,14 +52,14 @@ class Overview:
 @click.option(
     "--interval", default=1.0, show_default=True, type=click.FloatRange(0.2, 3600), help="Seconds between updates."
 )
-@click.option("--once", is_flag=True, help="Print it once; the default when piped.")
-@click.option("--sort", type=click.Choice(list(_ORDERS)), help="Put the units with the most of this first.")
+@click.option("--once", is_flag=True, help="Print once and exit; this is the default in a pipe.")
+@click.option("--sort", type=click.Choice(list(_ORDERS)), help="Sort units by this column, highest first.")
 @as_json_option
 @pass_session
 def top(session: ClientSession, interval: float, once: bool, sort: str | None, as_json: bool) -> None:
-    """Watch the cluster, its machines and its units, with their usage.
+    """Show the live status and usage of machines and units.
 
-    Units with problems come first, unless --sort is given.  Ctrl-C ends it.
+    Units with problems come first, unless --sort is given. Press Ctrl-C to exit.
     """
     if as_json:
         overview = _fetch(session)

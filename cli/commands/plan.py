@@ -30,12 +30,13 @@ _PLAN_COLUMNS = [("UNIT", "unit"), ("CHANGE", "change"), ("MACHINE", "machine"),
 def plan_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The options that `plan` and `apply` share."""
     for option in (
-        click.option("--prune", is_flag=True, help="Destroy this application's units whose files are gone."),
+        click.option("--prune", is_flag=True, help="Destroy the units in this set whose files have been removed."),
         click.option(
             "--set",
             "group",
             default="",
-            help="The set that these files make up, from wherever they are applied; default: the directory's name.",
+            help="A name that identifies this set of files, wherever you apply them from; default: the directory's "
+            "name.",
         ),
         click.argument("paths", nargs=-1, required=True, type=click.Path(exists=True)),
     ):
@@ -112,8 +113,8 @@ def _show_plan(plan: dict[str, Any]) -> None:
 
 @click.command("apply")
 @plan_options
-@click.option("--plan", "token", default="", help="Change it only if the changes are those that this plan showed.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask, in a terminal.")
+@click.option("--plan", "token", default="", help="Apply only if the changes still match this plan from `unit plan`.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @no_block_option
 @as_json_option
 @pass_session
@@ -127,12 +128,12 @@ def unit_apply(
     no_block: bool,
     as_json: bool,
 ) -> None:
-    """Run what files or directories describe.
+    """Create or update units to match files or directories.
 
     New units are started, existing ones are updated by rollouts, and templates get the number of instances
     in their Replicas=.  Units that a timer starts are only stored.
 
-    --prune refuses to act if units of the set may belong to another application; --set settles that.
+    --prune is refused if the set's units may belong to another project. In that case, name the set with --set.
     """
     arguments, needs_origin = _arguments(session, paths, group, prune, is_plan=False), prune and not group
     asks = not token and not yes and not as_json and sys.stdout.isatty()

@@ -35,16 +35,19 @@ _COLUMNS: show.Columns = [
 
 @click.command("reboot")
 @click.argument("names", metavar="[MACHINE]...", nargs=-1, shell_complete=complete.machines)
-@click.option("--all", "all_", is_flag=True, help="All machines, the leader last.")
-@click.option("--cancel", is_flag=True, help="End the round of reboots or security updates, also one that has halted.")
+@click.option("--all", "all_", is_flag=True, help="Reboot all machines, the leader last.")
+@click.option(
+    "--cancel", is_flag=True, help="Cancel the current round of reboots or security updates, even if it has halted."
+)
 @no_block_option
 @answers
 @pass_session
 def machine_reboot(session: ClientSession, names: tuple[str, ...], all_: bool, cancel: bool, no_block: bool) -> Answer:
     """Drain and reboot machines, one at a time.
 
-    Each holds the reboot lock until it and its units are healthy again; one that does not return halts the rest.  The
-    blockers of `release policy` apply, its windows do not.  The cluster continues if you interrupt the command.
+    Each machine holds the reboot lock until it and its units are healthy again. If a machine does not come back, no
+    others are rebooted. The blockers of `release policy` apply, but its maintenance windows do not. The cluster
+    continues if you interrupt the command.
     """
     if bool(names) + all_ + cancel != 1:
         die("name the machines to reboot, or use either --all or --cancel", USAGE)
@@ -83,14 +86,18 @@ def _describe(status: dict[str, Any]) -> str:
 
 @click.command("updates")
 @click.argument("choice", type=click.Choice(["enable", "disable"]), required=False)
-@click.option("--soak", metavar="TIME", help="How long the first updated machine runs before the next; at first 10min.")
+@click.option(
+    "--soak",
+    metavar="TIME",
+    help="How long the first updated machine must run before the next is updated; initially 10min.",
+)
 @answers
 @pass_session
 def machine_updates(session: ClientSession, choice: str | None, soak: str | None) -> Answer:
     """Show, enable or disable the distribution's security updates.
 
-    Machines install them with unattended-upgrades, one at a time, and reboot when that is required.  The windows and
-    blockers of `release policy` apply.
+    Machines install them with unattended-upgrades, one at a time, and reboot when that is required. The maintenance
+    windows and blockers of `release policy` apply.
     """
     changes: dict[str, object] = {"security_updates": choice == "enable"} if choice else {}
     try:

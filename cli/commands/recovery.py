@@ -28,7 +28,7 @@ def snapshot() -> None:
 @answers
 @pass_session
 def snapshot_save(session: ClientSession, file: Path) -> Answer:
-    """Write the whole store, as it is now, to FILE."""
+    """Save a snapshot of the whole store to FILE."""
     size = save_snapshot(session, file)
     return Answer({"file": str(file), "bytes": size}, f"{file}: {size} bytes")
 
@@ -51,28 +51,40 @@ def save_snapshot(session: ClientSession, file: Path) -> int:
 @snapshot.command("restore")
 @click.argument("file", type=click.Path(exists=True, path_type=Path))
 @click.option("--data-dir", required=True, help="Where the new cluster's first host will keep its state.")
-@click.option("--name", required=True, help="The name of that host.")
-@click.option("--transport", default="127.0.0.1:7001", show_default=True, help="HOST:PORT for other hosts.")
+@click.option("--name", required=True, help="The name of the new cluster's first host.")
+@click.option("--transport", default="127.0.0.1:7001", show_default=True, help="HOST:PORT for cluster traffic.")
 @click.option("--client", multiple=True, help="HOST:PORT for HTTP; repeatable.")
 @click.option(
     "--recovery-key",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="What `argosy secret recovery-key` printed; without it the secrets in FILE cannot be read.",
+    help="The output of `argosy secret recovery-key`; without it the secrets in FILE cannot be read.",
 )
-@click.option("--initial-advertise-peer-urls", default="", help="Restore for the executable etcd: this member's URL.")
-@click.option("--initial-cluster", default="", help="With it: NAME=URL,... of all members; default: this one alone.")
-@click.option("--initial-cluster-token", default="", help="With it: tells clusters apart.")
+@click.option(
+    "--initial-advertise-peer-urls",
+    default="",
+    help="This member's peer URL; restores for Argosy's etcd executable instead of a host.",
+)
+@click.option(
+    "--initial-cluster",
+    default="",
+    help="For the etcd executable: NAME=URL,... of all members; default: only this member.",
+)
+@click.option(
+    "--initial-cluster-token", default="", help="For the etcd executable: a token that is unique to the new cluster."
+)
 @click.option(
     "--bump-revision",
     type=click.IntRange(0, 2**48),
     default=0,
-    help="Raise the revision by this much and compact the history, so that caches notice an older state.",
+    help="Raise the revision by this much and compact the history, to invalidate clients' caches.",
 )
-@click.option("--mark-compacted", is_flag=True, help="As for etcdutl; --bump-revision always does this.")
-@click.option("--skip-hash-check", is_flag=True, help="Accept a database of etcd without a valid checksum.")
-@click.option("--skip-v2-keys", is_flag=True, help="Accept a data directory of etcd, and leave out its keys of v2.")
 @click.option(
-    "--wal-dir", type=click.Path(path_type=Path), help="Where etcd kept the log of that data directory, if elsewhere."
+    "--mark-compacted", is_flag=True, help="Accepted for compatibility with etcdutl; --bump-revision always compacts."
+)
+@click.option("--skip-hash-check", is_flag=True, help="Accept an etcd database without a valid checksum.")
+@click.option("--skip-v2-keys", is_flag=True, help="Restore an etcd data directory without its v2 keys.")
+@click.option(
+    "--wal-dir", type=click.Path(path_type=Path), help="etcd's WAL directory, if it is outside the data directory."
 )
 @answers
 def snapshot_restore(
@@ -91,11 +103,11 @@ def snapshot_restore(
 ) -> Answer:
     """Create a new cluster from FILE: a snapshot of Argosy or of etcd, or the data directory of a stopped etcd.
 
-    The cluster has one host, which others join with a token.  With the --initial options it consists of the
-    executable etcd, and every member restores the same snapshot.
+    The new cluster has one host, and others join it with a token. With the --initial options, its members run Argosy's
+    etcd executable instead, and every member restores the same snapshot.
 
-    etcd's revisions and history are kept.  For a snapshot of Argosy the revision jumps ahead, so that watches and
-    caches of the old cluster notice.
+    An etcd snapshot keeps its revisions and history. With an Argosy snapshot, the revision jumps ahead to invalidate
+    watches and caches from the old cluster.
     """
     from host.membership import HostError
     from host.restore import restore
@@ -136,14 +148,14 @@ def snapshot_restore(
 
 
 @click.command("recover")
-@click.option("--data-dir", required=True, help="Of a host that survived, and is stopped.")
+@click.option("--data-dir", required=True, help="The data directory of a surviving host, which must be stopped.")
 @click.option("--confirm", required=True, help="The name of that host, as a confirmation.")
 @answers
 def cluster_recover(data_dir: str, confirm: str) -> Answer:
-    """Start over with one host after most voters are lost for good.
+    """Recover from a permanent loss of quorum, using one surviving host.
 
-    Refused while a majority can be reached.  Writes that only the lost hosts had are gone.  The old members
-    cannot return: they join again with a token and an empty directory.
+    The command is refused while a majority of the voters is reachable. Writes that only the lost hosts had are lost.
+    The other members must join again, with a token and an empty data directory.
     """
     from host import repair
     from host.membership import HostError

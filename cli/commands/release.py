@@ -78,9 +78,9 @@ def _private(path: str) -> bytes:
 @click.argument("file", type=click.Path(dir_okay=False))
 @answers
 def keygen(file: str) -> Answer:
-    """Make a key to sign releases.
+    """Generate a key pair for signing releases.
 
-    FILE gets the private key: keep it off the machines.  The public one is printed.
+    The private key is written to FILE; do not store it on the cluster's machines. The public key is printed.
     """
     private, public = artefact.make_key()
     with _file_checked(file):
@@ -101,7 +101,7 @@ def keygen(file: str) -> Answer:
     default=1,
     show_default=True,
     type=click.IntRange(1, release.SIGNATURES_MAX),
-    help="Signatures that a release needs.",
+    help="The number of signatures that a release needs.",
 )
 @click.option(
     "--key",
@@ -113,9 +113,9 @@ def keygen(file: str) -> Answer:
 @answers
 @pass_session
 def trust(session: ClientSession, keys: tuple[str, ...], threshold: int, signers: tuple[str, ...]) -> Answer:
-    """Show whose signatures machines accept, or change it.
+    """Show or change the signing keys that machines trust.
 
-    The first keys sign themselves.  Later changes need the signatures of the old keys, too.
+    The initial set of keys is self-signed. Later changes need the signatures of the old keys, too.
     """
     known = session.call(release_verbs.TRUST())
     if keys:
@@ -139,13 +139,13 @@ def trust(session: ClientSession, keys: tuple[str, ...], threshold: int, signers
 @click.option("--version", required=True)
 @click.option("--sequence", required=True, type=click.IntRange(1), help="A number that grows with every release.")
 @click.option(
-    "--floor", default=0, show_default=True, help="The lowest sequence from which it can be installed in one step."
+    "--floor", default=0, show_default=True, help="The lowest sequence number that can update directly to this release."
 )
 @click.option("--product", default="argosy", show_default=True)
-@click.option("--valid", default="90d", show_default=True, help="How long machines accept it.")
+@click.option("--valid", default="90d", show_default=True, help="How long until the release expires.")
 @answers
 def build(tree: str, out: str, version: str, sequence: int, floor: int, product: str, valid: str) -> Answer:
-    """Make a release OUT of a directory TREE, or of a file that is a file system."""
+    """Build the release OUT from TREE, a directory or a file system image."""
     now = int(time.time())
     try:
         expires = now + int(syntax.duration(valid))
@@ -161,7 +161,7 @@ def build(tree: str, out: str, version: str, sequence: int, floor: int, product:
 
 @release_group.command("sign")
 @click.argument("file", type=click.Path(exists=True, dir_okay=False))
-@click.option("--key", required=True, type=click.Path(dir_okay=False), help="A private key of `release keygen`.")
+@click.option("--key", required=True, type=click.Path(dir_okay=False), help="A private key from `release keygen`.")
 @answers
 def sign(file: str, key: str) -> Answer:
     """Add a signature to a release."""
@@ -224,14 +224,14 @@ def list_(session: ClientSession, channel: str) -> Answer:
 @release_group.command("rollout")
 @click.argument("version")
 @channel_option
-@click.option("--canaries", type=click.IntRange(0, 1000), help="Machines that go first (1).")
-@click.option("--waves", help="Shares of the machines in per cent, growing to 100 (10,50,100).")
-@click.option("--soak", help="How long a wave must have run before the next begins (60s).")
-@click.option("--failures", type=click.IntRange(1), help="Halt at so many failures (2).")
+@click.option("--canaries", type=click.IntRange(0, 1000), help="The number of machines to update first; default: 1.")
+@click.option("--waves", help="The cumulative percentage of machines in each wave, ending at 100; default: 10,50,100.")
+@click.option("--soak", help="How long a wave must run before the next begins; default: 60s.")
+@click.option("--failures", type=click.IntRange(1), help="Halt after this many failures; default: 2.")
 @click.option(
     "--failure-percent",
     type=click.IntRange(1, 100),
-    help="Halt when a larger share fails, from the fifth machine on (10).",
+    help="Halt if more than this percentage fails, once five machines have tried; default: 10.",
 )
 @answers
 @pass_session
@@ -269,7 +269,7 @@ def rollout(
 @lists
 @pass_session
 def status(session: ClientSession, channel: str) -> Answer:
-    """Show the rollout of a channel, and for each machine its version and what it waits for."""
+    """Show a channel's rollout, with each machine's version and what it is waiting for."""
     answer = session.call(release_verbs.STATUS(channel=channel))
     rolled = answer["rollout"]
     if rolled is None:
@@ -282,7 +282,7 @@ def status(session: ClientSession, channel: str) -> Answer:
 
 def _state_command(make: Callable[[str, str], Command]) -> Callable[..., None]:
     @channel_option
-    @click.option("--reason", default="", help="Shown in the status of every machine.")
+    @click.option("--reason", default="", help="A reason to show in the status of every machine.")
     @answers
     @pass_session
     def command(session: ClientSession, channel: str, reason: str) -> Answer:
@@ -305,31 +305,32 @@ for _name, _verb, _help in (
     "--window",
     "windows",
     multiple=True,
-    help="'CALENDAR for TIME', like 'Mon..Fri 22:00 Europe/Berlin for 4h'; repeatable. '' for none.",
+    help="A maintenance window as 'CALENDAR for TIME', like 'Mon..Fri 22:00 Europe/Berlin for 4h'; repeatable. '' "
+    "for none.",
 )
 @click.option(
     "--block-unit",
     "block_units",
     multiple=True,
-    help="No unit with such a name may run on the machine; repeatable. '' for none.",
+    help="Do not reboot a machine while a matching unit runs on it; repeatable. '' for none.",
 )
 @click.option(
     "--block-command",
     "block_commands",
     multiple=True,
-    help="A command that must succeed on the machine; repeatable. '' for none.",
+    help="Do not reboot a machine unless this command succeeds on it; repeatable. '' for none.",
 )
 @click.option(
     "--block-query",
     "block_queries",
     multiple=True,
-    help="'URL EXPRESSION': a Prometheus server must return nothing; repeatable. '' for none.",
+    help="'URL EXPRESSION': do not reboot while this Prometheus query returns results; repeatable. '' for none.",
 )
-@click.option("--block-users/--no-block-users", default=None, help="Whether nobody may be logged in on the machine.")
-@click.option("--drain-limit", help="How long units may take to leave.")
+@click.option("--block-users/--no-block-users", default=None, help="Whether logged-in users block a machine's reboot.")
+@click.option("--drain-limit", help="How long draining a machine may take.")
 @click.option("--trial-limit", help="How long a new version may take to become healthy.")
-@click.option("--commit-after", help="How long it must be healthy to be kept.")
-@click.option("--rate", help="Bytes a second that a machine downloads, like 10M; 0 is no limit.")
+@click.option("--commit-after", help="How long a new version must stay healthy before it is made permanent.")
+@click.option("--rate", help="The download limit per machine in bytes per second, like 10M; 0 is unlimited.")
 @answers
 @pass_session
 def policy(session: ClientSession, /, **given: Any) -> Answer:

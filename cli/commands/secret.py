@@ -22,15 +22,19 @@ ROTATION_S = 130.0
 
 @click.group()
 def secret() -> None:
-    """Give units passwords and keys.
+    """Manage secrets, such as passwords and keys.
 
-    A unit names them with Secret= in [X-Argosy] or [Container].  They are never shown again.
+    A unit refers to a secret with Secret= in [X-Argosy] or [Container]. Stored values are never displayed.
     """
 
 
 @secret.command("set")
 @click.argument("name")
-@click.option("--file", type=click.Path(exists=True, dir_okay=False, path_type=Path), help="Instead of standard input.")
+@click.option(
+    "--file",
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    help="Read the secret from this file instead of standard input.",
+)
 @pass_session
 def secret_set(session: ClientSession, name: str, file: Path | None) -> None:
     """Store a secret from standard input or a file.
@@ -61,7 +65,7 @@ def _names(session: ClientSession, kind: str) -> Answer:
 @click.argument("name")
 @pass_session
 def secret_delete(session: ClientSession, name: str) -> None:
-    """Delete a secret; units that run keep what they were given."""
+    """Delete a secret; running units keep their copy."""
     session.call(secret_verbs.DELETE(name=name))
     click.echo(f"secret {name}: deleted")
 
@@ -85,9 +89,9 @@ def secret_rotate(session: ClientSession) -> Answer:
 @secret.command("recovery-key")
 @pass_session
 def secret_recovery_key(session: ClientSession) -> None:
-    """Print the key that reads the secrets of a snapshot.
+    """Print the recovery key, which decrypts the secrets in a snapshot.
 
-    `cluster snapshot restore --recovery-key` takes it.  Keep it apart from snapshots.
+    Pass it to `cluster snapshot restore --recovery-key`. Store it separately from your snapshots.
     """
     click.echo(session.call(secret_verbs.RECOVERY_KEY()), nl=False)
 
@@ -96,22 +100,20 @@ def secret_recovery_key(session: ClientSession) -> None:
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 @pass_session
 def secret_recover(session: ClientSession, file: Path) -> None:
-    """Let a cluster read its secrets again with a recovery key."""
+    """Use a recovery key to make the cluster's secrets readable again."""
     session.call(secret_verbs.RECOVER(keys=file.read_text(errors="replace")))
 
 
 @click.group()
 def registry() -> None:
-    """Log in to registries of container images."""
+    """Manage logins to container registries."""
 
 
 @registry.command("login")
 @click.argument("host")
 @click.option("--username", "-u", required=True)
-@click.option(
-    "--password-stdin", is_flag=True, help="Read the password, or a key of several lines, from standard input."
-)
-@click.option("--no-check", is_flag=True, help="Store the login without asking the registry.")
+@click.option("--password-stdin", is_flag=True, help="Read the password, or a multi-line key, from standard input.")
+@click.option("--no-check", is_flag=True, help="Store the login without verifying it with the registry.")
 @pass_session
 def registry_login(
     session: ClientSession, host: str, username: str, password_stdin: bool, no_check: bool = False

@@ -16,7 +16,7 @@ SHOWN_MAX = 4
 
 @click.group()
 def service() -> None:
-    """Show the services that units reach by name.
+    """Show the services that units can reach by DNS name.
 
     A service consists of the units with the same Service=, by default those with the same name before the @.
     """

@@ -23,7 +23,10 @@ _COLUMNS = [(name.upper(), name) for name in ("machine", "state", "disk", "size"
 
 @click.group()
 def storage() -> None:
-    """Keep volumes on several machines, so that they survive the loss of one."""
+    """Manage replicated storage for volumes.
+
+    A replicated volume is stored on several machines, so it survives the loss of one.
+    """
 
 
 @storage.command("enable")
@@ -31,21 +34,30 @@ def storage() -> None:
     "--machine",
     "machines",
     multiple=True,
-    help="Keep copies here; repeatable. At first: all but agents.",
+    help="Store replicas on this machine; repeatable. Initial default: all machines except agents.",
     shell_complete=complete.machines,
 )
-@click.option("--size", metavar="SIZE", help="The size of each machine's file; half of the free space, up to 100G.")
 @click.option(
-    "--device", "devices", metavar="[MACHINE=]PATH", multiple=True, help="Use this empty device instead; repeatable."
+    "--size",
+    metavar="SIZE",
+    help="The size of the backing file on each machine; default: half of the free space, up to 100G.",
+)
+@click.option(
+    "--device",
+    "devices",
+    metavar="[MACHINE=]PATH",
+    multiple=True,
+    help="Use this empty block device instead of a backing file; repeatable.",
 )
 @answers
 @pass_session
 def storage_enable(
     session: ClientSession, machines: tuple[str, ...], size: str | None, devices: tuple[str, ...]
 ) -> Answer:
-    """Check three or more machines, and run Ceph on them.
+    """Set up replicated storage with Ceph on three or more machines.
 
-    From then on, new volumes of applications are replicated. Run it again with --machine to add a machine.
+    The machines are checked first. Afterwards, new application volumes are replicated. To add a machine, run the
+    command again with --machine.
     """
     paths = dict(text.rpartition("=")[::2] for text in devices)
     if len(paths) < len(devices):
@@ -56,12 +68,25 @@ def storage_enable(
 
 
 @storage.command("connect")
-@click.option("--monitor", "monitors", metavar="IP[:PORT]", multiple=True, required=True, help="Repeatable.")
+@click.option(
+    "--monitor",
+    "monitors",
+    metavar="IP[:PORT]",
+    multiple=True,
+    required=True,
+    help="The address of a Ceph monitor; repeatable.",
+)
 @click.option("--user", default="argosy", show_default=True, help="The Ceph user.")
-@click.option("--key-file", type=click.File("rb"), required=True, help="The file with its key; - for standard input.")
+@click.option(
+    "--key-file", type=click.File("rb"), required=True, help="A file with the Ceph user's key; - for standard input."
+)
 @click.option("--pool", required=True, help="An RBD pool that only this cluster uses.")
-@click.option("--file-system", default="", help="The CephFS for shared folders; without it there are none.")
-@click.option("--size", metavar="SIZE", required=True, help="The room for all volumes and snapshots, such as 500G.")
+@click.option(
+    "--file-system", default="", help="The CephFS file system for shared volumes, which are unavailable without it."
+)
+@click.option(
+    "--size", metavar="SIZE", required=True, help="The total capacity for all volumes and snapshots, such as 500G."
+)
 @answers
 @pass_session
 def storage_connect(
@@ -73,9 +98,10 @@ def storage_connect(
     file_system: str,
     size: str,
 ) -> Answer:
-    """Keep volumes in a Ceph that you already run.
+    """Store volumes in an existing Ceph cluster.
 
-    Argosy fences only its own clients there. Run it again to change the monitors, the key or the size.
+    Argosy fences (blocklists) only its own Ceph clients. Run the command again to change the monitors, the key or the
+    size.
     """
     key = key_file.read(KEY_BYTES_MAX)
     command = storage_verbs.CONNECT(
@@ -88,12 +114,12 @@ def storage_connect(
 @click.option(
     "--sync/--no-sync",
     default=None,
-    help="Whether every write to a new block volume waits for its copies, or only the synced ones.",
+    help="Whether every write to a new block volume waits for replication, or only synced writes (fsync) do.",
 )
 @answers
 @pass_session
 def storage_configure(session: ClientSession, sync: bool | None) -> Answer:
-    """Change the default for new volumes; those that exist keep their setting.
+    """Change the default for new volumes; existing volumes keep their setting.
 
     With --no-sync, a volume behaves like a local disk: a power cut can lose the last seconds of writes that were not
     synced. With --sync it loses none, and small writes are far slower.
@@ -107,20 +133,22 @@ def storage_configure(session: ClientSession, sync: bool | None) -> Answer:
 @lists
 @pass_session
 def storage_status(session: ClientSession) -> Answer:
-    """Show the copies, their repair, and the room."""
+    """Show the storage's health, recovery progress and capacity."""
     return _shown(session.call(storage_verbs.STATUS()))
 
 
 @storage.command("disable")
 @click.option(
-    "--machine", help="Take only this machine out; two current copies must remain.", shell_complete=complete.machines
+    "--machine",
+    help="Remove only this machine from the storage; two up-to-date replicas must remain.",
+    shell_complete=complete.machines,
 )
 @answers
 @pass_session
 def storage_disable(session: ClientSession, machine: str | None) -> Answer:
     """Stop Ceph, and free its files and devices.
 
-    This is refused while the storage holds a volume. A Ceph of your own is left as it is.
+    This is refused while the storage holds a volume. An external Ceph cluster is not changed.
     """
     if machine == "":
         die("--machine: the name is empty", USAGE)

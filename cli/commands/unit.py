@@ -66,7 +66,7 @@ def unit() -> None:
 
 @unit.command("submit")
 @click.argument("files", nargs=-1, required=True, type=click.Path())
-@click.option("--replace", is_flag=True, help="Also replace the files of units that exist.")
+@click.option("--replace", is_flag=True, help="Also replace the files of existing units.")
 @answers
 @pass_session
 def unit_submit(session: ClientSession, files: tuple[str, ...], replace: bool) -> Answer:
@@ -179,24 +179,24 @@ for _verb, _help in (
         unit_verbs.START,
         "Run units, and wait until they are healthy.\n\nUNITS are names, ranges like 'api@{1..6}', or files.",
     ),
-    (unit_verbs.STOP, "Stop units.  They keep their machines."),
-    (unit_verbs.LOAD, "Choose machines for units without starting them."),
-    (unit_verbs.UNLOAD, "Stop units and take them off their machines."),
+    (unit_verbs.STOP, "Stop units. They stay assigned to their machines."),
+    (unit_verbs.LOAD, "Assign units to machines without starting them."),
+    (unit_verbs.UNLOAD, "Stop units, and unassign them from their machines."),
 ):
     _add_change_command(_verb, _help)
 
 
 @unit.command("restart")
 @click.argument("units", nargs=-1, required=True, shell_complete=complete.units)
-@click.option("--rolling", is_flag=True, help="Only as many instances at a time as MaxUnavailable= allows.")
+@click.option("--rolling", is_flag=True, help="Restart only as many instances at a time as MaxUnavailable= allows.")
 @no_block_option
 @answers
 @pass_session
 def unit_restart(session: ClientSession, units: tuple[str, ...], rolling: bool, no_block: bool) -> Answer:
-    """Stop units and start them on the same machines.
+    """Restart units on their current machines.
 
-    The cluster carries out a rolling restart, even if this command is interrupted.  It stops at an instance that does
-    not become healthy again.  A template, like api@, stands for its instances that are started.
+    The cluster carries out a rolling restart, even if this command is interrupted. It stops at an instance that does
+    not become healthy again. A template, like api@, selects all its started instances.
     """
     return _change(session, unit_verbs.RESTART_ROLLING if rolling else unit_verbs.RESTART, units, no_block)
 
@@ -229,7 +229,7 @@ def unit_destroy(session: ClientSession, units: tuple[str, ...], no_block: bool)
 @answers
 @pass_session
 def unit_reload(session: ClientSession, units: tuple[str, ...]) -> Answer:
-    """Let units read their configuration again (ExecReload=)."""
+    """Make units reload their configuration (ExecReload=)."""
     rows = session.call(unit_verbs.RELOAD(units=[one.name for one in resolve(units)]))
     return Answer(rows, *[f"{row['unit']} on {row['machine']}: reloading" for row in rows])
 
@@ -238,16 +238,23 @@ def unit_reload(session: ClientSession, units: tuple[str, ...]) -> Answer:
 @click.option(
     "--machine", default="", help="The machine, if the unit runs on several.", shell_complete=complete.machines
 )
-@click.option("--tty/--no-tty", "-t/-T", "with_terminal", default=None, help="With a terminal; default: as here.")
+@click.option(
+    "--tty/--no-tty",
+    "-t/-T",
+    "with_terminal",
+    default=None,
+    help="Allocate a pseudo-TTY; default: only when run in a terminal.",
+)
 @click.argument("name", callback=as_name, shell_complete=complete.units)
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 @pass_session
 def unit_exec(
     session: ClientSession, machine: str, with_terminal: bool | None, name: str, command: tuple[str, ...]
 ) -> None:
-    """Run a command inside a unit, or a shell.
+    """Run a command or a shell inside a unit.
 
-    It has the unit's user, directory, limits and environment.  Exits with the status of the command.
+    The command runs with the unit's user, working directory, limits and environment. Exits with the status of the
+    command.
     """
     from ..units import exec as inside
 
@@ -264,7 +271,7 @@ def unit_exec(
 @lists
 @pass_session
 def unit_list(session: ClientSession) -> Answer:
-    """List units, their states, their machines and their usage."""
+    """List units with their state, machine and resource usage."""
     rows = session.call(unit_verbs.LIST())
     hint = "" if rows else "there are no units yet: 'argosy unit start ./FILE' runs one"
     return Answer(rows, Table(rows, show.UNIT_USAGE_COLUMNS), warnings=show.outdated(rows), hint=hint)
@@ -277,7 +284,7 @@ def unit_list(session: ClientSession) -> Answer:
 def unit_status(session: ClientSession, name: str) -> Answer:
     """Show a unit's state, processes, history and last log lines.
 
-    Exits with 1 if it does not run.
+    Exits with 1 if the unit is not running.
     """
     status = session.call(unit_verbs.STATUS(unit=name, brief=True))
     parts: list[str | Table] = [Table(status["rows"], _STATUS_COLUMNS), f"why: {status['why']['reason']}"]
@@ -295,7 +302,7 @@ def unit_status(session: ClientSession, name: str) -> Answer:
 @answers
 @pass_session
 def unit_why(session: ClientSession, name: str) -> Answer:
-    """Explain why a unit is on its machine, or on none."""
+    """Explain a unit's placement, or why it cannot be scheduled."""
     answer = session.call(unit_verbs.WHY(unit=name))
     machines = [f"  {machine}: {text}" for machine, text in sorted(answer["machines"].items())]
     return Answer(answer, f"{answer['unit']}: {answer['reason']}", *machines)

@@ -29,9 +29,11 @@ _report = partial(click.echo, err=True)
 
 @click.command("upgrade")
 @click.argument("destinations", metavar="[[USER@]HOST]...", nargs=-1)
-@click.option("--package", type=FILE, help="A Debian package of Argosy; default: the version of this command.")
 @click.option(
-    "--user", default="root", help="Who logs in, if no machines are named; default: as in the context, or root."
+    "--package", type=FILE, help="The Argosy Debian package to install; default: the version of this command."
+)
+@click.option(
+    "--user", default="root", help="The SSH user if you name no machines; default: the user in the context, or root."
 )
 @click.option(
     "--snapshot",
@@ -44,9 +46,11 @@ _report = partial(click.echo, err=True)
     default=START_S,
     show_default=True,
     metavar="SECONDS",
-    help="How long a new host may take to get its lease. Exclusive units stop after 42 s without one.",
+    help="How long an upgraded host may take to renew its lease. Exclusive units stop after 42 s without one.",
 )
-@click.option("--force", is_flag=True, help="Accept the named risks, such as a downgrade, and newly found problems.")
+@click.option(
+    "--force", is_flag=True, help="Continue despite the reported risks, such as a downgrade, and despite new problems."
+)
 @answers
 @pass_session
 def cluster_upgrade(
@@ -60,8 +64,9 @@ def cluster_upgrade(
 ) -> Answer:
     """Save a snapshot, and upgrade Argosy one machine at a time.
 
-    Units keep running.  A machine whose new host is not healthy rolls back, and the upgrade stops there.  Machines are
-    reached by ssh: those that you name, or else all, at their addresses in the cluster.  The command can be repeated.
+    Units keep running. If a machine is not healthy after its upgrade, it rolls back and the upgrade stops. The command
+    connects over SSH to the machines that you name, or by default to all machines at their cluster addresses. It is
+    safe to run again.
     """
     upgrade, saved = Upgrade(session, _report, start_timeout, force), ""
     packages = cache(lambda architecture: package or package_for(architecture, _report))

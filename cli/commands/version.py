@@ -11,7 +11,7 @@ from fleet.version import VERSION
 
 @click.command()
 def version() -> None:
-    """Print the version of this program, and whether its hot path is compiled."""
+    """Print Argosy's version, and whether it is a compiled build."""
     raft = find_spec("brain.raft")
     is_compiled = raft is not None and str(raft.origin).endswith(".so")
     click.echo(f"argosy {VERSION}{' (compiled)' if is_compiled else ''}")

@@ -52,24 +52,27 @@ _COLUMNS = [
 ]
 _reader_option = click.option(
     "--machine",
-    help="The machine that opens the repository; by default the one with the volume.",
+    help="The machine that accesses the repository; by default the one with the volume.",
     shell_complete=complete.machines,
 )
 _snapshot_option = click.option(
-    "--snapshot", default="latest", show_default=True, help="An id that `argosy volume backups` or `snapshots` shows."
+    "--snapshot",
+    default="latest",
+    show_default=True,
+    help="An ID from `argosy volume backups` or `argosy volume snapshots`.",
 )
 _source_option = click.option(
     "--from",
     "source",
     default="",
-    help="The machine that has it, if several have a volume of that name.",
+    help="The source machine, if several machines have a volume of that name.",
     shell_complete=complete.machines,
 )
 
 
 @click.group()
 def volume() -> None:
-    """Find, move and back up the data of units."""
+    """List, move, back up and restore volumes."""
 
 
 @volume.command("list")
@@ -89,7 +92,7 @@ def volume_list(session: ClientSession) -> Answer:
 @answers
 @pass_session
 def volume_show(session: ClientSession, name: str) -> Answer:
-    """Show where a volume is, and why its units are where they are."""
+    """Show where a volume is, and how it affects the placement of units."""
     rows = [row for row in session.call(volume_verbs.LIST()) if row["volume"] == name]
     if not rows:
         die(f"no machine has a volume {name}; 'argosy volume list' shows them all", FAILED)
@@ -131,8 +134,8 @@ def volume_forget(session: ClientSession, name: str, machine: str | None, delete
 def volume_move(session: ClientSession, name: str, machine: str, source: str, no_block: bool) -> Answer:
     """Move a volume to MACHINE, with the units that use it and their other volumes.
 
-    The units are stopped while the data is copied.  The cluster completes the move without this command; if it
-    fails, the units start again where they were.
+    The units are stopped while the data is copied. The cluster completes the move even if this command is interrupted.
+    If the move fails, the units start again where they were.
     """
     row = volume_progress.read(session.call(volume_verbs.START_MOVE(volume=name, machine=machine, source=source)))
     _warn_of(row)
@@ -146,16 +149,18 @@ def volume_move(session: ClientSession, name: str, machine: str, source: str, no
 
 @volume.command("replicate")
 @click.argument("name", shell_complete=complete.volumes)
-@click.option("--shared", is_flag=True, help="Make it a folder that several machines mount; not for databases.")
+@click.option(
+    "--shared", is_flag=True, help="Make it a shared volume that several machines can mount; not for databases."
+)
 @click.option("--size", default="", help="A fixed size, such as 10G; by default it grows as it fills.")
 @no_block_option
 @answers
 @pass_session
 def volume_replicate(session: ClientSession, name: str, shared: bool, size: str, no_block: bool) -> Answer:
-    """Move a volume into the replicated storage, so that it survives its machine.
+    """Convert a local volume to a replicated one, which survives the loss of its machine.
 
-    Most data is copied while its units run; they are stopped while the copy is compared and completed.  If that fails,
-    they start again with the local data.  Commits become slower.
+    Most data is copied while its units run; they are stopped while the copy is compared and completed. If that fails,
+    they start again with the local data. Synced writes, such as database commits, are slower on a replicated volume.
     """
     row = volume_progress.read(session.call(volume_verbs.REPLICATE(name, shared, _bytes(size) if size else 0)))
     _warn_of(row)
@@ -164,12 +169,14 @@ def volume_replicate(session: ClientSession, name: str, shared: bool, size: str,
 
 @volume.command("localize")
 @click.argument("name", shell_complete=complete.volumes)
-@click.option("--machine", default="", help="The machine that gets a shared volume.", shell_complete=complete.machines)
+@click.option(
+    "--machine", default="", help="The destination machine for a shared volume.", shell_complete=complete.machines
+)
 @no_block_option
 @answers
 @pass_session
 def volume_localize(session: ClientSession, name: str, machine: str, no_block: bool) -> Answer:
-    """Move a replicated volume to one machine's disk, and delete its snapshots.
+    """Convert a replicated volume to a local one, and delete its snapshots.
 
     Its units are stopped while the data is copied.  If that fails, they start again with the replicated volume.
     """
@@ -206,14 +213,14 @@ def volume_repair(session: ClientSession, name: str) -> Answer:
 
 @volume.command("snapshots")
 @click.argument("name", shell_complete=complete.volumes)
-@click.option("--delete", default="", metavar="SNAPSHOT", help="Delete this snapshot first.")
+@click.option("--delete", default="", metavar="SNAPSHOT", help="Delete this snapshot, and list the rest.")
 @lists
 @pass_session
 def volume_snapshots(session: ClientSession, name: str, delete: str) -> Answer:
-    """List the earlier states that a volume can return to, the newest last.
+    """List the snapshots of a volume, oldest first.
 
-    Every restore keeps the data that it replaces.  A replicated volume also gets a snapshot before each release that
-    changes an image or runs a job.  `argosy volume restore --snapshot` returns to one.
+    Every restore keeps the data that it replaces as a snapshot. A replicated volume also gets a snapshot before each
+    release that changes an image or runs a job. `argosy volume restore --snapshot` reverts to a snapshot.
     """
     if delete:
         session.call(volume_verbs.DELETE_SNAPSHOT(name, delete), REPOSITORY_S)
@@ -239,7 +246,7 @@ def _bytes(size: str) -> int:
 @answers
 @pass_session
 def volume_cancel(session: ClientSession, name: str) -> Answer:
-    """End a move, restore or conversion; the units keep running with the old data."""
+    """Cancel a move, restore or conversion; the units keep running with the old data."""
     row = volume_progress.follow(session, volume_progress.read(session.call(volume_verbs.CANCEL(volume=name))))
     return _ended(row, [f"canceled; {name} is unchanged"], is_failure_wanted=True)
 
@@ -247,7 +254,9 @@ def volume_cancel(session: ClientSession, name: str) -> Answer:
 @volume.command("backup")
 @click.argument("name", shell_complete=complete.volumes)
 @click.argument("repository")
-@click.option("--every", default="", help="Repeat it at these times, as in systemd's OnCalendar=: daily, 'Mon 03:00'.")
+@click.option(
+    "--every", default="", help="Back up on this schedule, a systemd OnCalendar= value such as daily or 'Mon 03:00'."
+)
 @keep_option(str(backups.KEEP), f"{backups.KEEP}, or as before if that is more")
 @policy_options
 @click.option(
@@ -256,7 +265,7 @@ def volume_cancel(session: ClientSession, name: str) -> Answer:
     default=PAUSE_S,
     show_default=True,
     metavar="SECONDS",
-    help="The longest pause of its units; if that is too short, the backup is unsafe.",
+    help="The maximum time to pause the volume's units; if it is too short, the backup may be inconsistent.",
 )
 @pass_session
 def volume_backup(
@@ -268,10 +277,10 @@ def volume_backup(
     max_pause: float,
     yes: bool = False,
 ) -> None:
-    """Back a volume up with restic.
+    """Back up a volume with restic.
 
-    The units that write to it are paused for a moment, so that the backup is of one instant.  A replicated
-    volume is read from a snapshot instead.
+    The units that write to it are paused briefly, so that the backup is crash-consistent. A replicated volume is read
+    from a snapshot instead.
 
     REPOSITORY is a directory on the volume's machine, or s3:https://HOST/BUCKET.  Set the password that
     encrypts the backups first: `argosy secret set restic-password`.  Nobody can read them without it.
@@ -312,9 +321,9 @@ def volume_backup(
 @lists
 @pass_session
 def volume_backups(session: ClientSession, name: str, repository: str | None, machine: str | None) -> Answer:
-    """List the backups of a volume, the newest last.
+    """List the backups of a volume, oldest first.
 
-    REPOSITORY is by default the one of the last `argosy volume backup`.
+    REPOSITORY defaults to the repository of the last `argosy volume backup`.
     """
     rows = [
         {
@@ -347,9 +356,9 @@ def volume_backups(session: ClientSession, name: str, repository: str | None, ma
 @_reader_option
 @pass_session
 def volume_dump(session: ClientSession, name: str, repository: str | None, snapshot: str, machine: str | None) -> None:
-    """Print what a service's dump command wrote for a backup of a volume.
+    """Print the output of a service's dump command from a volume's backup.
 
-    REPOSITORY is by default the one of the last `argosy volume backup`.
+    REPOSITORY defaults to the repository of the last `argosy volume backup`.
     """
     command = backup_verbs.OPEN_DUMP(volume=name, repository=repository or "", snapshot=snapshot, machine=machine or "")
     opened, offset = session.call(command, REPOSITORY_S), 0
@@ -364,11 +373,11 @@ def volume_dump(session: ClientSession, name: str, repository: str | None, snaps
 @_snapshot_option
 @click.option(
     "--machine",
-    help="Restore it there and move its units there, as when its own machine is lost.",
+    help="Restore to this machine and move the units there, for example after losing the volume's machine.",
     shell_complete=complete.machines,
 )
 @_source_option
-@click.option("--overwrite", is_flag=True, help="With --machine: replace files that are in the volume's place there.")
+@click.option("--overwrite", is_flag=True, help="With --machine: overwrite existing files at the destination.")
 @no_keep_option
 @click.option("--yes", "-y", is_flag=True, help="In a terminal, do not ask for confirmation after a warning.")
 @no_block_option
@@ -388,12 +397,13 @@ def volume_restore(
 ) -> Answer:
     """Replace the data of a volume with a backup, or with one of its snapshots.
 
-    The units that use it are stopped once the whole backup has arrived, and start with it; the services that depend on
-    them are restarted.  The replaced data is kept for 7 days, as a snapshot.  The cluster completes the restore without
-    this command; if it fails, the units keep running with the old data.
+    Once the whole backup has been downloaded, the volume's units are stopped and then started with the restored data.
+    The services that depend on them are restarted. The replaced data is kept for 7 days, as a snapshot. The cluster
+    finishes the restore even if this command is interrupted. If the restore fails, the units keep running with the old
+    data.
 
-    REPOSITORY is by default the one of the last `argosy volume backup`.  The id of an application's backup stands for
-    this volume's part of it.
+    REPOSITORY defaults to the repository of the last `argosy volume backup`. If you pass the ID of an application
+    backup, only this volume is restored from it.
     """
     request = RestoreArguments(name, repository or "", snapshot, machine or "", source, overwrite, no_keep=no_keep)
     request, said = _announced(session, request, yes)
