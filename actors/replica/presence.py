@@ -275,7 +275,8 @@ class Presence:
                 prefix = key_of(STATES, machine.id, "")
                 states = {name_in(prefix, key): StateRecord.load(item.value) for key, item in self._below(prefix)}
                 places = self._places(machine)
-                if stalls.needs_fence(places, states):
+                held = self._replica.store.leases[machine.lease]
+                if stalls.needs_fence(places, states, held.ttl_ms > LEASE_S * 1000):
                     machine.units_read_at, machine.may_stall = self._now, not stalls.awaits_replacement(places)
                 else:
                     yield machine.lease

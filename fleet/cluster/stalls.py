@@ -52,8 +52,12 @@ def _is_job(unit: str, place: PlaceRecord) -> bool:
         return False
 
 
-def needs_fence(places: Mapping[str, PlaceRecord], states: Mapping[str, StateRecord]) -> bool:
-    """Whether a unit of a machine relies on the whole time of its lease, or may do so."""
-    return any(place.on_partition != "keep" for place in places.values()) or any(
+def needs_fence(places: Mapping[str, PlaceRecord], states: Mapping[str, StateRecord], is_long: bool = True) -> bool:
+    """Whether a unit of a machine relies on the whole time of its lease, or may do so.
+
+    One that follows its storage relies only on a long lease, during which its traffic would not be refused in time.
+    """
+    fenced = (place for place in places.values() if place.on_partition != "keep")
+    return any(is_long or not place.follows_storage for place in fenced) or any(
         unit not in places or places[unit].hash != state.hash for unit, state in states.items()
     )

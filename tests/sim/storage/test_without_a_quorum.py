@@ -12,7 +12,7 @@ from actors.stored_units import new_record
 from fleet.cluster.leases import LEASE_S
 from fleet.ingress.records import RouteRecord
 from fleet.ingress.table import RouteTable
-from fleet.records import ENDPOINTS, PLACES, UNITS, Desired, EndpointRecord, PlaceRecord, UnitRecord, key_of
+from fleet.records import ALIVE, ENDPOINTS, PLACES, UNITS, Desired, EndpointRecord, PlaceRecord, UnitRecord, key_of
 from fleet.unitfile import readings
 from fleet.unitfile.dialect import unmarked
 from kernel.sim import Faults, World
@@ -144,6 +144,19 @@ def test_a_database_that_is_cut_off_refuses_traffic_and_ends_when_it_learns_of_i
 
     site.wait(lambda: site.log() == ["+db", "+db", "-db"], 10, stays_refused)
     assert site.writers("data") == [site.where("db")] != [home]
+
+
+@pytest.mark.parametrize(("more", "is_early"), [(KEEP, True), ("", False)], ids=["follows its storage", "exclusive"])
+def test_only_an_exclusive_database_lets_an_election_prolong_its_lease(site: Site, more: str, is_early: bool) -> None:
+    home = site.deploy(text(BLOCK + more))
+    if site.fleet.leader().name != home:
+        site.fleet.do("cluster.transfer", to=home)
+    site.world.run(2)
+    other = next(one for one in site.fleet.machines if one.name != home)
+    site.cut_off(home)
+    site.world.run(LEASE_S + 0.4)
+    assert (key_of(ALIVE, home) not in other.host.raft.view.store.live) == is_early
+    assert site.refuses(home) if is_early else not site.running()
 
 
 def test_a_database_serves_again_after_all_machines_were_cut_off(site: Site) -> None:
