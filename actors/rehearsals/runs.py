@@ -85,8 +85,6 @@ async def _rehearse(work: RunWork, candidate: Candidate) -> list[Service]:
     before = await trial.test("testing the live release")
     work.run = replace(work.run, report=replace(work.run.report, seconds=0.0))
     if failure := await trial.deploy(candidate):
-        if "could not be pulled" in failure.reason and not names.is_gone(failure.reason):
-            failure.outcome = Outcome.INCONCLUSIVE
         raise failure
     after = await trial.test("testing the new release")
     services = await trial.examine()
@@ -149,16 +147,20 @@ async def _drill(work: RunWork) -> None:
             await Trial(work).start_live()  # the seal may be the cause
         raise failure
     failures = await trial.test("testing the restored application")
-    await trial.examine()
+    services = await trial.examine()
     if failure := next(iter(failures.values()), None) or await trial.settle():
         raise failure
     lost = await work.do(app_rehearsal.LOST_IMAGES(trial.clone), dict[str, str])  # the machines have them cached
     reasons = [f"on a new machine, image {image} could not be pulled: {why}" for image, why in lost.items()]
     if why := max(reasons, key=names.is_gone, default=""):
         raise Ended(Outcome.FAILED if names.is_gone(why) else Outcome.INCONCLUSIVE, why)
+    if not any(one.is_checked for one in services):
+        raise Ended(Outcome.INCONCLUSIVE, "it starts, but no service has a health check; add one, or give --test")
 
 
 async def _finish(work: RunWork, end: Ended) -> None:
+    if end.rejects or (work.run.images and end.outcome in (Outcome.FAILED, Outcome.ROLLED_BACK)):
+        work.note(updates.OVERRIDE)
     run = replace(
         work.run,
         outcome=end.outcome,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 
 from msgspec import Struct
@@ -9,13 +10,14 @@ from msgspec.structs import replace
 
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
 from fleet.apps.rehearsals.records import LINE_CHARS_MAX, LINES_MAX, Candidate, Outcome, Probe
+from fleet.images.names import is_gone
 from fleet.network.seal import REFUSED, refusal_in
-from fleet.records import key_of
+from fleet.records import ALIVE, key_of
 from kernel.errors import ArgosyError, Missing
 
 from ..operator.commands.app_rehearsals import service_of
 from ..operator.commands.apps import AppStatus
-from ..operator.commands.logs import Logs
+from ..operator.commands.logs import Logs, LogStream
 from ..operator.verbs import app as app_verbs
 from ..operator.verbs import app_clone, app_rehearsal, app_service
 from ..operator.verbs import deploy as deploy_verbs
@@ -29,6 +31,8 @@ from .work import RUN_S, Ended, RunWork, Work, lines
 POLL_S, SETTLE_S, TEST_S, REMOVE_S = 2.0, 60.0, 600.0, 60.0
 #: Seconds until a refused connection is in the log, and the longest wait for health checks to be repeated.
 REFUSALS_S, LAG_S_MAX = 2.5, 300.0
+#: Failures of a release for which the cluster or a registry is to blame.
+_NO_VERDICT = re.compile("no machine can take it|it has no machine|could not be pulled")
 
 
 class _Output(Struct):
@@ -58,6 +62,7 @@ class Trial:
 
     def __init__(self, work: RunWork) -> None:
         self._work, self.clone = work, f"rehearsal-{work.ports.rng.token()[:6]}"
+        self._restarts: dict[tuple[int, str, str], int] = {}  # by release, unit and machine: when it was first healthy
 
     async def create(self, backup: str = "") -> str:
         """Clone the application or a backup; returns why the data could not be copied, or nothing."""
@@ -108,6 +113,9 @@ class Trial:
                 continue
             ailing = next((row for row in status.services if row.healthy < row.units), None)
             if ailing is None:
+                for row in status.instances:
+                    if row.restarts > self._restarts.setdefault((release.release, row.unit, row.machine), row.restarts):
+                        return await self._failure(f"{row.unit} has ended, and was restarted", row.unit, release.began)
                 seconds = round(release.ended - release.began, 1)
                 work.run = replace(work.run, report=replace(work.run.report, seconds=seconds))
                 return None
@@ -129,15 +137,19 @@ class Trial:
         """Complete the report; returns the services, of which those with a test count as checked."""
         work, tested = self._work, {test.service for test in self._work.run.tests}
         found = await work.do(app_rehearsal.SERVICES(self.clone), list[Service])
-        if lag := min(max((one.lag for one in found), default=0.0), LAG_S_MAX):  # a migration may have broken them
-            await work.step(f"waiting {lag:g} s for the health checks of the unchanged services")
+        if lag := min(max((one.lag for one in found), default=0.0), LAG_S_MAX):
+            await work.step(f"watching the services for {lag:g} s")
             await work.pause(lag)
         await self._note_refusals()
         found = [replace(one, is_checked=one.is_checked or one.name in tested) for one in found]
         jobs = {one.name: one.seconds for one in found if one.seconds is not None}
         unchecked = tuple(one.name for one in found if not one.is_checked and not one.is_idle)
         work.run = replace(work.run, report=replace(work.run.report, jobs=jobs, unchecked=unchecked))
+        live = {one.image for one in await work.do(app_rehearsal.SERVICES(work.name), list[Service])}
         for image in sorted({one.image for one in found if one.image and "@" not in one.image}):
+            if image not in live:
+                why = f"{image} has no digest, so production may get another image; send it with 'argosy image push'"
+                raise Ended(Outcome.INCONCLUSIVE, why)
             work.note(f"{image} has no digest, so another machine may have a different image, or none")
         return found
 
@@ -175,6 +187,15 @@ class Trial:
         if not (record := (await self._work.do(app_clone.SHOW(self.clone), Clone)).record).is_live:
             raise Ended(Outcome.INCONCLUSIVE, f"the clone was removed: {record.reason or 'by a command'}")
 
+    async def _require_machine(self, stream: LogStream) -> None:
+        """Nor does what happens while one of the clone's machines is lost, or comes back."""
+        lease = await self._work.read(key_of(ALIVE, stream.source.rpartition("@")[2]))
+        clone = await self._work.read(key_of(CLONES, self.clone))
+        if stream.error or lease is None or (clone is not None and lease.mod > clone.create):
+            raise Ended(
+                Outcome.INCONCLUSIVE, f"{stream.machine}: {stream.error or 'it was lost or restarted meanwhile'}"
+            )
+
     async def _failure(self, reason: str, unit: str, since: float) -> Ended:
         log: list[str] = []
         if unit:
@@ -184,6 +205,8 @@ class Trial:
                 log = [f"{self._short(unit)}: {line.text}" for stream in streams for line in stream.lines]
         await self._note_refusals()
         await self._require_clone()
+        if _NO_VERDICT.search(reason) and not is_gone(reason):
+            raise Ended(Outcome.INCONCLUSIVE, self._short(reason))
         return Ended(Outcome.FAILED, self._short(reason), log)
 
     async def _note_refusals(self) -> None:
@@ -198,8 +221,7 @@ class Trial:
         for stream in logs.streams:
             refused = filter(None, (refusal_in(line.text) for line in stream.lines))
             found.update(f"{service_of(self.clone, stream.unit)}: {one}" for one in refused)
-            if stream.error:
-                work.note(f"refused connections of {self._short(stream.unit)} may be missing: {stream.error}")
+            await self._require_machine(stream)
         if len(found) > LINES_MAX:
             work.note(f"only {LINES_MAX} of the refused connections are listed")
         work.run = replace(work.run, report=replace(work.run.report, refused=lines(sorted(found))))

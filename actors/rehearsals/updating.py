@@ -63,6 +63,7 @@ async def choose_images(work: RunWork) -> None:
     await work.step("looking for new images")
     tags = await work.do(app_rehearsal.CHECK(work.name, min_age=work.run.min_age), list[Tag])
     work.note(*(f"{tag.image.tag} is not updated: {tag.detail}" for tag in tags if tag.detail))
+    work.note(*(updates.OVERRIDE for tag in tags if tag.state == "rejected"))
     await work.save(replace(work.run, images=_new(tags)), lambda record: updates.noting(record, tags, work.wall()))
     if not work.run.images:
         problem = updates.problem_of(tags)

@@ -7,7 +7,7 @@ import msgspec
 
 from actors.operator.verbs import app_rehearsal as verbs
 from fleet.apps.rehearsals.records import Purpose
-from fleet.apps.rehearsals.updates import Tag, problem_of
+from fleet.apps.rehearsals.updates import OVERRIDE, Tag, problem_of
 from fleet.images.names import shortened
 from fleet.unitfile import syntax
 
@@ -88,7 +88,8 @@ def app_update(
         for tag in tags
     ]
     problem = show.cell(problem) if (problem := problem_of(tags)) else ""
-    return Answer(rows, Table(rows, _TAG_COLUMNS), error=problem, status=FAILED if problem else 0)
+    hint = OVERRIDE if any(tag.state == "rejected" for tag in tags) else ""
+    return Answer(rows, Table(rows, _TAG_COLUMNS), hint=hint, error=problem, status=FAILED if problem else 0)
 
 
 @click.command("rehearsals")

@@ -46,6 +46,8 @@ from .edits import EDIT_TRIES, is_timer
 TESTS_MAX, TEST_CHARS_MAX = 20, 1000
 #: Seconds for which a question waits for the next step.
 WAIT_S = 2.0
+#: Seconds for which a service without a health check must keep running.
+WATCH_S = 10.0
 #: The greatest minimum age, in seconds.
 AGE_S_MAX = 365 * 86400.0
 
@@ -127,23 +129,28 @@ async def list_services(call: Call, args: AppArguments) -> list[Service]:
         states = [state for one in part.units for state in fleet.states_of(one).values()]
         has_health = spec.is_checked or any(state.health != "none" for state in states)
         is_changed = unit in app.releases[-1].changes
+        is_idle = not part.units or (part.is_job and (not is_changed or app.releases[-1].is_proven))
         seconds = [state.since - state.began for state in states if state.began]
         seconds = seconds or [run.ended - run.began for state in states for run in state.runs[-1:]]
         found.append(
             Service(
                 service_of(args.name, unit),
                 spec.container.image if spec.container is not None else "",
-                is_checked=bool(part.units) and (part.is_job or has_health),
-                is_idle=not part.units,
-                seconds=round(max(seconds), 1) if part.is_job and is_changed and seconds else None,
-                lag=_lag(spec) if has_health and part.units and not part.is_job and not is_changed else 0.0,
+                is_checked=not is_idle and (part.is_job or has_health),
+                is_idle=is_idle,
+                seconds=round(max(seconds), 1) if part.is_job and not is_idle and seconds else None,
+                lag=0.0 if is_idle or part.is_job else _lag(spec, has_health, is_changed),
             )
         )
         await pace.spend(len(part.content))
     return found
 
 
-def _lag(spec: UnitSpec) -> float:
+def _lag(spec: UnitSpec, has_health: bool, is_changed: bool) -> float:
+    if not has_health:
+        return WATCH_S
+    if is_changed:  # it has just passed its check
+        return 0.0
     if spec.health is not None:
         return spec.health.interval * spec.health.retries
     return spec.container.health_interval * spec.container.health_retries if spec.container is not None else 0.0

@@ -56,7 +56,7 @@ class Service(Struct, frozen=True):
     is_checked: bool  # by a health check, or by the exit status of a job
     is_idle: bool  # the release does not start it
     seconds: float | None = None  # of a job that this release has run
-    lag: float = 0.0  # of one that this release has left running: the seconds until its health check shows a failure
+    lag: float = 0.0  # seconds after the release for which a failure may still be hidden
 
 
 def deployment_of(name: str, candidate: Candidate) -> DeployArguments:

@@ -19,6 +19,7 @@ LOOK_S_MIN, LOOK_S_MAX = 60.0, 6 * 3600.0
 RETRY_S = 3000.0
 #: The greatest age, in seconds, of a backup on which an operator's update relies.
 FRESH_S = 6 * 3600.0
+OVERRIDE = "no update tries a rejected image again; 'argosy app deploy PATH --pull --rehearse' does"
 
 
 class Tag(Struct, frozen=True):

@@ -58,7 +58,7 @@ def test_scheduled_drills_are_shown_and_a_failure_is_notified_until_one_passes(t
     assert len(backups) == 1 and "snapshot of shop.data" in theatre.hook.messages[0].body
     assert "critical: the backup of shop has failed verification" in theatre.run("doctor").output
     theatre.ask("app.backup", {"name": "shop"})
-    theatre.wait(lambda: len(theatre.hook.titles) == 2, 100)
+    theatre.wait(lambda: len(theatre.hook.titles) == 2, 150)
     assert theatre.hook.titles == ["Argosy: failed backup of shop", "Argosy: resolved: failed backup of shop"]
     assert "backup 22222222 of shop was verified" in theatre.run("doctor").output
     rows = json.loads(theatre.app("backups", "--json"))
@@ -74,6 +74,11 @@ def test_a_backup_is_blamed_only_if_the_live_application_works_in_a_clone(theatr
     theatre.app("backup", "--verify", "never")
     assert "could not be verified" not in theatre.run("doctor").output
     theatre.await_tidy()
+
+
+def test_a_backup_is_not_verified_without_any_check(theatre, backups):
+    assert "no service has a health check" in theatre.app("backup", "--verify", "now", status=1)
+    assert "no backup of shop has been verified" in theatre.run("doctor").output
 
 
 def test_an_image_that_only_the_machine_has_proves_nothing(theatre, backups):
@@ -113,7 +118,7 @@ def test_a_scheduled_drill_waits_for_the_backup_that_is_running(theatre, backups
         return Task(args.unit, "running" if len(backups) == 1 else "done")
 
     monkeypatch.setitem(COMMANDS, "app.backup-task", dataclasses.replace(COMMANDS["app.backup-task"], run=task))
-    theatre.app("backup", "--verify", "*:*:0/5")
+    theatre.app("backup", "--verify", "*:*:0/5", *TEST)
     theatre.world.run(25)
     theatre.ask("app.backup", {"name": "shop"})
     theatre.wait(lambda: theatre.outcomes()[0] == "verified")

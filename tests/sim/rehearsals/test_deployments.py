@@ -10,6 +10,7 @@ import pytest
 from fleet.workloads import HealthChanged
 from kernel.errors import ArgosyError
 
+from ..apps.shop import exit_with
 from ..seeds import few_of
 from .theatre import JOB, TEST, container, open_theatre, theatre
 
@@ -64,6 +65,37 @@ def test_a_migration_fails_if_an_unchanged_service_notices_the_damage_later(thea
     theatre.write(migrate=container(more=JOB))
     assert "no such column" in theatre.app(*REHEARSE, status=1)
     assert (theatre.outcomes(), theatre.production("migrate")) == (["failed"], [])
+
+
+def test_a_service_fails_that_crashes_after_some_seconds_and_is_restarted(theatre):
+    theatre.write(web=container(more="[Service]\nRestart=always\n"))
+    theatre.app(*REHEARSE, "--no-block")
+    theatre.await_step("watching")
+    shim = theatre.machines["m1"].place.shims[theatre.started[-1][0]]
+    exit_with(1, shim, shim.main)
+    theatre.await_tidy()
+    assert theatre.outcomes() == ["failed"] and "was restarted" in theatre.runs()[0]["reason"]
+
+
+def test_a_new_image_without_a_digest_proves_nothing(theatre):
+    theatre.write(web=container("localhost/web:2"))
+    assert "production may get another image" in theatre.app("deploy", "--rehearse", status=1)
+
+
+@pytest.mark.parametrize("returns", [False, True])
+def test_the_loss_of_a_machine_rejects_no_image(tmp_path, returns):
+    with open_theatre(tmp_path, 3) as theatre:
+        victim = next(one for one in theatre.fleet.machines[1:] if one is not theatre.fleet.leader())
+        theatre.write(web=container(more=f"[X-Fleet]\nMachineID={victim.name}\n"))
+        theatre.app("deploy")
+        theatre.publish("wrong")
+        theatre.app("update", *TEST, "--no-block")
+        theatre.await_step("watching" if returns else "deploying the new release")
+        victim.crash()
+        if returns:
+            victim.start()
+        theatre.wait(lambda: theatre.outcomes() != [None], 200)
+        assert (theatre.outcomes(), theatre.states()) == (["inconclusive"], ["new"]), theatre.runs()
 
 
 def test_nothing_is_proven_if_the_live_release_fails_in_the_clone(theatre):
@@ -148,7 +180,7 @@ def test_a_new_leader_finishes_the_run_and_makes_at_most_one_release(tmp_path, s
     with open_theatre(tmp_path, 3, seed) as theatre:
         theatre.publish(version := "bad" if seed % 3 == 2 else "2")
         theatre.app(*REHEARSE, *TEST, "--no-block")
-        theatre.world.run(random.Random(seed).uniform(0, 16))
+        theatre.world.run(random.Random(seed).uniform(0, 30))
         leader = next(one for one in theatre.fleet.machines if one.host.raft.view.leads)
         leader.crash(power=False)
         theatre.world.run(3)

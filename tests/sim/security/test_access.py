@@ -372,6 +372,7 @@ def test_an_invalid_signing_request_is_granted_no_access(office: Office) -> None
 def test_nobody_is_granted_access_while_a_voter_knows_no_roles(office: Office) -> None:
     """An earlier version lets every certificate do everything."""
     office.fleet.machines[1].crash()
+    assert office.world.run_until(lambda: office.fleet.leader() is not None, 30)
     record = to_json({"name": "m2", "address": "", "endpoint": "", "metadata": {}, "version": ""})  # of 0.1.0
     office.fleet.machines[0].host.raft.ask(Propose(["put", MACHINES + b"m2", record]), block=False)
     office.world.run(1)
