@@ -44,6 +44,21 @@ FLOORS = """
     rehearsals
     host_actors stand_in
 """.split()
+#: The folders of ``fleet/`` that import each other.  Do not add a pair: move the shared code into one of the two.
+MUTUAL_IN_FLEET = {
+    ("apps", "compose"),
+    ("apps", "storage"),
+    ("container", "network"),
+    ("container", "unitfile"),
+    ("container", "volumes"),
+    ("deploy", "unitfile"),
+    ("ingress", "unitfile"),
+    ("scheduling", "storage"),
+    ("scheduling", "unitfile"),
+    ("scheduling", "volumes"),
+    ("storage", "volumes"),
+    ("unitfile", "volumes"),
+}
 OUTSIDE = {"time", "random", "socket", "os", "threading", "asyncio", "subprocess", "secrets", "uuid"}
 #: Packages without a clock, a socket or a random source; time comes through ports.
 PURE = {"brain": set[str](), "fleet": set[str](), "actors": set[str]()}
@@ -115,6 +130,17 @@ def test_the_folders_of_actors_import_only_from_lower_floors() -> None:
         if floor.get(used, 0) > floor[name]
     ]
     assert not upward, "\n".join(upward)
+
+
+def test_no_more_folders_of_fleet_import_each_other() -> None:
+    """A pair that has been untangled must leave the list, so that it cannot come back."""
+    imports = {
+        (path.relative_to(ROOT).parts[1], used.split(".")[1])
+        for path, tree in modules("fleet")
+        for used in imported_modules(path, tree)
+        if used.startswith("fleet.")
+    }
+    assert {(one, other) for one, other in imports if one < other and (other, one) in imports} == MUTUAL_IN_FLEET
 
 
 def test_no_modules_import_each_other() -> None:
