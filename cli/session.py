@@ -130,7 +130,7 @@ class ClientSession:
         known = list(context.endpoints) if context is not None else []
         endpoints = [e for e in self.endpoint.split(",") if e] or known or [_own_host()]
         if len(endpoints) > 1 and any(endpoint.startswith("unix://") for endpoint in endpoints):
-            die("--endpoint: a Unix socket is the only endpoint, not one of several", USAGE)
+            die("--endpoint: a Unix socket cannot be combined with other endpoints", USAGE)
         return endpoints, context
 
     @property
@@ -149,7 +149,11 @@ class ClientSession:
     def ask(self, verb: str, timeout: float | None = None, **args: Any) -> Any:
         """Like :meth:`call`, for scripts that name the verb by a string."""
         if self.is_http:
-            die(f"{self.endpoint} is an HTTP endpoint, which serves keys only; give a transport endpoint", USAGE)
+            die(
+                f"{self.endpoint} is an HTTP endpoint, which serves only the key-value API; use a transport endpoint "
+                "(port 7001 by default)",
+                USAGE,
+            )
         wait = timeout if timeout is not None else self.timeout
         try:
             answer = self.try_ask(verb, wait - min(STATUS_S, wait / 5), **args)

@@ -27,7 +27,9 @@ def certificate_problem(end: float, now: float) -> str:
     if not end or end - now > CERTIFICATE_S:
         return ""
     day = time.strftime("%Y-%m-%d", time.gmtime(end))
-    return f"certificate not renewed: it ends {day}, and the machine must then join again; its host's log says why"
+    return (
+        f"certificate not renewed: it expires on {day}, and the machine must then join again; its host's log says why"
+    )
 
 
 class SelfCheck:

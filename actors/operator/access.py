@@ -164,7 +164,7 @@ def of_sponsor(message: OnBehalf, machine: str, find: Find, now: float) -> Princ
 
 def _unexpired(name: str, access: Access, now: float) -> Access:
     if access.ends <= now:
-        raise UnknownCaller(f"the access of {name} has ended; 'argosy access grant' renews it")
+        raise UnknownCaller(f"the access of {name} has expired; 'argosy access grant' renews it")
     return access
 
 

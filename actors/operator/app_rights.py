@@ -45,7 +45,9 @@ async def check_parts(call: Call, application: str, new: Contents, changed: list
         if not name.startswith(f"{application}-") or (stored and not rights.belongs_to(application, name, known)):
             raise Forbidden(f"{name} does not belong to {application}")
         if not stored and (other := _longer_owner(call, application, name)):
-            raise Forbidden(f"{name} has a name of the application {other}: an administrator deploys it")
+            raise Forbidden(
+                f"{name} has a name that belongs to the application {other}: an administrator must deploy it"
+            )
         template = names.parse(name).template
         if not stored and template in known and not rights.belongs_to(application, template, known):
             raise Forbidden(f"{name} is an instance of {template}, which does not belong to {application}")
@@ -88,7 +90,7 @@ async def check_copy(call: Call, application: str, unit: str, text: str) -> None
     parts = contents(call.fleet, application, record.current if record is not None else 0).parts
     part = next((one for one in parts if unit in (*replicas.extra_templates([one]), *one_off.unit_names(one))), "")
     if not part:
-        raise Forbidden(f"{unit} is new: an administrator submits its first file")
+        raise Forbidden(f"{unit} is new: an administrator must submit its first file")
     if names.parse(unit).is_template:
         check_confined(call, part, "add replicas to")
     stored = call.fleet.unit(part)
@@ -123,7 +125,7 @@ def _check_chosen_names(call: Call, application: str, unit: str, text: str) -> N
     for other, what in confinement.chosen_applications(unit, text):
         if other != application and (application or key_of(APPS, other) in call.fleet.items(APPS)):
             raise Forbidden(
-                f"{unit}: {what} does not belong to {application or 'it'}: an administrator starts it first"
+                f"{unit}: {what} does not belong to {application or 'it'}: an administrator must start it first"
             )
 
 

@@ -87,21 +87,23 @@ def check(
     known = stored()
     units = _units(arguments, known)
     if not units:
-        raise Forbidden(f"{verb}: an operator names the units; yours are {yours}")
+        raise Forbidden(f"{verb}: an operator must name the units; yours are {yours}")
     for unit in units:
         if not is_own(access, unit, known):
             raise Forbidden(f"{unit} is not one of your units, which are {yours}")
         if "\\" in unit and unit not in known:  # %I in a command is the text itself, which a shell may run
-            raise Forbidden(f"{unit} is new and has escaped characters: an administrator starts it first")
+            raise Forbidden(f"{unit} is new and has escaped characters: an administrator must start it first")
         if unit not in known and not _is_pattern(unit) and _leaves_its_directory(names.parse(unit).instance):
             raise Forbidden(
-                f"{unit} is new, and in a path it names another directory: an administrator starts it first"
+                f"{unit} is new, and in a path it names another directory: an administrator must start it first"
             )
         if right is Right.OPERATE and unit not in known and not _is_pattern(unit):
             check_new_instance(unit, known)
     if right is Right.OPERATE and isinstance(arguments, FilesArguments):
         if arguments.size > syntax.FILE_BYTES_MAX:  # they are compared in one turn
-            raise Forbidden(f"{verb}: an operator gives at most {syntax.FILE_BYTES_MAX} bytes of files in one command")
+            raise Forbidden(
+                f"{verb}: an operator can send at most {syntax.FILE_BYTES_MAX} bytes of files in one command"
+            )
         for file in arguments.files:
             check_file(file, known)
     elif isinstance(arguments, ScaleArguments):
@@ -156,8 +158,8 @@ def check_new_instance(unit: str, known: StoredUnits) -> None:
     """Raise :class:`Forbidden` if the name of an instance chooses a user or the like, as with ``User=%i``."""
     if setting := named_identity(unit, known):
         raise Forbidden(
-            f"{unit} is new, and its name chooses a user, group, network, service or route ({setting}): "
-            "an administrator starts it first"
+            f"{unit} is new, and its name chooses a user, group, network, service or route ({setting}): an "
+            "administrator must start it first"
         )
     spec, template = known.spec(unit), known.spec(names.parse(unit).template) if "@" in unit else None
     if spec is not None and template is not None and not root_problem(template):  # as with Volume=/var/lib/%i
@@ -179,7 +181,7 @@ def check_file(file: UnitFile, known: StoredUnits) -> None:
     content, _ = file.merged()
     source = known.source(unit)
     if not source:
-        raise Forbidden(f"{unit} is new: an administrator submits its first file")
+        raise Forbidden(f"{unit} is new: an administrator must submit its first file")
     stored = known[source].record.content
     if marked(content) == stored:
         return
@@ -226,7 +228,7 @@ def _check_specs(unit: str, stored: str, content: str) -> None:
         if changed := protected.differences(old, new):
             raise Forbidden(
                 f"{unit}: this file would change the unit's {', '.join(changed)}, perhaps because Argosy 0.2.0 read "
-                "it differently: an administrator submits it"
+                "it differently: an administrator must submit it"
             )
         if not root_problem(old):
             _refuse_root(name, new)

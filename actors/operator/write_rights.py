@@ -128,7 +128,7 @@ async def _unit(change: _Change, key: bytes, value: bytes | None) -> None:
     record, source = unit_record(value), known.source(unit)
     if not source:
         if owner_of(record) not in call.applications:
-            raise Forbidden(f"{unit} is new: an administrator submits its first file")
+            raise Forbidden(f"{unit} is new: an administrator must submit its first file")
         await app_rights.check_copy(call, owner_of(record), unit, record.content)
         change.texts[unit] = record.content
         return
@@ -145,7 +145,7 @@ async def _new_text(change: _Change, unit: str, text: str) -> None:
     change.require_unit(unit)
     stored, template = await change.versions(), names.parse(unit).template
     if unit not in stored.units:
-        raise Forbidden(f"{unit} is new: an administrator submits its first file")
+        raise Forbidden(f"{unit} is new: an administrator must submit its first file")
     if text not in (change.texts.get(unit), change.texts.get(template), stored.wanted(unit)):
         kept = (one.content for owner in (unit, template) if owner for one in stored.versions_of(owner))
         await app_rights.check_text(change.call, unit, text, stored.wanted(unit), was_stored=text in kept)

@@ -234,7 +234,7 @@ def find_program() -> list[str]:
         if version:
             problem = f"{' '.join(command)} has version {version[0]}.{version[1]}"
     needed = ".".join(map(str, VERSION_MIN))
-    raise ProjectError(f"{problem}; a Compose file is read by version {needed} or later: {_HOW_TO_GET}")
+    raise ProjectError(f"{problem}; reading a Compose file needs version {needed} or later: {_HOW_TO_GET}")
 
 
 def _version(command: list[str]) -> tuple[int, ...]:
@@ -269,7 +269,7 @@ class _Program:
                 check=False,
             )
         except (OSError, subprocess.TimeoutExpired) as error:
-            raise ProjectError(f"{self._file}: Docker Compose did not read it: {error}") from None
+            raise ProjectError(f"{self._file}: Docker Compose could not read it: {error}") from None
         lines = dict.fromkeys(map(_message, done.stderr.decode(errors="replace").splitlines()))
         said = [line for line in lines if line and not _HARMLESS.search(line)]
         if done.returncode < 0:

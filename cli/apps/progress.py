@@ -47,7 +47,7 @@ def follow(session: ClientSession, name: str, number: int, is_quiet: bool) -> di
 
     The cluster ends every release by itself, so only an explicit ``--timeout`` limits the wait.
     """
-    goes_on = f"the cluster goes on with release {number}: argosy app status {name}"
+    goes_on = f"the cluster continues with release {number}: argosy app status {name}"
     try:
         return _follow(session, name, number, is_quiet, goes_on)
     except KeyboardInterrupt:
@@ -119,7 +119,7 @@ def left_down(session: ClientSession, name: str, is_unchanged: bool) -> str:
 
 def about_pull(reason: str) -> str:
     """The remedy to append, if a registry has deleted an image."""
-    return "; deploy with --pull to get the image that its tag stands for now" if is_gone(reason) else ""
+    return "; deploy with --pull to get the image that its tag now points to" if is_gone(reason) else ""
 
 
 def _status(session: ClientSession, name: str, token: str, within: float, goes_on: str) -> Status:

@@ -19,7 +19,7 @@ def without_seen(notes: Sequence[str], context: str, application: str) -> list[s
         path.write_text("\n".join(map(_digest, notes)))
     shown = [note for note in notes if not note.startswith("note: ") or _digest(note) not in seen]
     if hidden := len(notes) - len(shown):
-        shown.append(f"{hidden} {'note is' if hidden == 1 else 'notes are'} as before; --verbose shows all")
+        shown.append(f"{hidden} {'note is' if hidden == 1 else 'notes are'} unchanged; --verbose shows all")
     return shown
 
 

@@ -407,7 +407,11 @@ def app_status(session: ClientSession, name: str) -> Answer:
     tables = Table([status], _APP_COLUMNS), Table(status["services"], SERVICE_COLUMNS)
     instances, verdict = Table(status["instances"], show.UNIT_USAGE_COLUMNS), []
     if survival := status.get("survival"):
-        capacity = "the others have room" if survival.get("is_capacity_checked") else "spare capacity is not checked"
+        capacity = (
+            "the other machines have enough capacity"
+            if survival.get("is_capacity_checked")
+            else "spare capacity is not checked"
+        )
         reasons = "; ".join(survival["reasons"]) or capacity
         verdict = ["", f"Survives the loss of any one machine: {survival['answer']} ({reasons})"]
     schedules: list[Table | str] = (

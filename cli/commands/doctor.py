@@ -40,7 +40,11 @@ def doctor(session: ClientSession, skip: tuple[str, ...], as_json: bool) -> None
     if there is a problem, and with 3 if no host responds. Words in capitals in a suggested command are placeholders.
     """
     if session.is_http:
-        die(f"{session.endpoint} is an HTTP endpoint, which serves keys only; give a transport endpoint", USAGE)
+        die(
+            f"{session.endpoint} is an HTTP endpoint, which serves only the key-value API; use a transport endpoint "
+            "(port 7001 by default)",
+            USAGE,
+        )
     report = Examination(session, [check for check in Check if check not in skip]).run()
     if report.problems:
         report = local.adapted(report, Path(session.context) if session.context else default_context())

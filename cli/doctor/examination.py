@@ -60,7 +60,7 @@ class Examination:
             if Check.NOTIFICATIONS in checks:
                 self._check_notifications()
         self._check_context()
-        self._findings.skip_rest("the host that answers has an earlier version")
+        self._findings.skip_rest("the responding host runs an earlier version of Argosy")
         return replace(self._findings.report(self._cluster, checks), access_ends=self._access_ends)
 
     def _check_context(self) -> None:
@@ -115,7 +115,9 @@ class Examination:
             return
         self._findings.add(problems)
         if silent:
-            self._findings.skip(Check.NETWORK, f"the ingress of {some(silent)}: no port there answers this computer")
+            self._findings.skip(
+                Check.NETWORK, f"the ingress of {some(silent)}: none of its ports is reachable from this computer"
+            )
 
     def _check_notifications(self) -> None:
         check, findings = Check.NOTIFICATIONS, self._findings
@@ -170,11 +172,13 @@ def _unreachable(endpoints: list[str], error: Exception) -> Problem:
         check=Check.QUORUM,
         id=UNREACHABLE,
         severity=Severity.CRITICAL,
-        summary="the cluster refuses your context" if is_refused else f"no answer from {some(endpoints)}",
-        reason=str(error),
-        remedy="An administrator writes a new one"
+        summary="the cluster rejects the credentials in your context"
         if is_refused
-        else "Check --context and the network; start the hosts",
+        else f"no answer from {some(endpoints)}",
+        reason=str(error),
+        remedy="Ask an administrator for a new context file"
+        if is_refused
+        else "Check --context and your network connection. If the hosts are down, start them",
         fix=argosy("access", "grant", "NAME", "--role", "ROLE") if is_refused else RESTART_HOST,
         fix_on="" if is_refused else "each voter",
     )
@@ -191,6 +195,6 @@ def _broken(row: dict[str, str]) -> Problem:
         machine=machine,
         summary=f"the private network is broken {where} ({row['step']})",
         reason=row["detail"],
-        remedy="Remove that cause; this sets the machines up again, and tests them",
+        remedy="Fix the cause. To reapply the network configuration and test it",
         fix=argosy("network", "check", *filter(None, (machine, peer))),
     )

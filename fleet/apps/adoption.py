@@ -287,7 +287,7 @@ class Adopter:
         if self._survey.silent and expects_data and not is_chosen and not is_bound:
             self._result.refusals.append(
                 f"{_listed(self._survey.silent)} did not answer, and may have data for {wanted[0].unit}; try again "
-                "when it is back, or name the machine whose data counts with --adopt-from"
+                "when it is back, or choose the machine to take the data from with --adopt-from"
             )
         if machine:
             new = (volume for spec in group for volume in spec.volumes if not volumes.copies(volume))
@@ -351,7 +351,7 @@ class Adopter:
         where = f"is not on {self._name(machine)}" if machine else f"was found on no machine that can run {use.unit}"
         problems = result.warnings if self._survey.older else result.refusals
         if use.source in self._search.required:
-            problems.append(f"the external volume {use.source} {where}; 'docker volume create' makes it there")
+            problems.append(f"the external volume {use.source} {where}; create it with 'docker volume create'")
         elif use.is_path and folders.looks_like_file(use.source, use.target):
             problems.append(f"the file {use.source} {where}; create it, or a folder of that name if it is one")
         else:
@@ -371,8 +371,8 @@ class Adopter:
                 self._result.refusals.append(f"the container {user.name} uses {self._where(one)}; {how}")
             else:
                 (self._result.warnings if one.project else self._result.refusals).append(
-                    f"the container {user.name} starts again with its engine, and then uses {self._where(one)}; "
-                    f"run 'docker update --restart=no {user.name}' there"
+                    f"the container {user.name} starts again whenever Docker restarts, and then uses "
+                    f"{self._where(one)}; run 'docker update --restart=no {user.name}' there"
                 )
 
     def _is_imported(self, one: _Candidate) -> bool:

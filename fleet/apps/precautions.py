@@ -47,12 +47,12 @@ class Precautions:
         if snapshots:
             how = f"'{way_back.command(name, () if is_backed_up else self.without_snapshot, number)}'"
             found.append(
-                f"note: the release {cause}, so it first takes a snapshot of {_listed(snapshots)}; {how} returns to it"
+                f"note: the release {cause}, so it first takes a snapshot of {_listed(snapshots)}; {how} restores it"
             )
         if self.local and not is_backed_up and not is_quiet:
             found.append(
-                f"warning: there is no way back if the release damages {_listed(self.local)}: a local volume has no "
-                "snapshots; --backup makes a backup first"
+                f"warning: the data cannot be rolled back if the release damages {_listed(self.local)}: a local "
+                "volume has no snapshots; --backup makes a backup first"
             )
         return found
 

@@ -130,7 +130,9 @@ class Replicator:
         if len(new) > NEW_MAX:
             result.refusals.append(f"new_volumes_max: a release creates at most {NEW_MAX} replicated volumes")
         elif why := self._ledger.creation_refusal(new.values()):
-            result.refusals.append(f"{', '.join(list(new)[:5])} cannot be created: {why}; 'storage: local' needs none")
+            result.refusals.append(
+                f"{', '.join(list(new)[:5])} cannot be created: {why}; 'storage: local' avoids the replicated storage"
+            )
         for volume, record in new.items():
             self._describe(volume, record, "becomes")
         result.records |= new
@@ -141,7 +143,7 @@ class Replicator:
     def _describe(self, volume: str, record: ReplicatedVolume, verb: str) -> None:
         result, users = self._result, self._users[volume]
         size = format_size(record.size) + ", growing as it fills" * record.grows
-        writes = "every write waits for its copies" if record.sync else "only synced writes wait for their copies"
+        writes = "every write waits for replication" if record.sync else "only synced writes wait for replication"
         result.notes.append(f"{volume} {verb} a replicated {record.kind} volume ({size}); {writes}")
         templates = [spec.name.template for spec in users if spec.name.template]
         if choices.holds_database(volume, users):

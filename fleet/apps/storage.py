@@ -137,8 +137,9 @@ def _unapplied(new: dict[str, VolumeSpec], old: dict[str, VolumeSpec]) -> Iterat
         wanted, present = _options(new[name]), _options(old[name])
         if changed := [key for key in wanted | present if wanted.get(key) != present.get(key)]:
             yield (
-                f"the change of {', '.join(changed)} is not applied to the volume {name}: an engine keeps the options "
-                "that a volume was created with. A volume of another name gets the new ones, without the data"
+                f"the change of {', '.join(changed)} is not applied to the volume {name}: Docker keeps the "
+                "options that a volume was created with. Rename the volume to get an empty one with the new "
+                "options"
             )
 
 

@@ -48,7 +48,7 @@ def advice(name: str, record: AppRecord, now: float) -> tuple[str, str]:
     """For an application whose data may not fit its release: a sentence, and the command that it introduces."""
     undone = release_to_undo(record)
     if undone is not None and undone.before is not None and undone.number in alternatives(record, now):
-        text = f"If release {undone.number} has changed the data, return to the data from before it"
+        text = f"If release {undone.number} has changed the data, restore the data from before that release"
         local = () if undone.backed_up else undone.before.local
         if undone.backed_up or not undone.before.problem:
             return text + f", except in {', '.join(local)}, which has no copy" * bool(local), command(name, local)

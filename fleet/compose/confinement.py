@@ -30,9 +30,9 @@ def _limits(unit: Unit) -> None:
     if service.memswap_limit >= memory > 0:
         text.add("memswap_limit", "Service.MemorySwapMax", _size(service.memswap_limit - memory) or "0")
     elif service.memswap_limit > 0 and memory:
-        text.warn("memswap_limit", "has no effect: it counts memory and swap, but is below the limit of memory")
+        text.warn("memswap_limit", "has no effect: it limits memory plus swap, but is below the memory limit")
     elif service.memswap_limit and memory:
-        text.note("memswap_limit", "swap cannot be unlimited: the container gets as much of it as of memory")
+        text.note("memswap_limit", "swap cannot be unlimited: the container gets as much swap as memory")
     if cpus := limits.cpus or service.cpus or max(service.cpu_quota, 0) / (service.cpu_period or _PERIOD):
         text.add_verbatim("cpus", "Service.CPUQuota", f"{round(cpus * 100, 2):g}%")
     if service.cpu_shares:
@@ -44,7 +44,10 @@ def _limits(unit: Unit) -> None:
     text.add("mem_reservation", "X-Argosy.Memory", _size(reserved.memory or service.mem_reservation))
     text.add("deploy.resources", "X-Argosy.Cpu", f"{reserved.cpus:g}" if reserved.cpus else "")
     if reserved.cpus or reserved.memory or service.mem_reservation:
-        text.note("", "its reservations count: it runs only on a machine that has this much left")
+        text.note(
+            "",
+            "reservations affect scheduling: the service runs only on a machine with enough unreserved CPU and memory",
+        )
     for name, limit in service.ulimits.items():
         text.add(
             "ulimits", "Ulimit", f"{name}={limit.soft}:{limit.hard}" if isinstance(limit, Ulimit) else f"{name}={limit}"
@@ -88,7 +91,10 @@ def _namespaces(unit: Unit) -> None:
             text.add(kind, "HostNamespace", kind)
             text.warn(kind, _ADMINISTRATORS)
         elif mode not in ("", "private", "shareable"):
-            text.refuse(kind, f"{mode} is not supported: a container has its own namespace, or with host the machine's")
+            text.refuse(
+                kind,
+                f"{mode} is not supported: a container can use only its own namespace, or the machine's with 'host'",
+            )
 
 
 def _security_option(context: Context, unit: Unit, option: str) -> None:
@@ -105,7 +111,9 @@ def _security_option(context: Context, unit: Unit, option: str) -> None:
         text.add(origin, "SeccompProfile", value)
         text.warn(origin, f"the machine that runs the service must have {value}")
     elif name == "seccomp":
-        text.refuse(origin, f"{option}: a profile is not shipped; put it on the machines, and name its absolute path")
+        text.refuse(
+            origin, f"{option}: the profile is not uploaded; install it on the machines, and give its absolute path"
+        )
     elif (name, value) == ("systempaths", "unconfined"):
         text.add(origin, "Unmask", "ALL")
     elif (name, value) == ("label", "disable"):

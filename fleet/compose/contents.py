@@ -59,7 +59,7 @@ def _value(context: Context, place: Place, content: Content) -> bytes:
         value = None
     if value is not None and not 0 < len(value) <= secrets.SECRET_BYTES_MAX:
         size = "too large" if value else "empty"
-        context.report.refuse(place, f"is {size}: a secret has 1 to {secrets.SECRET_BYTES_MAX} bytes")
+        context.report.refuse(place, f"is {size}: a secret must have 1 to {secrets.SECRET_BYTES_MAX} bytes")
     return value or b""
 
 

@@ -18,7 +18,11 @@ def translate(context: Context, unit: Unit, passwords: Passwords) -> None:
     if not context.source.is_upgraded:
         text.refuse(_ORIGIN, "needs Argosy 0.4.0 on all machines; finish the upgrade first")
     elif any(passwords.spans_of_words(words)):
-        text.refuse(_ORIGIN, "has a password, which the unit file would show; use the container's variable, as $$NAME")
+        text.refuse(
+            _ORIGIN,
+            "contains a password, which the unit file would show; use an environment variable of the container, "
+            "written as $$NAME",
+        )
     else:
         text.add_words(_ORIGIN, "X-Argosy.DumpCommand", words if extension.dump else [])
         text.add(f"{EXTENSION}.dump_of", "X-Argosy.DumpOf", extension.dump_of)

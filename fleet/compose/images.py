@@ -40,7 +40,7 @@ def translate(context: Context, unit: Unit, passwords: Passwords) -> None:
     text.add("image", "Image", f"{unit.stem}.image" if f"{unit.stem}.image" in context.companions else service.image)
     text.add("pull_policy", "Pull", _PULLS.get(service.pull_policy, ""))
     if service.pull_policy not in _PULLS:
-        text.note("pull_policy", f"{service.pull_policy} has no effect: a release fixes its images")
+        text.note("pull_policy", f"{service.pull_policy} has no effect: a release pins its images")
 
 
 def tag_bases(context: Context) -> None:
@@ -135,7 +135,7 @@ def _write_build(context: Context, unit: Unit, build: Build, passwords: Password
     for grant in build.secrets:
         content = context.model.secrets.get(grant.source)
         if content is None or not content.file:
-            text.refuse("secrets", f"{grant.source}: the secret of a build must come from a file")
+            text.refuse("secrets", f"{grant.source}: a build secret must come from a file")
         else:
             text.add_words(
                 "secrets", "Secret", [f"id={grant.target or grant.source},src={context.relative(content.file)}"]
@@ -145,7 +145,7 @@ def _write_build(context: Context, unit: Unit, build: Build, passwords: Password
 
 def _add_options(context: Context, unit: Unit, build: Build, text: UnitText) -> None:
     if len(build.platforms) > 1 and not unit.service.platform:
-        text.note("platforms", "only the platform of this computer is built; choose another with platform")
+        text.note("platforms", "the image is built only for this computer's platform; set 'platform' to choose another")
     platform = unit.service.platform or (build.platforms[0] if len(build.platforms) == 1 else "")
     origin = "additional_contexts"
     options = {

@@ -23,7 +23,9 @@ def _all(keys: str, reason: str) -> dict[str, str]:
 
 _WINDOWS = "it is for Windows containers"
 _NO_SETTING = "units have no such setting"
-_NO_ADDRESS = "a container moves between machines and cannot own an address; remove it, and use the service's name"
+_NO_ADDRESS = (
+    "a container moves between machines and cannot have a static address; remove it, and use the service's name"
+)
 _NO_GPUS = "units cannot ask for GPUs; use runtime or devices, and choose the machines with deploy.placement"
 _NO_MODELS = "Docker Model Runner is not a part of the cluster; run the model's server as a service"
 _UNRESOLVED = "this version of Compose has not resolved it; install a later one"
@@ -41,31 +43,31 @@ SILENT: dict[type, tuple[str, ...]] = {
 IGNORED: _Table = {
     model.Service: {
         "develop": "it is for 'docker compose watch'",
-        "pull_refresh_after": "a release fixes its images",
+        "pull_refresh_after": "a release pins its images",
         **_all("cpu_count cpu_percent credential_spec isolation", _WINDOWS),
         **_all("blkio_config cgroup_parent mem_swappiness oom_kill_disable storage_opt", _NO_SETTING),
     },
     model.Build: {
-        **_all("tags cache_to provenance sbom", "the image goes only to the cluster"),
+        **_all("tags cache_to provenance sbom", "the image is pushed only to the cluster"),
         **_all("no_cache_filter ulimits", "builds have no such setting"),
         "isolation": _WINDOWS,
     },
     model.Health: {"start_interval": "the engine's default applies during start_period"},
     model.Deploy: {
-        "endpoint_mode": "a service's name leads to its virtual address",
+        "endpoint_mode": "a service's name always resolves to its virtual IP",
         "rollback_config": "a rollback follows update_config",
     },
     model.UpdateConfig: {
-        "delay": "the next instance is updated once the last one has been healthy for the time of monitor",
+        "delay": "the next instance is updated once the previous one has been healthy for the 'monitor' period",
         "max_failure_ratio": "one failed instance fails the update",
     },
     model.Attachment: _all("interface_name driver_opts priority gw_priority", _ONE_INTERFACE),
-    model.VolumeOptions: {"labels": "set them in the project's volumes"},
+    model.VolumeOptions: {"labels": "set labels in the top-level 'volumes' section"},
     model.Network: {
-        "ipam": "each machine gives its containers addresses of the cluster's private network",
+        "ipam": "containers get their addresses from the cluster's private network",
         "driver_opts": "the cluster's private network has the same options for all networks",
         "enable_ipv6": "the private network has only IPv4",
-        "labels": "the network is no object of the engine",
+        "labels": "Argosy does not create a Docker network for it",
     },
     model.Content: {"labels": "secrets and files have no labels"},
 }
@@ -74,24 +76,24 @@ REFUSED: _Table = {
     model.Model: {"models": _NO_MODELS},
     model.Service: {
         "env_file": _UNRESOLVED,
-        "external_links": "containers of one engine have no names in the cluster; share an external network",
+        "external_links": "containers outside Argosy have no DNS names in the cluster; share an external network",
         "gpus": _NO_GPUS,
         "mac_address": _NO_ADDRESS,
         "models": _NO_MODELS,
-        "provider": "it runs a plugin of Compose on this computer; run what it provides as a service",
-        "use_api_socket": "it would hand out this computer's logins; mount /var/run/docker.sock instead",
+        "provider": "it runs a Compose plugin on this computer; run what it provides as a service",
+        "use_api_socket": "it would expose this computer's registry credentials; mount /var/run/docker.sock instead",
         "pre_start": "make it a service, and depend on that with service_completed_successfully",
         **_all("post_start pre_stop", "units run no hooks inside a container; move the command to the entrypoint"),
         **_all("cpu_rt_period cpu_rt_runtime", "units have no real-time scheduling; remove it"),
     },
-    model.Build: _all("privileged entitlements", "builds get no privileges; build the image yourself, and push it"),
+    model.Build: _all("privileged entitlements", "builds cannot be privileged; build the image yourself, and push it"),
     model.Resources: {
         "devices": _NO_GPUS,
-        "generic_resources": "only processors and memory are reserved; choose the machines with deploy.placement",
+        "generic_resources": "only CPU and memory can be reserved; choose the machines with deploy.placement",
     },
     model.Attachment: _all("ipv4_address ipv6_address link_local_ips mac_address", _NO_ADDRESS),
     model.Mount: {"image": "images cannot be mounted; copy the files in a Dockerfile"},
-    model.BindOptions: {"recursive": "paths are mounted with the engine's default; remove it"},
+    model.BindOptions: {"recursive": "bind mounts always use Docker's default; remove it"},
     model.VolumeOptions: {"subpath": "only whole volumes are mounted; use a volume for each folder"},
     model.Content: _all("driver driver_opts template_driver", "it is for Swarm; use file or environment"),
 }

@@ -21,8 +21,8 @@ TEMPLATE = re.compile(r"\{\{-?\s*([^{}]*\.(?:Service|Node|Task)\.[^{}]*?)\s*-?\}
 _PLACE = (EXTENSION, "kind")
 _FILE_NAME = re.compile(r"(.*[._-])?(stack|swarm)[._-].*")
 _RESTARTS = {
-    COMPOSE: "a service without 'restart' stays down when it ends",
-    STACK: "services restart whenever they end",
+    COMPOSE: "a service without 'restart' stays down when it exits",
+    STACK: "services restart whenever they exit",
     EITHER: "a service without 'restart' is restarted if it crashes, but not if it exits with 0",
 }
 _NAMES = {COMPOSE: "a Compose file", STACK: "a Swarm stack", EITHER: "either a Compose file or a Swarm stack"}
@@ -38,7 +38,7 @@ def decide(context: Context) -> Reading:
     services, deployed = context.model.services, context.source.deployed
     against = next(_signs_of_compose(services), "")
     if kind := _deployed_kind(context):
-        why = "it was deployed as that"
+        why = "it was deployed that way before"
     else:
         kind, why = _kind_of_new_file(context, against)
     has_templates = any(map(_templates, services.values()))

@@ -29,7 +29,7 @@ def translate(context: Context, unit: Unit, hider: Hider, awaited: Collection[st
         text.add("", "Service.Type", "oneshot")
     if unit.is_job and not service.extension.schedule:
         text.add_switch("", "Service.RemainAfterExit", True)
-        text.note("", "is a job: it runs to its end before the services that depend on it are changed")
+        text.note("", "is a job: it runs to completion before the services that depend on it are updated")
     _time_limit(unit)
     _health(unit, hider)
     if is_awaited and not unit.is_job:
@@ -45,7 +45,7 @@ def translate(context: Context, unit: Unit, hider: Hider, awaited: Collection[st
 def _time_limit(unit: Unit) -> None:
     origin, span = f"{EXTENSION}.timeout", str(unit.service.extension.timeout)
     if span and not unit.is_job:
-        unit.text.refuse(origin, "is for jobs, and this is a service that keeps running")
+        unit.text.refuse(origin, "applies only to jobs, and this is a long-running service")
     elif 0 < (seconds := _seconds(unit, origin, span)) < math.inf:
         unit.text.add(origin, "Service.TimeoutStartSec", _span(seconds))
 
@@ -77,11 +77,11 @@ def _dependencies(context: Context, unit: Unit, awaited: Collection[str]) -> Non
         add = _add_start_order if context.source.is_upgraded else _add_systemd_dependency
         add(unit, other, is_strict and dependency.required, dependency.restart)
         if not is_strict and other.is_job:
-            text.note(origin, f"it waits until {name} has ended, not only until that has started")
+            text.note(origin, f"it waits until {name} has completed, not just started")
         elif not is_strict and _is_checked(other.service.healthcheck):
             if retries and other.is_reached_early and name not in awaited:
                 continue
-            text.note(origin, f"it waits until {name} is healthy, not only until that has started")
+            text.note(origin, f"it waits until {name} is healthy, not just started")
 
 
 def _add_start_order(unit: Unit, other: Unit, is_required: bool, restarts: bool) -> None:
@@ -106,7 +106,9 @@ def _health(unit: Unit, hider: Hider) -> None:
     if health.test:
         text.add_list(origin, "HealthCmd", [health.test[0], *hider.command(origin, health.test[1:])])
     elif health != Health():
-        text.note(origin, "the command is the image's; times that are not set here are the engine's defaults")
+        text.note(
+            origin, "the image's health check command is used; timings that are not set here use Docker's defaults"
+        )
     spans = {"Interval": health.interval, "Timeout": health.timeout, "StartPeriod": health.start_period}
     for key, span in spans.items():
         text.add(origin, f"Health{key}", _span(_seconds(unit, origin, span)))
@@ -153,7 +155,7 @@ def _restart(unit: Unit) -> None:
     if restart in (None, "no"):
         return
     if unit.service.extension.schedule and restart == "always":
-        text.note(origin, "a scheduled job that fails waits for its next time; on-failure would repeat it")
+        text.note(origin, "a failed scheduled job is not retried before its next run; use on-failure to retry it")
         return
     if unit.is_job and restart == "always":
         restart = "on-failure"

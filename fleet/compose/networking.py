@@ -13,7 +13,7 @@ from .model import EXTENSION, Port
 
 _DRIVERS = ("", "bridge", "overlay")
 _ENGINES_OWN = ("host", "none", "bridge")
-_PRIVATE = "networks are parts of the cluster's private one"
+_PRIVATE = "all networks are part of the cluster's private network"
 _INGRESS_PORTS = ("80", "443")
 
 
@@ -34,14 +34,14 @@ class Networks:
         service, text = unit.service, unit.network_text
         if unit.name in self._guests:
             if service.ports or service.hostname:
-                unit.text.refuse("network_mode", "ports and hostname belong in the service whose network it shares")
+                unit.text.refuse("network_mode", "set ports and hostname on the service whose network this one shares")
         elif service.network_mode in ("", "default"):
             self._join(unit)
         elif service.network_mode in _ENGINES_OWN:
             text.add("network_mode", "Network", service.network_mode)
             if service.links or unit.name in self._linked:
                 remedy = "remove it, so that the linked services are in one network"
-                text.refuse("network_mode", f"{service.network_mode} has no names for links; {remedy}")
+                text.refuse("network_mode", f"links do not work with {service.network_mode}; {remedy}")
             if service.network_mode == "host":
                 text.warn(
                     "network_mode", "it uses the ports of whichever machine runs it; other services may be elsewhere"
@@ -66,7 +66,7 @@ class Networks:
             else:
                 text.add(f"{EXTENSION}.route", "X-Argosy.Route", route)
         if not all(key.lower().startswith("traefik.") for key in service.deploy.labels):
-            text.note("deploy.labels", "are for Swarm's services, and have no effect")
+            text.note("deploy.labels", "apply only to Swarm services, and have no effect")
         if unit.is_reached_early:
             text.add("", "X-Argosy.Reachable", "running")  # peers such as MinIO's become healthy only together
 
@@ -79,7 +79,7 @@ class Networks:
             if ALIAS.fullmatch(alias.lower()):
                 text.add("", "NetworkAlias", alias)
             else:
-                text.warn("", f"{alias} is no host name; other services reach this one as {unit.stem}")
+                text.warn("", f"{alias} is not a valid host name; other services reach this one as {unit.stem}")
 
     def _file(self, key: str) -> str:
         model = self._context.model
@@ -95,7 +95,7 @@ class Networks:
         if not network.enable_ipv4:
             text.refuse("enable_ipv4", "false is not supported: the private network has only IPv4; remove it")
         if network.name in _ENGINES_OWN:
-            text.refuse("name", f"{network.name} is the engine's own network; use network_mode")
+            text.refuse("name", f"{network.name} is a built-in Docker network; use network_mode")
         elif model.has_own_name(key, network):
             text.add("name", "NetworkName", network.name or key)
             text.add_switch("external", "X-Argosy.External", True)
@@ -125,9 +125,13 @@ def _ports(unit: Unit) -> None:
         _explain_address(unit, port)
     text.add("expose", "ExposeHostPort", *service.expose)
     if runs:
-        text.note("ports", f"are published on whichever machine runs the service; {EXTENSION} adds a route to it")
+        text.note(
+            "ports",
+            "are published on whichever machine runs the service; to reach it through the ingress, add a route in "
+            f"{EXTENSION}",
+        )
     if (unit.replicas or 0) > 1 and any(published for _, published, _ in runs):
-        text.warn("ports", f"each of the {unit.replicas} replicas needs a machine of its own for them")
+        text.warn("ports", f"each of the {unit.replicas} replicas needs a machine of its own to publish these ports")
 
 
 def _published(unit: Unit, port: Port) -> int:
@@ -137,7 +141,7 @@ def _published(unit: Unit, port: Port) -> int:
         unit.text.refuse("ports", f"{port.published!r} is not a port or a range of ports")
         return 0
     if match[2]:
-        unit.text.note("ports", f"of {port.published}, the first port is used")
+        unit.text.note("ports", f"only the first port of {port.published} is used")
     if match[1] in _INGRESS_PORTS and port.protocol == "tcp":
         remedy = f"to use the ingress, replace the port with a route in {EXTENSION}"
         unit.text.warn("ports", f"{match[1]} cannot be published on a machine that runs the ingress; {remedy}")
@@ -163,7 +167,7 @@ def _explain_address(unit: Unit, port: Port) -> None:
         return
     if address.is_loopback:
         unit.text.warn(
-            "ports", f"{address} is reached only from the machine that runs the service; add a route instead"
+            "ports", f"{address} is reachable only from the machine that runs the service; add a route instead"
         )
     elif not address.is_unspecified:
         unit.text.warn("ports", f"the machine must have {address}; choose it with deploy.placement.constraints")

@@ -83,7 +83,11 @@ def _place(context: Context, group: list[Unit], needs: Mapping[str, Needs]) -> N
     for unit in group:
         own, others = needs[unit.name], ", ".join(other.name for other in group if other is not unit)
         if len(machines) > 1:
-            unit.text.refuse(_ORIGIN, f"with the services that share its storage, it names {' and '.join(machines)}")
+            unit.text.refuse(
+                _ORIGIN,
+                "this service and those that share its storage are pinned to different machines: "
+                f"{' and '.join(machines)}",
+            )
         _add_rules(unit, rules)
         if context.source.is_since("0.4.0"):
             _on_partition(unit, own)
@@ -97,9 +101,11 @@ def _place(context: Context, group: list[Unit], needs: Mapping[str, Needs]) -> N
                 unit.text.refuse("ports", "replicas that share storage run on one machine, and cannot share a port")
         for path in sorted(own.paths):
             if machines:
-                unit.text.note("volumes", f"{path} is a path of {machines[0]}; nothing is copied there")
+                unit.text.note("volumes", f"{path} is a host path on {machines[0]}; nothing is copied there")
             else:
-                unit.text.note("volumes", f"{path} is a path of one machine, and the service stays on that machine")
+                unit.text.note(
+                    "volumes", f"{path} is a host path on one machine, and the service stays on that machine"
+                )
 
 
 def _add_to_all(unit: Unit, origin: str, key: str, value: str | int) -> None:

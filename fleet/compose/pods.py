@@ -39,6 +39,10 @@ def _join(context: Context, unit: Unit, owner: Unit) -> None:
         for other in (other for other in context.units.values() if other.stem == f"{owner.stem}-pod"):
             other.text.refuse("", f"the pod of {owner.name} has this name; rename one of the services")
     if unit.is_global or unit.replicas not in (None, 1) or unit.service.deploy.update_config.order == "start-first":
-        unit.text.refuse("deploy", "services that share a network have one instance each; let them use names instead")
+        unit.text.refuse(
+            "deploy",
+            "services that share a network namespace can have only one instance each; connect them by service name "
+            "instead",
+        )
     unit.pod, unit.replicas = context.companions[file], None
     unit.text.add(_ORIGIN, "Pod", file)

@@ -52,7 +52,7 @@ class Hider:
         for start, end in spans:
             pieces += [text[at:start], self._inline(origin, origin.partition(".")[0], text[start:end])]
             at = end
-            self._unit.text.note(origin, "what looks like a password in it is stored as a secret")
+            self._unit.text.note(origin, "a value that looks like a password is stored as a secret")
         return "".join([*pieces, text[at:]])
 
     def _inline(self, origin: str, name: str, value: str) -> str:
@@ -71,7 +71,7 @@ def translate(unit: Unit, hider: Hider) -> None:
     entrypoint = service.entrypoint or []
     words = hider.command("command" if service.command else "entrypoint", entrypoint + (service.command or []))
     if service.entrypoint == [] and not service.command:
-        text.refuse("entrypoint", "an empty one also removes the image's command here; add command")
+        text.refuse("entrypoint", "in Argosy, an empty entrypoint also clears the image's command; add command")
     elif service.entrypoint is not None:
         text.add_list("entrypoint", "Entrypoint", words[: len(entrypoint)])
     text.add_words("command", "Exec", words[len(entrypoint) :])

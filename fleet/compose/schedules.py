@@ -14,7 +14,9 @@ def translate(context: Context, unit: Unit) -> None:
     text, schedule = unit.text, unit.service.extension.schedule
     for name in unit.service.depends_on:
         if name in context.units and context.units[name].service.extension.schedule:
-            text.refuse("depends_on", f"{name} runs only on its schedule; depend on a copy of it that has none")
+            text.refuse(
+                "depends_on", f"{name} runs only on its schedule; depend on a copy of that service without a schedule"
+            )
     if not schedule:
         return
     if unit.is_global or unit.replicas is not None:

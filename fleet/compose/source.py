@@ -116,7 +116,9 @@ def read(source: Source, report: Report) -> Model:
                 _extend(mount, extension, ("services", name, "volumes"), report)
         own = document.get(EXTENSION, {})
         if not isinstance(own, dict) or not all(key == "kind" and isinstance(own[key], str) for key in own):
-            why = "at the top it has only 'kind: stack|compose'; otherwise it belongs in a service or a volume"
+            why = (
+                "at the top level it accepts only 'kind: stack|compose'; other settings belong in a service or a volume"
+            )
             report.refuse((EXTENSION,), why)
         keys.check(document, report)
         keys.check_extensions(source.written, report)
@@ -158,14 +160,14 @@ def _check_types(name: str, service: dict[str, object], report: Report) -> None:
         report.refuse(("services", name, EXTENSION), f"expected the key '{form}', with one route or a list")
     if isinstance(extension, dict):
         if not isinstance(extension.get("schedule", ""), str):
-            report.refuse(("services", name, EXTENSION), "expected a text in quotes, like schedule: '30 3 * * *'")
+            report.refuse(("services", name, EXTENSION), "expected a quoted string, like schedule: '30 3 * * *'")
         dump = extension.get("dump", [])
         if not all(
             isinstance(one, str)
             for one in (extension.get("dump_of", ""), *(dump if isinstance(dump, list) else [dump]))
         ):
             report.refuse(
-                ("services", name, EXTENSION), "expected 'dump: COMMAND', a text or a list, and 'dump_of: PATH'"
+                ("services", name, EXTENSION), "expected 'dump: COMMAND', a string or a list, and 'dump_of: PATH'"
             )
     if "\\u0000" in msgspec.json.encode(service).decode().replace("\\\\", ""):
         report.refuse(("services", name), "a value has a NUL character, which no container can be given")

@@ -63,7 +63,9 @@ class Storage:
         for name in context.units:
             for mount in self._mounts(name):
                 if mount.extension and self._extensions.setdefault(mount.source, mount.extension) != mount.extension:
-                    context.units[name].text.refuse(_ORIGIN, f"{mount.target}: its volume has another {EXTENSION}")
+                    context.units[name].text.refuse(
+                        _ORIGIN, f"{mount.target}: this volume has different {EXTENSION} settings elsewhere"
+                    )
             self._writers.update({one.source for one in self._mounts(name) if one.type == "bind" and not one.read_only})
             for mount in (mount for mount in self._mounts(name) if mount.type == _LOCAL):
                 self._users.setdefault(mount.source, set()).add(name)
@@ -144,7 +146,10 @@ class Storage:
         text = unit.text
         is_database = folders.is_database(unit.service.image) and not unit.is_job
         if is_database and not self._context.source.is_upgraded and not self._may_keep_data(unit):
-            text.warn(_ORIGIN, "it has none for its data, which is therefore lost at each restart; add a named volume")
+            text.warn(
+                _ORIGIN,
+                "the database has no volume for its data, which is therefore lost at each restart; add a named volume",
+            )
         for line in unit.service.volumes_from:
             if line.partition(":")[0] in self._context.model.services:
                 text.note("volumes_from", f"it gets the mounts of {line}, but not volumes that only an image declares")
@@ -154,7 +159,7 @@ class Storage:
             _add_tmpfs(unit, "tmpfs", target, options.split(","))
         for mount in self._mounts(unit.name):
             if ":" in mount.target or (mount.type == "bind" and ":" in mount.source):
-                text.refuse(_ORIGIN, f"{mount.source}:{mount.target}: a mounted path has no colon")
+                text.refuse(_ORIGIN, f"{mount.source}:{mount.target}: a mount path cannot contain a colon")
             elif mount.extension and mount.source not in self._data and not (mount.type == "volume" and mount.source):
                 text.refuse(_ORIGIN, f"{mount.target}: {EXTENSION} is for named volumes, and folders that become one")
             elif mount.type == _LOCAL:
@@ -197,10 +202,14 @@ class Storage:
             if mount.read_only:
                 text.note(_ORIGIN, f"{shown} is shipped with each release")
             elif is_writable:
-                kept = "what is written to it stays on its machine, outside backups; for data, mount its folder"
+                kept = "writes to it stay on one machine and are not backed up; if it holds data, mount its folder"
                 text.warn(_ORIGIN, f"{shown} is shipped with each release, and {kept}")
                 if len(self._users[path]) > 1 or (unit.replicas or 1) > 1:
-                    text.warn(_ORIGIN, f"{shown} is shared only by the containers of one machine that lack :ro")
+                    text.warn(
+                        _ORIGIN,
+                        f"writes to {shown} are visible only to containers on the same machine that mount it without "
+                        ":ro",
+                    )
             else:
                 text.warn(_ORIGIN, f"{shown} is shipped with each release, and the container cannot write to it")
 
@@ -224,7 +233,8 @@ class Storage:
             if inner not in self._data and self._context.kind(inner, unit.text.place) is Kind.FILE:
                 continue
             problem = (
-                f"{shown(inner)} is mounted apart from {shown(outer)}, so neither sees what is written to the other"
+                f"{shown(inner)} is mounted separately from {shown(outer)}, so neither sees what is written to the "
+                "other"
             )
             if self._users[inner] <= self._users[outer] or outer == self._context.source.directory:
                 unit.text.warn(_ORIGIN, problem)
@@ -250,16 +260,19 @@ class Storage:
         if self._leaves_edits_to_others(unit, path):
             unit.text.note(_ORIGIN, became)
         elif wants_edits and contents.sync(context, unit, _ORIGIN, path, mount.target):
-            unit.text.note(_ORIGIN, f"{became}; your edits in it arrive with each release, except for permissions")
+            unit.text.note(_ORIGIN, f"{became}; each release uploads your local changes, except for permissions")
         elif kind is not Kind.FOLDER:
             unit.text.note(_ORIGIN, became)
         elif not wants_edits:
-            unit.text.note(_ORIGIN, f"{became}, which gets its content once")
+            unit.text.note(_ORIGIN, f"{became}, which is filled from the folder only once")
         elif not context.can_ship(path, (*unit.text.place, _ORIGIN)):
-            unit.text.warn(_ORIGIN, f"{became}, which gets its content once: it is too large to ship with each release")
+            unit.text.warn(
+                _ORIGIN,
+                f"{became}, which is filled from the folder only once: it is too large to ship with each release",
+            )
         else:
             remedy = "if all services mount it with :ro, each release ships it"
-            unit.text.warn(_ORIGIN, f"{became}, which gets its content once; {remedy}")
+            unit.text.warn(_ORIGIN, f"{became}, which is filled from the folder only once; {remedy}")
 
     def _leaves_edits_to_others(self, unit: Unit, path: str) -> bool:
         """A timer may start the old job during a deployment, which would take the new files from a running service."""
@@ -280,11 +293,13 @@ class Storage:
         creates = options.create_host_path and not path.endswith(".sock")
         _add_mount(unit, path, mount, [options.selinux, options.propagation, "create" * creates])
         if folders.is_engine_socket(path):
-            unit.text.warn(_ORIGIN, f"{path} shows only the containers of one machine, and gives root on it")
+            unit.text.warn(
+                _ORIGIN, f"{path} shows only the containers of one machine, and gives root access to that machine"
+            )
         elif self._writers[path] > 1 and folders.is_meeting_place(path) and not unit.is_global:
             self.needs[unit.name].paths.add(path)
         elif folders.is_of_every_machine(path) or unit.is_global:
-            unit.text.note(_ORIGIN, f"{path} is that of whichever machine runs the service")
+            unit.text.note(_ORIGIN, f"{path} is mounted from whichever machine runs the service")
         else:
             self.needs[unit.name].paths.add(path)
 
@@ -357,7 +372,10 @@ class Storage:
                 text.refuse("driver_opts", f"{option} is not supported: the options are {', '.join(_DRIVER_OPTIONS)}")
             elif self._passwords.spans(value):
                 remedy = "mount the share on the machines, and name its path"
-                text.refuse("driver_opts", f"{option} has a password, which all readers of units would see; {remedy}")
+                text.refuse(
+                    "driver_opts",
+                    f"{option} contains a password, which anyone who can read unit files would see; {remedy}",
+                )
             else:
                 text.add("driver_opts", _DRIVER_OPTIONS[option], value)
         for label, value in volume.labels.items():

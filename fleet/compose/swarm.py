@@ -43,11 +43,11 @@ def _expand_templates(context: Context, unit: Unit) -> None:
     def expanded(origin: str, value: str) -> str:
         for field in TEMPLATE.findall(value):
             if field not in values:
-                text.warn(origin, f"{{{{{field}}}}} stays as it is; the templates are {', '.join(values)}")
+                text.warn(origin, f"{{{{{field}}}}} is not expanded; the supported templates are {', '.join(values)}")
             elif field in (".Task.ID", ".Task.Name"):
                 text.note(origin, f"unlike with Swarm, {field} stays the same when the container is replaced")
             elif field == ".Task.Slot" and service.deploy.update_config.order == "start-first":
-                text.warn(origin, f"with start-first, {field} is no number in the extra instance of an update")
+                text.warn(origin, f"with start-first, {field} is not a number in the extra instance of an update")
         return TEMPLATE.sub(replacement, value)
 
     def replacement(found: re.Match[str]) -> str:
@@ -61,5 +61,5 @@ def _expand_templates(context: Context, unit: Unit) -> None:
     for mount in service.volumes:
         volume = context.model.volumes.get(mount.source)
         if TEMPLATE.search(f"{mount.source} {mount.target} {volume.name if volume else ''}"):
-            remedy = "with a volume that has no name, each replica gets its own"
+            remedy = "use an anonymous volume to give each replica its own"
             text.warn("volumes", f"templates are not replaced in the mount at {mount.target}; {remedy}")

@@ -29,7 +29,9 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
     application = check_name(name) if name else name_from(model.name)
     context = Context(given, model, report, application, origin or given.directory)
     if given.inactive_profiles:
-        report.note(("profiles",), f"left out unless --profile names them: {', '.join(given.inactive_profiles)}")
+        report.note(
+            ("profiles",), f"not deployed unless you enable them with --profile: {', '.join(given.inactive_profiles)}"
+        )
     _add_units(context)
     reading = swarm.apply(context)
     granted = contents.load(context)
@@ -56,7 +58,10 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         counted = "schedules and shared networks count too"
         report.refuse(("services",), f"services_max: a project has at most {source.SERVICES_MAX} services; {counted}")
     if len(context.secrets) > secrets.SECRETS_MAX:
-        report.refuse(("services",), f"they need {len(context.secrets)} secrets; a cluster has {secrets.SECRETS_MAX}")
+        report.refuse(
+            ("services",),
+            f"they need {len(context.secrets)} secrets; a cluster can store at most {secrets.SECRETS_MAX}",
+        )
     report.check()
     for unit in context.units.values():
         _verify(context, unit.file, unit.text)

@@ -37,14 +37,16 @@ def of_quorum(voters: Voters) -> list[Problem]:
     if voters.margin > 0:
         return []
     count, silent, unable = len(voters.voting), voters.silent, voters.unable
-    causes = [f"{some(names)}: {what}" for names, what in ((silent, "silent"), (unable, "cannot write")) if names]
-    reason = f"{count - len(silent) - len(unable)} of {count} voters work ({'; '.join(causes)})"
+    causes = [
+        f"{some(names)}: {what}" for names, what in ((silent, "not responding"), (unable, "cannot write")) if names
+    ]
+    reason = f"{count - len(silent) - len(unable)} of {count} voters are working ({'; '.join(causes)})"
     problem = Problem(
         check=Check.QUORUM,
         id="quorum-margin",
         summary="the cluster stops if one more voter fails",
         reason=reason if causes else f"it has only {count} voter{'s' * (count != 1)}",
-        remedy="Add machines until three vote",
+        remedy="Add machines until the cluster has three voters",
         fix=argosy("machine", "add", "USER@HOST"),
         details=argosy("cluster", "status"),
     )
@@ -57,16 +59,16 @@ def of_quorum(voters: Voters) -> list[Problem]:
             reason=reason if causes else "no leader is known",
         )
     if unable:
-        remedy = f"Repair {some(unable)}; this names the cause, such as a full or faulty disk"
+        remedy = f"Repair {some(unable)}. To see the cause, such as a full or faulty disk"
         return [replace(problem, remedy=remedy, fix=argosy("machine", "show", unable[0]))]
     if voters.margin < 0:
         return [replace(problem, remedy=REGAIN_QUORUM, fix=RESTART_HOST, fix_on=some(silent) or "each missing voter")]
     if silent:
         fix = f"{argosy('machine', 'remove', silent[0])} && {problem.fix}"
-        return [replace(problem, remedy=f"Start {silent[0]}; if it is gone for good, replace it", fix=fix)]
+        return [replace(problem, remedy=f"Start {silent[0]}; if it is permanently lost, replace it", fix=fix)]
     if count + len(voters.standby) >= FIRST_VOTERS > count:
         fix = argosy("cluster", "voters", str(FIRST_VOTERS))
-        return [replace(problem, remedy="Let the machines that stand by vote", fix=fix)]
+        return [replace(problem, remedy="Promote standby machines to voters", fix=fix)]
     return [problem]
 
 
@@ -78,18 +80,21 @@ def of_versions(machines: Sequence[MachineRecord]) -> list[Problem]:
     behind = [machine for machine in machines if machine.argosy != newest]
     if behind:
         summary = f"not all machines have Argosy {newest}"
-        reason = f"{some(f'{one.name} has {one.argosy}' for one in behind)}; newer features stay off until all have it"
+        reason = (
+            f"{some(f'{one.name} has {one.argosy}' for one in behind)}; newer features stay disabled until all "
+            "machines are upgraded"
+        )
         return [_of_version("versions", summary, reason, bool(behind[0].slot))]
     with_slots = [machine for machine in machines if machine.slot and not machine.system_damaged]
     if differing := drift.find(with_slots):
         reason = some(f"{one.machine} {one.reason}" for one in differing)
-        return [_of_version("systems", "the machines run different systems", reason, True)]
+        return [_of_version("systems", "the machines run different system images", reason, True)]
     return []
 
 
 def older_cluster(version: str, own: str) -> Problem:
     """No host that answers has the version of the command line."""
-    reason = f"this command has {own}, and most checks need that on one voter"
+    reason = f"this client is version {own}, and most checks need at least one voter with that version"
     return _of_version("versions", f"the cluster has Argosy {version}", reason, False)
 
 
@@ -100,7 +105,10 @@ def _is_version(text: str) -> bool:
 
 def _of_version(ident: str, summary: str, reason: str, has_slots: bool) -> Problem:
     if has_slots:
-        remedy, fix = "Roll the release out, unless that is under way", argosy("release", "rollout", "VERSION")
+        remedy, fix = (
+            "Roll out the release, unless a rollout is already in progress",
+            argosy("release", "rollout", "VERSION"),
+        )
     else:
         remedy, fix = "Upgrade them", argosy("cluster", "upgrade")
     details = argosy("release", "status") if has_slots else argosy("machine", "list")
@@ -117,8 +125,10 @@ def of_host_certificates(machines: Mapping[str, MachineRecord], now: float) -> l
             id=id_of(Kind.CERTIFICATE, machine, "certificate not renewed"),
             machine=record.name,
             summary=f"{record.name}: certificate not renewed",
-            reason=f"it ends {_day(record.certificate_end)}, and the machine must then join again",
-            remedy="Its host renews it when it reaches a voter; its log says why it has not",
+            reason=f"the certificate expires on {_day(record.certificate_end)}, and the machine must then join the "
+            "cluster again",
+            remedy="The host renews it when it can reach a voter. Check the host's log for the cause, and restart "
+            "the host",
             fix=RESTART_HOST,
             fix_on=record.name,
         )
@@ -136,9 +146,10 @@ def of_authority(end: float, leader: str, now: float) -> list[Problem]:
             check=Check.CERTIFICATES,
             id="authority",
             severity=Severity.CRITICAL if end < now + HOST_CERTIFICATE_S else Severity.WARNING,
-            summary="the cluster's authority has no successor",
-            reason=f"it ends {_day(end)}, and hosts then refuse each other",
-            remedy="A voter makes one with identity/ca.key; if that is missing, copy it from another",
+            summary="the cluster's CA certificate has not been renewed",
+            reason=f"it expires on {_day(end)}, and the hosts will then reject each other's connections",
+            remedy="A voter needs identity/ca.key to renew it. If that file is missing, copy it from another voter. "
+            "Then restart the host",
             fix=RESTART_HOST,
             fix_on=leader,
         )
@@ -149,15 +160,18 @@ def of_context(path: str, name: str, start: float, end: float, now: float, renew
     """The caller's access has ended, or ends soon.  ``renews``: its role outlasts its certificate."""
     if end - now > min(CONTEXT_S, (end - start) / 5):
         return []
-    remedy, fix = "An administrator writes a new context file", argosy("access", "grant", name, "--role", "ROLE")
+    remedy, fix = "Ask an administrator for a new context file", argosy("access", "grant", name, "--role", "ROLE")
     if renews and end > now:
-        remedy, fix = "Make that file writable; other commands renew it once a day", argosy("cluster", "status")
+        remedy, fix = (
+            "Make the context file writable, so that other commands can renew it; they try once a day",
+            argosy("cluster", "status"),
+        )
     return [
         Problem(
             check=Check.CERTIFICATES,
             id="context",
             severity=Severity.CRITICAL if end <= now else Severity.WARNING,
-            summary=f"your access {'has ended' if end <= now else 'ends soon'}",
+            summary=f"your access {'has expired' if end <= now else 'expires soon'}",
             reason=f"{path} is valid until {datetime.fromtimestamp(end, UTC):%Y-%m-%d %H:%M} UTC",
             remedy=remedy,
             fix=fix,
@@ -168,14 +182,19 @@ def of_context(path: str, name: str, start: float, end: float, now: float, renew
 def no_backup(volume: str, machine: str, has_service: bool, app: str = "", is_replicated: bool = False) -> Problem:
     """No timer backs a volume up; ``has_service``: a backup was made by hand; ``app``: one whose backup has it."""
     command = ("app", "backup", app) if app else ("volume", "backup", volume)
-    risk = "its copies do not protect it from deletion or damage" if is_replicated else f"its data is only on {machine}"
+    risk = (
+        "replication does not protect it from deletion or corruption"
+        if is_replicated
+        else f"its data is only on {machine}"
+    )
     return Problem(
         check=Check.BACKUPS,
         id=f"no-backup/{volume}",
         machine=machine,
         summary=f"volume {volume} has no {'regular ' * has_service}backup",
-        reason=risk if not has_service else "no timer that is started repeats it",
-        remedy="Set a password once (argosy secret set restic-password), and choose a repository off that machine",
+        reason=risk if not has_service else "no backup schedule is active for it",
+        remedy="Set a password once (argosy secret set restic-password), and schedule backups to a repository "
+        "elsewhere",
         fix=argosy(*command, "REPOSITORY", "--every", "daily"),
     )
 
@@ -186,10 +205,11 @@ def slow_default() -> Problem:
         check=Check.DISKS,
         id="storage/default",
         summary="new replicated volumes are slow for ordinary files",
-        reason="every write waits for its copies, even if the program has not asked for that",
+        reason="every write waits for replication, even if the program has not called fsync",
         remedy=(
-            "Keep that with --sync; or let them behave like a local disk, where a power cut can lose the last "
-            "seconds of writes that were not synced. Existing volumes change with 'x-argosy: {sync: false}'"
+            "Choose --sync to keep this default. With --no-sync, new volumes behave like a local disk: a power cut "
+            "can lose the last seconds of unsynced writes. To change an existing volume, set "
+            "'x-argosy: {sync: false}'"
         ),
         fix=argosy("storage", "configure", "--no-sync"),
     )
@@ -213,8 +233,8 @@ def no_memory_limit(units: Sequence[str], app: str) -> Problem:
         check=Check.UNITS,
         id="no-memory-limit",
         summary=f"no memory limit is set for {some(units)}",
-        reason="a service that takes all memory of a machine can stall the replicated storage there for minutes",
-        remedy="Set mem_limit: in Compose or MemoryMax= in [Service], and leave 1G of each storage machine free",
+        reason="a service that uses all of a machine's memory can stall the replicated storage there for minutes",
+        remedy="Set mem_limit: in Compose or MemoryMax= in [Service], and leave 1G free on each storage machine",
         fix=deploy_again(app),
     )
 
@@ -226,7 +246,7 @@ def failing_target(name: str, error: str) -> Problem:
         id=f"notification/{name}",
         summary=f"notifications do not reach {name}",
         reason=error,
-        remedy="Remove the cause, or replace the target; then try it",
+        remedy="Fix the cause or replace the target, and then send a test message",
         fix=argosy("notify", "test", name),
         details=argosy("notify", "list"),
     )

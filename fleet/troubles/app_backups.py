@@ -27,7 +27,8 @@ def of_task(copy: Copy, content: str, state: StateRecord, now: float) -> Trouble
         name=app,
         app=app,
         summary=f"the backup of the application {app} has failed",
-        remedy=f"If {app} was removed, run '{end}'; otherwise remove the cause, which its log shows, and repeat it",
+        remedy=f"If {app} was removed, run '{end}'. Otherwise fix the error in the backup's log, and run the backup "
+        "again",
     )
 
 
@@ -39,7 +40,7 @@ def _of_restore(failure: Trouble) -> Trouble:
         summary=f"the restore of the application {app} has failed",
         remedy=(
             f"If {app} has the data that you want, dismiss this with '{argosy('unit', 'destroy', failure.unit)}'. "
-            "Otherwise remove the cause and repeat the restore, which replaces all that was written since the backup"
+            "Otherwise fix the cause and repeat the restore, which replaces everything written since the backup"
         ),
         fix=argosy("app", "restore", app, "REPOSITORY"),
     )

@@ -26,7 +26,7 @@ def halted(cluster: str, current: RebootRound) -> Trouble:
         name=cluster,
         summary=f"the round of {current.subject} has halted",
         reason=current.failure,
-        remedy="No other machine is updated or rebooted until you have repaired that one, and ended the round",
+        remedy="No other machine will be updated or rebooted until you repair the failed one and cancel the round",
         fix=CANCEL,
         details=_DETAILS,
     )
@@ -36,16 +36,28 @@ def of_distributions(machines: Sequence[MachineRecord]) -> Iterator[Problem]:
     """Pending reboots, updates that fail or are not coordinated, and machines that differ."""
     states = {machine.name: machine.distribution for machine in machines if machine.distribution is not None}
     if due := sorted(name for name, state in states.items() if state.needs_reboot):
-        reason, fix = f"{some(due)}: installed updates are not in effect", argosy("machine", "reboot", *due[:FIXED_MAX])
+        reason, fix = (
+            f"{some(due)}: installed updates take effect only after a reboot",
+            argosy("machine", "reboot", *due[:FIXED_MAX]),
+        )
         yield _problem("reboot-required", "machines need a reboot", reason, "Reboot them, one at a time", fix)
     if failing := [f"{name}: {state.problem}" for name, state in states.items() if state.problem]:
-        remedy = "Repair apt there; the search is repeated every 15 minutes, and this shows its result"
-        yield _problem("updates-failing", "machines cannot look for updates", some(failing), remedy, _DETAILS)
+        remedy = "Repair apt on those machines. They check again every 15 minutes; to see the result"
+        yield _problem("updates-failing", "machines cannot check for updates", some(failing), remedy, _DETAILS)
     if len(timed := [name for name, state in states.items() if state.has_timer]) > 1:
-        reason = f"{some(timed)}: the timer of unattended-upgrades may restart Docker or Ceph on several at once"
-        yield _problem("updates-uncoordinated", "updates are not coordinated", reason, "Let them take turns", _ENABLE)
+        reason = f"{some(timed)}: the unattended-upgrades timer may restart Docker or Ceph on several machines at once"
+        yield _problem(
+            "updates-uncoordinated",
+            "updates are not coordinated",
+            reason,
+            "Let Argosy update one machine at a time",
+            _ENABLE,
+        )
     if differences := list(_differences(machines)):
-        summary, remedy = "machines with the same distribution differ", "Update them by hand, or regularly"
+        summary, remedy = (
+            "machines with the same distribution have different kernel or Docker versions",
+            "Update them manually, or enable automatic security updates",
+        )
         yield _problem("distributions", summary, some(differences), remedy, _ENABLE)
 
 
@@ -61,9 +73,9 @@ def of_programs(machines: Sequence[MachineRecord], unused: Collection[Program]) 
         yield Problem(
             check=Check.VERSIONS,
             id=f"program/{program.name}",
-            summary=f"{program.name} is not a version that is supported for {program.needed_for}",
+            summary=f"the installed version of {program.name} is not supported for {program.needed_for}",
             reason=f"{some(f'{name} has {version}' for name, version in versions.items())}, so {program.otherwise}",
-            remedy=f"Install {program.name} {program.supported}; this shows the installed version",
+            remedy=f"Install {program.name} {program.supported}. To see the installed version",
             fix=" ".join(program.command),
             fix_on=some(versions),
         )

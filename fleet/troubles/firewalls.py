@@ -16,8 +16,8 @@ def closed_ingress(machine: str, host: str, ports: Sequence[int]) -> Problem:
         id=f"closed-ingress/{machine}",
         machine=machine,
         summary=f"the ingress of {machine} cannot be reached from here",
-        reason=f"HAProxy listens, and {host} answers, but not on port {' and '.join(map(str, ports))}",
-        remedy="Open that in the provider's firewall and in the machine's; for ufw",
+        reason=f"HAProxy is listening and {host} is reachable, but not on port {' and '.join(map(str, ports))}",
+        remedy="Allow this traffic in both the provider's firewall and the machine's. With ufw",
         fix=" && ".join(f"ufw allow {port}/tcp" for port in ports),
         fix_on=machine,
     )
@@ -30,6 +30,7 @@ def open_database(unit: str, databases: Iterable[str], app: str) -> Problem:
         id=f"open-database/{unit}",
         summary=f"{unit} publishes the port of {some(databases)} on all addresses",
         reason=BYPASS,
-        remedy="Remove it from ports: or PublishPort=, or name an address there; 0.0.0.0 confirms that it is public",
+        remedy="Remove the port from ports: or PublishPort=, or bind it to an address; use 0.0.0.0 if it should be "
+        "public",
         fix=deploy_again(app),
     )

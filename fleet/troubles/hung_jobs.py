@@ -40,10 +40,11 @@ def hung(copy: Copy, state: StateRecord) -> Trouble:
         app=copy.app,
         unit=copy.unit,
         machine=copy.machine,
-        summary=f"{copy.unit} skips its turns",
+        summary=f"{copy.unit} is skipping scheduled runs",
         reason="its current run has not ended, and no later run can start until it does",
         since=state.since,
-        remedy="Limit its runs with timeout in x-argosy or TimeoutStartSec=, or schedule it less often; to end it",
+        remedy="Set a time limit (timeout in x-argosy, or TimeoutStartSec=), or schedule the job less often. To stop "
+        "the current run",
         fix=argosy("unit", "stop", copy.unit),
         details=argosy("unit", "logs", copy.unit),
     )

@@ -20,10 +20,10 @@ from .units import Copy
 DEPLOYMENT_S = 300.0
 _SUMMARIES = {
     State.FAILING: "cannot be renewed",
-    State.ENDING: "ends soon",
+    State.ENDING: "expires soon",
     State.EXPIRED: "has expired",
     State.UNREADABLE: "cannot be read",
-    State.PROVISIONAL: "is missing, and an internal one stands in",
+    State.PROVISIONAL: "is missing, so one from the internal CA is used instead",
 }
 
 
@@ -39,7 +39,7 @@ def route_down(route: str, copy: Copy) -> Trouble:
         unit=copy.unit,
         summary=f"the route {route} answers 503",
         reason=f"it has no healthy instance that the ingress can reach; {copy.unit} should serve it",
-        remedy="Remove what keeps the unit from serving, and restart it",
+        remedy="Fix whatever prevents the unit from serving requests, and restart it",
         fix=argosy("unit", "restart", copy.unit),
         details=argosy("ingress", "list"),
     )
@@ -57,7 +57,7 @@ def during_deployment(down: Trouble, record: AppRecord | None, now: float) -> Tr
         severity=Severity.WARNING,
         summary=f"the route {down.name} waits for release {release.number} of {down.app}",
         reason=f"{down.unit} is being deployed, and no other instance serves the route meanwhile",
-        remedy="Wait for the release; with two replicas, an update leaves no gap",
+        remedy="Wait for the deployment to finish; use two replicas to update without downtime",
         fix=argosy("app", "status", down.app),
     )
 
@@ -73,7 +73,7 @@ def not_running() -> Trouble:
         unit=UNIT,
         summary="no route is served",
         reason="the ingress is enabled, but runs on no machine",
-        remedy="Remove the cause, and start it again",
+        remedy="Fix the cause, and restart the ingress",
         fix=argosy("unit", "restart", UNIT),
         details=argosy("ingress", "list"),
     )
@@ -91,9 +91,9 @@ def of_floating_address(holdings: Mapping[str, Holding]) -> list[Trouble]:
         subject=Subject.UNIT,
         name=FLOATING_UNIT,
         unit=FLOATING_UNIT,
-        summary="the floating address has no single holder",
+        summary="the floating address is not held by exactly one machine",
         reason=reason,
-        remedy="Remove the cause, and check the result",
+        remedy="Fix the cause, and check the result",
         fix=argosy("ingress", "enable"),
         details=argosy("ingress", "list"),
     )
@@ -109,13 +109,19 @@ def of_certificate(row: CertificateRow, inventory: Inventory) -> Trouble | None:
     if row.state is State.PROVISIONAL and is_ordered and inventory.directory and not inventory.order_of(host).problem:
         return None  # the first order has not failed
     if row.state is State.UNREADABLE:
-        remedy, fix = "Restore the keys of the secrets", argosy("secret", "recover", "FILE")
+        remedy, fix = (
+            "Use your recovery key to make the cluster's secrets readable again",
+            argosy("secret", "recover", "FILE"),
+        )
     elif row.source == Source.OPERATOR or (row.state is State.PROVISIONAL and not is_ordered):
-        remedy, fix = "Add its successor", argosy("certificate", "add", "FILE")
+        remedy, fix = "Add a new certificate", argosy("certificate", "add", "FILE")
     elif is_ordered and not inventory.directory:
-        remedy, fix = f"Name an ACME server, or drop tls={Tls.ACME}", argosy("ingress", "enable", "--acme", "URL")
+        remedy, fix = (
+            f"Configure an ACME server, or remove tls={Tls.ACME} from the route",
+            argosy("ingress", "enable", "--acme", "URL"),
+        )
     else:
-        remedy, fix = "Remove the cause, and try again at once", argosy("certificate", "renew", host)
+        remedy, fix = "Fix the cause, and retry now", argosy("certificate", "renew", host)
     return Trouble(
         id=id_of(Kind.CERTIFICATE, "ingress", row.name),
         kind=Kind.CERTIFICATE,
@@ -123,7 +129,7 @@ def of_certificate(row: CertificateRow, inventory: Inventory) -> Trouble | None:
         subject=Subject.CERTIFICATE,
         name=row.name,
         summary=f"the certificate of {host} {_SUMMARIES[row.state]}",
-        reason=row.problem or "clients refuse it",
+        reason=row.problem or "clients reject the certificate",
         remedy=remedy,
         fix=fix,
         details=argosy("certificate", "list"),

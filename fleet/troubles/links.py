@@ -50,7 +50,7 @@ def _skewed(name: str, offset: float, error: float) -> Problem:
         machine=name,
         summary=f"the clock of {name} is {abs(offset):.1f} s {'ahead of' if offset > 0 else 'behind'} the others",
         reason=f"measured to within {error:.3f} s; logs, timers and the validity of certificates depend on it",
-        remedy="Synchronize it with NTP",
+        remedy="Synchronize the clock with NTP",
         fix="timedatectl set-ntp true",
         fix_on=name,
     )
@@ -58,7 +58,11 @@ def _skewed(name: str, offset: float, error: float) -> Problem:
 
 def unreachable(name: str, address: str, is_member: bool, sources: Sequence[str]) -> Problem:
     """A machine that is not known to be lost does not answer some voters."""
-    effect = "voters must reach each other" if is_member else "its logs and sessions cannot be reached from there"
+    effect = (
+        "voters must reach each other"
+        if is_member
+        else "those voters cannot fetch its logs or open exec sessions on it"
+    )
     return Problem(
         check=Check.NETWORK,
         id=f"unreachable/{name}",
@@ -66,7 +70,7 @@ def unreachable(name: str, address: str, is_member: bool, sources: Sequence[str]
         machine=name,
         summary=f"{name} does not answer {some(sources)}",
         reason=f"no answer at {address}: {effect}",
-        remedy=f"Let TCP connections to {address} pass; if its host is stopped or hangs",
+        remedy=f"Allow TCP connections to {address}. If the host process has stopped or hangs, restart it",
         fix=RESTART_HOST,
         fix_on=name,
     )

@@ -17,7 +17,8 @@ def volume_gone(unplaced: Trouble, volume: str, machine: str, has_repository: bo
         unplaced,
         machine=machine,
         reason=f"its volume {volume} was on {machine}, which is no longer in the cluster",
-        remedy=f"Restore the volume; without a backup, '{argosy('volume', 'forget', volume)}' starts the unit empty",
+        remedy=f"Restore the volume; without a backup, '{argosy('volume', 'forget', volume)}' starts the unit with an "
+        "empty volume",
         fix=argosy("volume", "restore", volume, *["REPOSITORY"] * (not has_repository), "--machine", "MACHINE"),
     )
 
@@ -29,17 +30,17 @@ def with_application(trouble: Trouble) -> Trouble:
 
 def image_gone(tag: str, digest: str, unit: str, app: str, is_restorable: bool) -> Problem:
     """No live machine keeps a pushed image that a unit names; ``is_restorable``: see :func:`with_application`."""
-    remedy, fix = "Push it again; if it has changed, update the unit as well", argosy("image", "push", tag)
+    remedy, fix = "Push the image again; if it has changed, update the unit as well", argosy("image", "push", tag)
     if is_restorable:
-        remedy, fix = "Restore the application, whose backup has its images", argosy("app", "restore", app)
+        remedy, fix = "Restore the application; its backup includes its images", argosy("app", "restore", app)
     elif app:
-        remedy, fix = "Push it again, or deploy the application if that builds it", deploy_again(app)
+        remedy, fix = "Push the image again, or redeploy the application if it builds the image", deploy_again(app)
     return Problem(
         check=Check.UNITS,
         id=f"image-gone/{digest.removeprefix('sha256:')[:12]}",
         severity=Severity.CRITICAL,
-        summary=f"no machine keeps the image {tag}",
-        reason=f"{unit} can start only where an engine has it already",
+        summary=f"no machine stores the image {tag}",
+        reason=f"{unit} can start only on machines where Docker already has the image",
         remedy=remedy,
         fix=fix,
         details=argosy("image", "list"),
@@ -58,7 +59,7 @@ def void_grants(grants: Sequence[tuple[str, Access]], shows_names: bool) -> list
         id="void-grant",
         summary=f"{len(grants)} grant{'s' * (len(grants) != 1)} of the old cluster must be renewed",
         reason="the cluster was restored from a snapshot, and accepts no earlier certificate or token",
-        remedy="An administrator's doctor names the commands",
+        remedy="An administrator can see the commands that renew them",
         fix=argosy("doctor"),
         details=argosy("access", "list"),
     )
@@ -69,7 +70,7 @@ def void_grants(grants: Sequence[tuple[str, Access]], shows_names: bool) -> list
             problem,
             id=f"void-grant/{name}",
             summary=f"{name} has lost its access",
-            remedy=f"Run '{argosy('access', 'revoke', name)}', or grant it again (with --token for the HTTP API)",
+            remedy=f"Run '{argosy('access', 'revoke', name)}', or grant access again (with --token for the HTTP API)",
             fix=argosy("access", "grant", name, "--role", access.role, *_scope(access)),
         )
         for name, access in grants

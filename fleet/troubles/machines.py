@@ -17,8 +17,8 @@ from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 #: The share of a disk, or of the store's quota, from which it is nearly full.
 NEARLY_FULL = 0.9
 _MIB = 1024 * 1024
-REGAIN_QUORUM = "Start or reconnect the voters; only if most are gone for good, use 'argosy cluster recover'"
-FREE_SPACE = "Free space on that disk, or enlarge it; to remove the images that nothing uses, also newly pushed ones"
+REGAIN_QUORUM = "Start or reconnect the voters. Use 'argosy cluster recover' only if a majority is permanently lost"
+FREE_SPACE = "Free space on that disk, or enlarge it. To remove all unused images, including recently pushed ones"
 RESTART_HOST = "systemctl restart argosy"
 #: The problem of a machine with a record in ``STALLS``.
 STALLED = (
@@ -28,14 +28,20 @@ STALLED = (
 #: By the summary of a machine's problem: the remedy, and the command that root runs there.
 _REPAIRS = {
     "host stalled": (
-        "Look for a frozen disk or a lack of CPU or memory; if there is none, restart its host",
+        "Check for a hung disk, and for a lack of CPU or memory. Otherwise restart the host process",
         RESTART_HOST,
     ),
     "engine down": ("Start the container engine", "systemctl restart docker"),
-    "engine rules lost": ("Restart the engine, and with it its containers", "systemctl restart docker"),
+    "engine rules lost": (
+        "Restart the container engine, which also restarts its containers",
+        "systemctl restart docker",
+    ),
     "engine firewall unsupported": ("Change that setting, and restart the engine", "systemctl restart docker"),
     "store damaged": (
-        "Let it fetch the store from the others; when it votes again, press Ctrl-C and start the service",
+        (
+            "Resynchronize the store from the other voters. When the machine is a voter again, press Ctrl-C and "
+            "start the argosy service"
+        ),
         "systemctl stop argosy && argosy start --config /etc/argosy/host.toml --resync",
     ),
 }
@@ -53,8 +59,8 @@ def lost(machine: str, name: str, orders: Orders) -> Trouble | None:
         Kind.MACHINE_LOST,
         name,
         f"{name} is lost",
-        "it does not renew its lease: it is off or cut off, or its host does not run",
-        "Start it; if it is gone for good, remove it",
+        "its lease has expired: the machine is off or unreachable, or Argosy is not running on it",
+        "Start the machine. If it is permanently lost, remove it",
         argosy("machine", "remove", name),
     )
     return replace(found, severity=Severity.WARNING) if is_drained else found
@@ -78,10 +84,12 @@ def _of_problem(machine: str, name: str, summary: str, reason: str, cannot_write
         kind, (remedy, fix) = Kind.DISK_FULL, _make_room(set(re.findall(r"\(for ([^)]*)\)", reason)))
         return _trouble(id_of(kind, machine), kind, name, f"a disk of {name} is full", reason, remedy, fix)
     kind = Kind.CERTIFICATE if summary == "certificate not renewed" else Kind.MACHINE_PROBLEM
-    remedy, fix = _REPAIRS.get(summary, ("Remove the cause; if the problem stays, restart its host", RESTART_HOST))
+    remedy, fix = _REPAIRS.get(
+        summary, ("Fix the cause. If the problem persists, restart the host process", RESTART_HOST)
+    )
     found = _trouble(id_of(kind, machine, summary), kind, name, f"{name}: {summary}", reason, remedy, fix)
     if summary in _BEYOND_REPAIR:
-        return replace(found, remedy="Move its units away, and repair it", fix=argosy("machine", "drain", name))
+        return replace(found, remedy="Drain the machine, and repair it", fix=argosy("machine", "drain", name))
     is_urgent = cannot_write or kind is not Kind.CERTIFICATE
     return replace(found, fix_on=name, severity=Severity.CRITICAL if is_urgent else Severity.WARNING)
 
@@ -126,7 +134,7 @@ def no_quorum(cluster: str, asked: str, since: float) -> Trouble:
         subject=Subject.CLUSTER,
         name=cluster,
         summary="the cluster has no quorum",
-        reason=f"{asked} knows no leader: nothing can be written, started or moved",
+        reason=f"{asked} cannot find a leader, so nothing can be written, started or moved",
         since=since,
         remedy=REGAIN_QUORUM,
         fix=RESTART_HOST,
@@ -146,7 +154,8 @@ def of_store(cluster: str, size: int, live: int, quota: int) -> Trouble | None:
         subject=Subject.CLUSTER,
         name=cluster,
         summary="the store is full, and refuses writes" if size > quota else "the store is nearly full",
-        reason=f"it has {size / _MIB:.1f} of {quota / _MIB:.1f} MiB, of which {(size - live) / _MIB:.1f} are history",
+        reason=f"it uses {size / _MIB:.1f} of {quota / _MIB:.1f} MiB, of which {(size - live) / _MIB:.1f} MiB are old "
+        "revisions",
         remedy="Delete keys that are not needed",
         fix=argosy("kv", "del", "KEY"),
         details=argosy("kv", "ls"),
@@ -163,9 +172,9 @@ def lock_overdue(group: str, holder: str, why: str, since: float) -> Trouble:
         name=group,
         machine=holder,
         summary=f"{holder} holds the reboot lock {group} beyond its deadline",
-        reason=f"other machines cannot reboot in its place; it took the lock for: {why or 'no reason'}",
+        reason=f"other machines cannot use its slot to reboot; it took the lock for: {why or 'no reason'}",
         since=since,
-        remedy=f"If {holder} is healthy, or gone for good, release the lock",
+        remedy=f"If {holder} is healthy or permanently lost, release the lock",
         fix=argosy("lock", "release", "--group", group, "--force", "--", holder),
         details=argosy("lock", "status", "--group", group),
     )

@@ -17,7 +17,7 @@ def missing(machine: str, name: str, volume: str) -> Trouble:
         machine=name,
         summary=f"the volume {volume} has disappeared from {name}",
         reason="it was deleted outside Argosy, or its disk is not mounted; its units do not start without it",
-        remedy=f"Put its data back, or let its units start empty with '{forget}'; to use a backup",
+        remedy=f"Put the data back, or run '{forget}' to start with an empty volume. To restore a backup",
         fix=argosy("volume", "restore", volume),
         details=argosy("volume", "show", volume),
     )

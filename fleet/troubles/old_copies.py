@@ -20,10 +20,10 @@ def left_behind(volume: str, former: FormerVolume, copy: Copy) -> Trouble:
         app=copy.app,
         unit=copy.unit,
         machine=copy.machine,
-        summary=f"{copy.unit} has started anew with an empty volume {former.volume}",
+        summary=f"{copy.unit} was restarted with an empty volume {former.volume}",
         reason=f"{copy.machine} was lost; the old data is kept there as the volume {volume}",
         since=former.since,
-        remedy=f"{when}, mount the volume {mounted} in its place and deploy; to go on without it",
+        remedy=f"{when}, mount the volume {mounted} in its place and deploy. To continue without the old data",
         fix=argosy("volume", "forget", volume),
         details=argosy("volume", "list"),
     )

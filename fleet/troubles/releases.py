@@ -40,7 +40,7 @@ def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | N
         summary=f"release {last.number} of {name} has failed; {outcome if last.ended else 'it is rolling back'}",
         reason=last.failure,
         since=last.ended or None,
-        remedy="Correct the cause or take the change back, and deploy again",
+        remedy="Fix the cause or revert the change, and deploy again",
         fix=deploy_again(name),
         details=argosy("app", "status", name),
     )
@@ -57,7 +57,7 @@ def _half_restored(name: str, record: AppRecord) -> Trouble:
         app=name,
         summary=f"{name} is stopped, because a rollback has restored only some of its volumes",
         reason=next(one.failure for one in reversed(record.releases) if one.failure),
-        remedy="Remove the cause, and repeat it",
+        remedy="Fix the cause, and run the rollback again",
         fix=way_back.command(name),
         details=argosy("app", "releases", name),
     )
@@ -91,9 +91,9 @@ def of_rollout(unit: str, record: RolloutRecord, now: float) -> tuple[Trouble, f
     until = record.ended + UNDONE_S if record.ended else None
     if reason == CANCELED or record.is_given_up or (until is not None and now >= until):
         return None
-    remedy, fix = "Correct the cause or take the change back, and update it again", deploy_again("")
+    remedy, fix = "Fix the cause or revert the change, and update the unit again", deploy_again("")
     if is_paused:
-        remedy, fix = "Resume the rollout once the cause is removed, or roll it back", argosy("unit", "rollback", unit)
+        remedy, fix = "Fix the cause and resume the rollout, or roll it back", argosy("unit", "rollback", unit)
     trouble = Trouble(
         id=id_of(Kind.RELEASE_FAILED, unit, f"{record.began:.0f}"),
         kind=Kind.RELEASE_FAILED,

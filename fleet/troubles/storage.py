@@ -14,35 +14,47 @@ from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 #: The share of a member's disk that volumes within their budget do not reach.
 DISK_LOW = 0.85
 _OF_HEALTH = {
-    Health.REPAIRING: (Severity.WARNING, "is repairing its copies", "Keep all members running until it is healthy"),
-    Health.DEGRADED: (Severity.WARNING, "is degraded", "Start or replace the member that this names"),
-    Health.BLOCKED: (Severity.CRITICAL, "accepts no writes", "Start the members that this names, or make room"),
-    Health.UNKNOWN: (Severity.CRITICAL, "does not answer", "Start or reconnect its machines, and check again"),
+    Health.REPAIRING: (
+        Severity.WARNING,
+        "is rebuilding replicas",
+        "Keep all storage machines running until the storage is healthy",
+    ),
+    Health.DEGRADED: (
+        Severity.WARNING,
+        "is degraded",
+        "Start or replace the affected storage machine. To see which one it is",
+    ),
+    Health.BLOCKED: (
+        Severity.CRITICAL,
+        "accepts no writes",
+        "Start the affected storage machines, or free some space. For details",
+    ),
+    Health.UNKNOWN: (Severity.CRITICAL, "does not answer", "Start or reconnect the storage machines, and check again"),
 }
 #: By the kind of notice: the summary, the reason, the remedy, and a command for the machine.
 _OF_NOTICE = {
     notices.CLOCK: (
         "the clock of {name} is wrong",
-        "it is {detail}; from 1 s on, volumes can no longer fail over",
-        "Synchronize the clocks of all members",
+        "it is {detail}; volumes cannot fail over with a clock skew of 1 s or more",
+        "Synchronize the clocks of all storage machines",
         "timedatectl set-ntp true",
     ),
     notices.DAMAGE: (
-        "the disk of {name} has damaged data of the replicated storage",
+        "the replicated storage has found corrupt data on the disk of {name}",
         "Ceph repairs it from the other copies, but the disk may be failing",
         "Check the disk, and replace it if it has errors",
         "journalctl --dmesg --priority=err",
     ),
     notices.NO_MANAGER: (
         "the replicated storage cannot clean up or repair itself",
-        "{name} lacks Ceph's manager, so each snapshot leaks space, and larger damage stays",
-        "Install it on every member",
+        "ceph-mgr is not installed on {name}, so each snapshot leaks space, and extensive corruption is not repaired",
+        "Install it on every storage machine",
         "apt-get install --no-install-recommends ceph-mgr",
     ),
     notices.HOUSEKEEPING: (
         "the replicated storage has failed to clean up or repair itself",
         "{detail}",
-        "It is tried again every 10 minutes; the host's log has more",
+        "Argosy retries every 10 minutes. For details, see the host's log",
         "journalctl --unit=argosy --grep=storage",
     ),
 }
@@ -73,7 +85,7 @@ def of_storage(cluster: str, ledger: Ledger, status: StorageStatus) -> Iterator[
             subject=Subject.CLUSTER,
             name=cluster,
             summary="the replicated storage is nearly full",
-            reason=f"{_share(status.used, status.size)}; when it is full, all volumes wait",
+            reason=f"{_share(status.used, status.size)}; when it is full, writes to all volumes block",
             remedy="Enlarge its disks, or delete volumes or snapshots",
             fix=argosy("volume", "snapshots", "VOLUME", "--delete", "NAME"),
             details=argosy("storage", "status"),
@@ -117,7 +129,8 @@ def _full_volumes(ledger: Ledger) -> Iterator[Trouble]:
                 name=volume,
                 summary=f"volume {volume} has failed to grow to {format_size(record.size)}",
                 reason=why,
-                remedy="Remove the cause on its machine, which keeps trying, or move the volume off that machine",
+                remedy="Fix the cause on the volume's machine, which keeps retrying, or move the volume to another "
+                "machine",
                 fix=argosy("machine", "drain", "MACHINE"),
                 details=argosy("volume", "list"),
             )

@@ -52,7 +52,7 @@ def of_state(copy: Copy, state: StateRecord, now: float) -> Trouble | None:
     if state.active == "activating" and state.problem and now >= state.since + STUCK_S:
         return cannot_start(copy, state.problem, state.since)
     if state.active == "active" and state.health == "failing" and not state.starting:
-        remedy = "Remove the cause; if the unit does not recover by itself, restart it"
+        remedy = "Fix the cause. If the unit does not recover automatically, restart it"
         reason = state.health_detail or "the check has not passed"
         return _trouble(copy, Kind.UNIT_UNHEALTHY, "fails its health check", reason, remedy, _restart([copy.unit]))
     return None
@@ -89,18 +89,21 @@ def _loop(copy: Copy, state: StateRecord) -> Trouble:
     found = _failure(copy, Kind.RESTART_LOOP, "is in a restart loop", reason, last.result, since)
     if last.result == "oom-kill" or is_gone(reason):
         return found
-    remedy = "Remove the cause, which its log shows; if that is in its file, deploy the corrected one"
+    remedy = "Check the unit's log, and fix the cause. If its configuration is wrong, correct and deploy it"
     return replace(found, remedy=remedy, fix=deploy_again(copy.app))
 
 
 def _failure(copy: Copy, kind: Kind, what: str, reason: str, result: str, since: float) -> Trouble:
     if result == "oom-kill":
-        remedy, fix = "Raise the limit of its memory, and deploy the file", deploy_again(copy.app)
+        remedy, fix = "Raise the memory limit, and deploy again", deploy_again(copy.app)
     elif copy.app and is_gone(reason):
-        remedy = "Its registry no longer has this image; deploy the one that its tag stands for now"
+        remedy = "The registry no longer has this image. Deploy the image that its tag now points to"
         fix = f"{deploy_again(copy.app)} --pull"
     else:
-        remedy = f"If the cause is in its file, use '{deploy_again(copy.app)}'; otherwise remove it, and start it again"
+        remedy = (
+            f"If the configuration is wrong, correct it and run '{deploy_again(copy.app)}'. Otherwise fix the cause, "
+            "and restart the unit"
+        )
         fix = _restart([copy.unit])
     return _trouble(copy, kind, what, reason, remedy, fix, since)
 
@@ -119,16 +122,14 @@ def _in_words(result: str, detail: str) -> str:
 
 def exited(copy: Copy, state: StateRecord) -> Trouble:
     """A service that is no job has ended with success."""
-    remedy = (
-        f"Give it Restart=always, or Type=oneshot if it is meant to end ({deploy_again(copy.app)}); to run it again"
-    )
+    remedy = f"Set Restart=always, or Type=oneshot if it is meant to exit ({deploy_again(copy.app)}). To run it again"
     found = _trouble(copy, Kind.UNIT_FAILED, "has exited", state.last_exit or "", remedy, _restart([copy.unit]))
     return replace(found, severity=Severity.WARNING, since=state.since)
 
 
 def cannot_start(copy: Copy, reason: str, since: float | None = None) -> Trouble:
     """A unit has a machine, and waits for something that does not come."""
-    remedy = "It starts when it has what it waits for; otherwise deploy a corrected file"
+    remedy = "The unit starts as soon as this is resolved. If its configuration is wrong, correct and deploy it"
     found = _trouble(copy, Kind.UNIT_FAILED, "cannot start", reason, remedy, deploy_again(copy.app), since)
     return replace(found, details=argosy("unit", "why", copy.unit))
 
@@ -137,15 +138,21 @@ def unplaced(copy: Copy, volume: str = "") -> Trouble:
     """A unit that should run has no live machine.  ``copy.machine``: a lost one that has it, or its ``volume``."""
     if copy.machine and volume:
         reason = f"its volume {volume} is on {copy.machine}, which is lost"
-        remedy = f"Start {copy.machine}; if it is gone for good, restore the volume on another machine"
+        remedy = f"Start {copy.machine}; if it is permanently lost, restore the volume on another machine"
         fix = argosy("volume", "restore", volume, "--machine", "MACHINE")
     elif copy.machine:
         reason = f"its machine {copy.machine} is lost"
-        remedy, fix = f"Start {copy.machine}; if it is gone for good", argosy("machine", "remove", copy.machine)
+        remedy, fix = (
+            f"Start {copy.machine}; if it is permanently lost, remove it",
+            argosy("machine", "remove", copy.machine),
+        )
     else:
         reason = "no machine can take it"
-        remedy, fix = "Provide a machine that suits it, or deploy a file that asks for less", deploy_again(copy.app)
-    found = _trouble(copy, Kind.UNIT_UNPLACED, "has no machine", reason, remedy, fix)
+        remedy, fix = (
+            "Add a machine that meets the unit's requirements, or relax them and deploy again",
+            deploy_again(copy.app),
+        )
+    found = _trouble(copy, Kind.UNIT_UNPLACED, "cannot be scheduled", reason, remedy, fix)
     return replace(found, details=argosy("unit", "why", copy.unit))
 
 
@@ -155,17 +162,22 @@ def refused(trouble: Trouble, refusal: str) -> Trouble:
         return trouble if "its volume" in trouble.reason else replace(trouble, reason=f"{trouble.reason}; {refusal}")
     trouble = replace(trouble, reason=f"{trouble.reason}: {refusal}")
     if label := re.match(r"MachineMetadata=([\w./-]+=[^|:]+)[|:]", refusal):
-        remedy = "Correct its file, or give a machine that label"
+        remedy = "Correct the placement constraint, or add that label to a machine"
         return replace(trouble, remedy=remedy, fix=argosy("machine", "metadata", "MACHINE", label[1]))
     if volume := re.match(r"its volume (\S+) could not be restored", refusal):
         fix = argosy("volume", "restore", volume[1], "REPOSITORY", "--machine", "MACHINE")
-        return replace(trouble, remedy="Remove the cause, which 'argosy volume list' shows, and try again", fix=fix)
+        return replace(trouble, remedy="Fix the error that 'argosy volume list' shows, and try again", fix=fix)
     if re.match(r"its volume \S+ is being ", refusal):
-        return replace(trouble, remedy="Wait for that; this shows how far it is", fix=argosy("volume", "list"))
+        return replace(
+            trouble, remedy="Wait for the operation to finish. To see its progress", fix=argosy("volume", "list")
+        )
     if refusal.startswith("MachineID="):
-        return replace(trouble, remedy="Add that machine, make room on it, or deploy a file that names another")
+        return replace(
+            trouble,
+            remedy="Add that machine, free resources on it, or pin the unit to another machine and deploy again",
+        )
     if refusal == DRAINED:
-        return replace(trouble, remedy="Add a machine, or end a drain", fix=argosy("machine", "undrain", "MACHINE"))
+        return replace(trouble, remedy="Add a machine, or undrain one", fix=argosy("machine", "undrain", "MACHINE"))
     return trouble
 
 
@@ -179,7 +191,7 @@ def of_backup(copy: Copy, content: str, state: StateRecord) -> Trouble | None:
     else:
         return None
     volume = found[1] if (found := re.search(r"^WithVolumes=(\S+)", content, re.MULTILINE)) else copy.unit
-    remedy = "Remove the cause, which its log shows, and repeat the backup"
+    remedy = "Fix the error in the backup's log, and run the backup again"
     return replace(
         _trouble(copy, Kind.BACKUP_FAILED, "", reason, remedy, _restart([copy.unit]), since),
         severity=Severity.WARNING,

@@ -50,9 +50,9 @@ class Unsafe(Enum):
     NO_ROOM = 10, "the disk has no room for a copy", "Free as much space as the volume takes"
     TOO_SLOW = 11, "the pause reached its limit", "Raise --max-pause"
     NO_PAUSE = 12, backups.PAUSES_OFF, "Raise --max-pause"
-    CANNOT_PAUSE = 13, "its units could not be paused", "Remove the cause, which the backup's log shows"
-    OTHER_WRITER = 14, "another process kept writing during the pause", "Run that as a unit with WithVolumes="
-    CANNOT_COPY = 15, "it could not be copied", "Remove the cause, which the backup's log shows"
+    CANNOT_PAUSE = 13, "its units could not be paused", "Fix the error in the backup's log"
+    OTHER_WRITER = 14, "another process kept writing during the pause", "Run that process as a unit with WithVolumes="
+    CANNOT_COPY = 15, "it could not be copied", "Fix the error in the backup's log"
 
     def __init__(self, status: int, reason: str, remedy: str) -> None:
         self.status = status
@@ -71,19 +71,19 @@ class Flaw(Enum):
     DAMAGED = (
         20,
         "is damaged, and could not be repaired",
-        "New backups may be damaged too. Remove the obstacle that the log names, or back up to a new repository",
+        "New backups may be damaged too. Fix the error in the log, or back up to a new repository",
     )
     REPAIRED = (
         21,
         "was damaged, and has been repaired",
-        "Check its storage. The log names the backups that have lost data; repeat those of other volumes",
+        "Check the repository's storage. The log lists the backups that lost data; back up those volumes again",
     )
     NOT_DELETED = (
         22,
         "has the new backup, but old backups could not be deleted",
-        "If it is append-only, repeat the backup with --keep all; otherwise remove the cause, which the log shows",
+        "If it is append-only, repeat the backup with --keep all; otherwise fix the error in the log",
     )
-    NOT_CHECKED = 23, "has the new backup, but could not be checked", "Remove the cause, which the log shows"
+    NOT_CHECKED = 23, "has the new backup, but could not be checked", "Fix the error in the log"
 
     def __init__(self, status: int, state: str, remedy: str) -> None:
         self.status = status

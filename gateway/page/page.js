@@ -24,9 +24,9 @@ const offered = () => [...SECTIONS].filter(([, { verb }]) => may(verb));
 
 function view(place) {
   const section = SECTIONS.get(place.section), render = place.name ? section?.one : section?.list;
-  if (!render) return [heading("Not found"), notice("off", "The link leads to no view of this version of Argosy.")];
+  if (!render) return [heading("Not found"), notice("off", "This page does not exist in this version of Argosy.")];
   if (!may(section.verb)) {
-    return [heading(section.title), notice("off", isConsole ? `The role ${session.role} may not see this.` : "Only 'argosy console' shows this.")];
+    return [heading(section.title), notice("off", isConsole ? `The role ${session.role} may not see this.` : "This page is available only in 'argosy console'.")];
   }
   try {
     return render(place);

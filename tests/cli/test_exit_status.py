@@ -150,7 +150,7 @@ def test_an_http_endpoint_serves_keys_only(monkeypatch: pytest.MonkeyPatch, caps
     """Inside a unit the endpoint is the HTTP API; other commands are refused without a request."""
     monkeypatch.setenv("ARGOSY_ENDPOINT", "http://127.0.0.1:1")
     assert _run(monkeypatch, "unit", "list") == 2
-    assert "serves keys only" in capsys.readouterr().err
+    assert "serves only the key-value API" in capsys.readouterr().err
     assert _run(monkeypatch, "kv", "get", "/a") == 3
     assert "http://127.0.0.1:1" in capsys.readouterr().err
 

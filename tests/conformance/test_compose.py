@@ -79,7 +79,7 @@ def test_a_project_means_what_it_means_to_compose(shop: Path) -> None:
     assert created(found, "db")["Healthcheck"]["Test"] == ["CMD-SHELL", "check $USER"]
     assert {"Route=shop.example.com", "Volume=uploads-dir.volume:/uploads"} <= lines(found)
     assert found.secrets["token"] == b"a\nb"
-    assert "debug.container" not in found.files and "--profile names them: debug" in notes(found)
+    assert "debug.container" not in found.files and "enable them with --profile: debug" in notes(found)
 
 
 def test_a_file_is_read_without_its_override_and_with_profiles(shop: Path) -> None:

@@ -62,7 +62,7 @@ async def grant(call: Call, args: GrantArguments) -> GrantedCertificate | dict[s
 
     before, revision, count = await call.read(read)
     if before is None and count >= GRANTS_MAX:
-        raise Failed(f"grants_max: {GRANTS_MAX} names have access already; 'argosy access revoke' ends that of one")
+        raise Failed(f"grants_max: {GRANTS_MAX} names have access already; remove one with 'argosy access revoke NAME'")
     known = before or asked
     granted = replace(asked, certificate=known.certificate, token=known.token)
     certificate = b""
@@ -84,12 +84,14 @@ async def grant(call: Call, args: GrantArguments) -> GrantedCertificate | dict[s
 def _asked(args: GrantArguments, now: float) -> Access:
     """The access that is to be granted; raises :class:`BadRequest`."""
     if args.role not in list(Role):
-        raise BadRequest(f"--role: {', '.join(Role)}, not {args.role!r}")
+        raise BadRequest(f"--role: expected one of {', '.join(Role)}, not {args.role!r}")
     role, ttl_s, units = Role(args.role), args.ttl_s or ACCESS_S, tuple(args.units)
     if not ACCESS_S_MIN <= ttl_s <= ACCESS_S_MAX:
         raise BadRequest(f"--ttl: {ACCESS_S_MIN} to {ACCESS_S_MAX} seconds, not {ttl_s}")
     if (role is Role.OPERATOR) != bool(units or args.applications):
-        raise BadRequest("--units: an operator has patterns of units, like 'api@*', or an --app; other roles have none")
+        raise BadRequest(
+            "--units: the operator role needs a unit pattern, like 'api@*', or --app; other roles accept neither"
+        )
     try:
         applications = tuple(check_name(name) for name in args.applications[: PATTERNS_MAX + 1])
     except ProjectError as error:

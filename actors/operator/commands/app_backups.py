@@ -90,7 +90,7 @@ def _changed_task(
     """The settings after a command.  The rules of ``earlier`` backups outlast their service; raises ``ValueError``."""
     is_new, before = before is None or before.repository != address, before or BackupTask(args.name, address)
     if args.keep is not None and args.keep < 1:
-        raise ValueError(f"at least 1 backup is kept, not {args.keep}")
+        raise ValueError(f"at least 1 backup must be kept, not {args.keep}")
     rules = replace(before.rules, taken_over=0) if is_new else before.rules
     rules = rules.continuing(earlier, is_new, args.policy.take_over)
     rules = rules.changed(args.policy if args.keep is None else replace(args.policy, keep=args.keep), now)
@@ -152,7 +152,7 @@ async def restore(call: Call, args: RestoreArguments) -> Task:
     app_tasks.refuse_during_restore(fleet, name)
     app = fleet.find(AppRecord, APPS, name)
     if app is not None and app.deployment is not None:
-        raise Failed(f"{name} is being changed; wait for that, or end it with 'argosy app rollback {name}'")
+        raise Failed(f"{name} is being changed; wait for that, or cancel it with 'argosy app rollback {name}'")
     newest = app.releases[-1].number if app is not None else 0
     options = machine, args.overwrite, args.partial, args.data_only, args.trust
     request = RestoreRecord(backup.id, call.caller, newest, round(call.wall(), 3), *options, no_keep=args.no_keep)

@@ -62,7 +62,9 @@ class Draft:
         """Why its replicated volumes can get no snapshots; empty if they can."""
         existing = self.data.replication.existing.values()
         why = self.room.ledger.snapshot_shortage(existing) if self.room and self.runs_job else ""
-        return why and f"there is no room for the snapshots before its job: {why}; or deploy with --no-snapshot"
+        return why and (
+            f"there is no room for the snapshots that precede the release's job: {why}; or deploy with --no-snapshot"
+        )
 
     @property
     def number(self) -> int:
@@ -148,7 +150,7 @@ def _refuse_during_deployment(fleet: FleetMirror, name: str, record: AppRecord |
     if newest.failure and (older := fleet.lacking(REPAIRS_RELEASES)):
         raise Failed(f"{busy} rolled back; wait for it, or upgrade {', '.join(older[:5])} to Argosy {REPAIRS_RELEASES}")
     if not newest.failure and contents(fleet, name, newest.number) != new:
-        raise Failed(f"{busy} deployed; wait for it, or end it with 'argosy app rollback {name} --no-block'")
+        raise Failed(f"{busy} deployed; wait for it, or cancel it with 'argosy app rollback {name} --no-block'")
 
 
 async def _qualified(call: Call, given: Mapping[str, Part], volumes: Volumes | None) -> dict[str, list[str]]:

@@ -105,7 +105,7 @@ async def cancel(call: Call, name: str) -> int:
             await fleet.catch_up(APPS, revision)
             return record.releases[-1].number
         await catch_up(call, name)
-    raise Failed(f"{name} is changing too fast; nothing was changed, try again")
+    raise Failed(f"{name} is being changed by other commands; nothing was changed, try again")
 
 
 async def begin_with_data(call: Call, name: str, number: int, data: DataRestores) -> AppPlan:

@@ -133,9 +133,9 @@ async def check(call: Call, args: CheckArguments) -> Checked:
         beyond = await app_trust.unconfined_units(call, name, new)
         if beyond := beyond + await app_trust.foreign_names(call, name, saved, [*specs, *present]):
             raise Failed(
-                f"the backup reaches beyond its application ({'; '.join(beyond)}). Only an administrator's "
-                "word allows that, since any machine that makes backups can write one: if you deployed it that way, "
-                "add --trust"
+                f"the backup reaches beyond its application ({'; '.join(beyond)}). An administrator must confirm "
+                "this, because any machine that makes backups could forge one. If you deployed it that way, add "
+                "--trust"
             )
     used, known = {volume for spec in present for volume in spec.volumes}, known_volumes(fleet)
     for volume in sorted(volumes):
@@ -173,7 +173,7 @@ def _homes_of_paths(fleet: FleetMirror, specs: list[UnitSpec], request: RestoreR
     known = known_volumes(fleet)
     absent = [one for one in storage.path_volumes(specs) if not any(map(fleet.is_alive, known.copies(one)))]
     if absent and not request.machine:
-        raise Failed("its services mount paths of a machine: --machine names the one that has them now")
+        raise Failed("its services mount host paths: use --machine to name the machine that has them now")
     return dict.fromkeys(absent, request.machine)
 
 

@@ -112,7 +112,7 @@ def _choose(call: Call, record: AppRecord, args: DataRollbackArguments) -> tuple
     if args.to and args.before:
         raise BadRequest("--to and --before exclude each other")
     if record.deployment is not None and newest.undoes and not newest.failure:
-        raise Failed(f"{name} is being rolled back with its data; 'argosy app status {name}' shows how far it is")
+        raise Failed(f"{name} is being rolled back with its data; 'argosy app status {name}' shows the progress")
     if args.before:
         undone = next((one for one in record.releases if one.number == args.before), None)
     else:
@@ -136,7 +136,7 @@ async def _volumes(
     unused = {volume for volume, one in ledger.volumes.items() if one.is_active and one.name not in ledger.created}
     volumes = sorted({volume for group in covered.volumes.values() for volume in group} - unused)
     for volume in set(args.leave).difference(volumes):
-        raise BadRequest(f"--leave: {volume[:200]} is none of the volumes {', '.join(volumes[:10])}")
+        raise BadRequest(f"--leave: {volume[:200]} is not one of the volumes {', '.join(volumes[:10])}")
     reasons = dict.fromkeys(args.leave, "--leave names it")
     async with view_of(call) as view:
         others = [spec for unit in sorted(view.with_volumes) if (spec := view.state.units[unit]).application != name]
@@ -146,7 +146,9 @@ async def _volumes(
     left_out = [*(f"{volume}: {why}" for volume, why in sorted(reasons.items())), *covered.omitted]
     if not (volumes := [one for one in volumes if one not in reasons]):
         data = f" ({'; '.join(left_out[:5])})" if left_out else ""
-        raise Failed(f"{name} has no volume that can return{data}; 'argosy app rollback {name}' needs none")
+        raise Failed(
+            f"{name} has no volume that can be rolled back{data}; use 'argosy app rollback {name}' without --data"
+        )
     if len(volumes) > VOLUMES_MAX:
         raise Failed(f"rollback_volumes_max: one rollback restores at most {VOLUMES_MAX} volumes; use --leave")
     return volumes, left_out

@@ -49,7 +49,7 @@ async def settled_parts(call: Call, name: str, only_stops: bool = False) -> dict
     if not only_stops:
         refuse_half_restored(call.fleet, name)
     if record.deployment is not None:
-        raise Failed(f"{name} is being changed; 'argosy app status {name}' shows how far it is")
+        raise Failed(f"{name} is being changed; 'argosy app status {name}' shows the progress")
     return with_extras(call.fleet, name, contents(call.fleet, name, record.current).parts)
 
 

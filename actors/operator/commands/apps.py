@@ -211,7 +211,7 @@ async def keep_releases(call: Call, args: KeepArguments) -> None:
         await catch_up(call, name)
         record = find_app(fleet, name)
         if record.deployment is not None:
-            raise Failed(f"{name} is being changed; 'argosy app status {name}' shows how far it is")
+            raise Failed(f"{name} is being changed; 'argosy app status {name}' shows the progress")
         if (after := trimmed(replace(record, keep=args.releases))) == record:
             return
         steps = [commands.put(key, after.dump())]
@@ -219,7 +219,7 @@ async def keep_releases(call: Call, args: KeepArguments) -> None:
         if revision := await call.transaction([commands.modified_at(key, fleet.items(APPS)[key].mod)], steps):
             await fleet.catch_up(APPS, revision)
             return
-    raise Failed(f"{name} is changing too fast; nothing was changed, try again")
+    raise Failed(f"{name} is being changed by other commands; nothing was changed, try again")
 
 
 async def show_failure_log(call: Call, args: AppArguments) -> list[LogStream]:
@@ -395,7 +395,7 @@ async def restart_services(call: Call, args: ServicesArguments) -> list[UnitRow]
     await catch_up(call, name)
     record = find_app(fleet, name)
     if record.deployment is not None:
-        raise Failed(f"{name} is being changed; 'argosy app status {name}' shows how far it is")
+        raise Failed(f"{name} is being changed; 'argosy app status {name}' shows the progress")
     parts, stored = with_extras(fleet, name, contents(fleet, name, record.current).parts), fleet.stored_units()
 
     def started(chosen: Iterable[str]) -> list[str]:
@@ -449,7 +449,7 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
             await fleet.catch_up(APPS, revision)
             break
     else:
-        raise Failed(f"{name} is changing too fast; nothing was changed, try again")
+        raise Failed(f"{name} is being changed by other commands; nothing was changed, try again")
     if deletes or not args.no_block:
         more = "; nothing else was deleted, repeat the command" if deletes else ""
         why_not = f"the units of {name} are still stopping, and the cluster goes on with it{more}"

@@ -90,7 +90,7 @@ def voters_of(status: ClusterStatus, silent: set[str]) -> advice.Voters:
 
 def _with_voters(troubles: Troubles, voters: advice.Voters) -> Troubles:
     """Name the voters that a lost quorum lacks."""
-    lacking = f"; silent voters: {some(voters.silent)}" if voters.silent else ""
+    lacking = f"; unresponsive voters: {some(voters.silent)}" if voters.silent else ""
     found = [replace(t, reason=t.reason + lacking) if t.kind is Kind.NO_QUORUM else t for t in troubles.troubles]
     return replace(troubles, troubles=found)
 
@@ -105,7 +105,7 @@ async def _check_machines(
     findings.add(list(of_programs(list(machines.values()), await _unused_programs(call))))
     findings.made(Check.CERTIFICATES, advice.of_host_certificates(machines, call.wall()))
     if older := [record.name for record in machines.values() if record.argosy in _RETICENT]:
-        findings.skip(Check.MACHINES, f"{some(older)}: their version reports few of their problems")
+        findings.skip(Check.MACHINES, f"{some(older)}: their older version of Argosy reports only some problems")
     deadline = call.actor.now() + FIGURES_S
     while True:
         low, unseen = await low_disks(call, troubles.troubles)
@@ -139,16 +139,19 @@ async def _check_units(call: Call, findings: Findings) -> None:
     findings.made(Check.UNITS, services.open_databases)
     if services.unread_timers:
         for one in (Check.HEALTH_CHECKS, Check.BACKUPS):
-            findings.skip(one, f"there was no time to read {services.unread_timers} timers")
+            findings.skip(one, f"the check timed out with {services.unread_timers} timers unread")
         return
     if services.unread:
-        findings.skip(Check.HEALTH_CHECKS, f"there was no time to read {services.unread} unit files")
+        findings.skip(Check.HEALTH_CHECKS, f"the check timed out with {services.unread} unit files unread")
     findings.made(Check.HEALTH_CHECKS, precautions.without_health_check(call.fleet, services))
     problems, spread = await precautions.without_backup(call, services)
     unsafe, unknown = await precautions.with_unsafe_backup(call, services)
     findings.made(Check.BACKUPS, problems + unsafe)
     if unknown:
-        findings.skip(Check.BACKUPS, f"{some(unknown)}: no run is known; 'argosy volume backups' shows which are safe")
+        findings.skip(
+            Check.BACKUPS,
+            f"{some(unknown)}: no backup run is recorded; 'argosy volume backups' shows which backups are safe",
+        )
     if omitted := await precautions.left_out(call, services):
         findings.skip(Check.BACKUPS, f"'app backup' leaves out {some(omitted)}")
     if spread:

@@ -29,7 +29,7 @@ from .snapshots import take_part
 #: Why a unit is on no machine when every machine refuses it.
 NOBODY = "no machine qualifies"
 #: Why a job is not run.
-SKIPPED = "it got its file without being run, as in a rollback; 'argosy unit restart' runs it"
+SKIPPED = "it was updated without being run, as happens in a rollback; 'argosy unit restart' runs it"
 #: The most machines whose refusal a short explanation shows.
 REFUSALS_SHOWN = 3
 
@@ -149,7 +149,11 @@ def _next_elapse(fleet: FleetMirror, unit: str, record: UnitRecord, known: Timer
     ended = [state.since for state in fleet.states_of(spec.unit).values() if _has_run(state.active, state.last_exit)]
     target = timer.Target(0.0, max(ended, default=0.0))
     at = timer.next_elapse(spec, known, target, fleet.wall())
-    then = f"starts {spec.unit} at {_utc(at)}" if at is not None else f"waits for {spec.unit}, or elapses no more"
+    then = (
+        f"starts {spec.unit} at {_utc(at)}"
+        if at is not None
+        else f"waits for {spec.unit}, or has no further runs scheduled"
+    )
     return f"{then}; last: {_utc(known.fired) if known.fired else 'never'}"
 
 

@@ -201,7 +201,7 @@ async def remove(call: Call, args: RemoveArguments) -> bool:
     machine = fleet.find_machine(args.machine)
     name = fleet.machine_name(machine)
     if fleet.is_alive(machine) and not args.force:
-        raise BadRequest(f"{name} is alive: stop its host first, or use --force for a machine that somebody took over")
+        raise BadRequest(f"{name} is alive: stop its host first, or use --force for a compromised machine")
     if not args.force:
         await check_removal(call, machine)
     lease = int(call.host.ports.rng.token()[:15], 16) + 1
@@ -226,7 +226,9 @@ async def set_metadata(call: Call, args: MetadataArguments) -> dict[str, str]:
     machine = fleet.find_machine(args.machine)
     for key, value in args.metadata.items():
         if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9_./-]{0,127}", key):
-            raise BadRequest(f"metadata key {key!r}: letters, digits, and _ . / - after the first")
+            raise BadRequest(
+                f"metadata key {key!r}: use letters and digits, and also _ . / - after the first character"
+            )
         if len(value) > METADATA_VALUE_MAX or not value.isprintable() or "=" in value:
             raise BadRequest(f"metadata {key}: at most {METADATA_VALUE_MAX} printable characters without '='")
     if ROLE_KEY in args.metadata:
@@ -237,7 +239,7 @@ async def set_metadata(call: Call, args: MetadataArguments) -> dict[str, str]:
         merged = {**orders.metadata, **args.metadata}
         merged = {key: value for key, value in merged.items() if value != own.get(key, "")}
         if len(merged) > METADATA_MAX:
-            raise BadRequest(f"metadata_max: {METADATA_MAX} keys on a machine, these are {len(merged)}")
+            raise BadRequest(f"metadata_max: a machine can have at most {METADATA_MAX} keys, not {len(merged)}")
         return replace(orders, metadata=merged)
 
     revision = await change_orders(call, machine, change)
@@ -253,7 +255,7 @@ async def change_orders(call: Call, machine: str, change: Callable[[Orders], Ord
     guard = commands.modified_at(key, item.mod if item is not None else 0)
     revision = await call.transaction([guard], [commands.put(key, changed.dump())])
     if not revision:
-        raise Failed(f"somebody else changes {call.fleet.machine_name(machine)} right now; try again")
+        raise Failed(f"somebody else is changing {call.fleet.machine_name(machine)} right now; try again")
     return revision
 
 

@@ -144,7 +144,7 @@ def _earlier(stored: StoredVersions, unit: str, to: str) -> UnitVersion:
     if not found:
         raise Missing(f"{unit} has no {'version ' + to if to else 'good version before this one'}; see unit versions")
     if to and len(found) > 1:
-        raise BadRequest(f"--to {to}: more than one version of {unit} begins so")
+        raise BadRequest(f"--to {to}: more than one version of {unit} has this prefix")
     return found[-1]
 
 

@@ -78,7 +78,9 @@ async def _logins(call: Call, name: str, item: Item | None) -> dict[str, Login]:
 async def check_value(call: Call, name: str, value: bytes) -> None:
     """Refuse a value that is too large, or one more secret than a cluster keeps."""
     if not 0 < len(value) <= secrets.SECRET_BYTES_MAX:
-        raise BadRequest(f"secret_bytes_max: a secret has 1 to {secrets.SECRET_BYTES_MAX} bytes, this one {len(value)}")
+        raise BadRequest(
+            f"secret_bytes_max: a secret must have 1 to {secrets.SECRET_BYTES_MAX} bytes, this one has {len(value)}"
+        )
     known = await call.read(_names)
     if name not in known and len(known) >= secrets.SECRETS_MAX:
         raise Failed(f"secrets_max: {secrets.SECRETS_MAX} secrets are kept already")
@@ -146,7 +148,7 @@ def keys_actor(call: Call) -> Any:
     """The actor that encrypts on this host."""
     found = call.actor.system.find("secret-keys")
     if found is None:
-        raise BadRequest("this host keeps keys only: it has no fleet, and no secrets")
+        raise BadRequest("this host runs only the store: it has no fleet, and no secrets")
     return found
 
 

@@ -135,7 +135,7 @@ async def _check_owner(call: Call, owner: str) -> None:
     elif names.parse(owner).full != owner or not files.is_owner(owner):
         raise BadRequest(f"owner {owner!r:.80}: expected the full name of a unit")
     elif call.keeps_rights and not call.fleet.stored_units().source(owner):
-        raise Forbidden(f"{owner} is new: an administrator submits its first file")
+        raise Forbidden(f"{owner} is new: an administrator must submit its first file")
 
 
 def _missing(store: Store, version: str, record: ArchiveRecord) -> list[int]:

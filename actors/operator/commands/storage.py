@@ -109,10 +109,10 @@ async def enable(call: Call, args: EnableArguments) -> StorageReport:
     item, draw = await _begin(call), call.host.ports.rng.token
     cluster = cluster_of(item) or StorageCluster(_fsid(draw()), default_sync=_first_sync(call))
     if cluster.is_external:
-        raise Failed("this cluster uses a Ceph of yours; 'argosy storage disable' ends that")
+        raise Failed("this cluster uses an external Ceph; disconnect it with 'argosy storage disable'")
     devices = _new_members(call, cluster, args)
     if item is not None and membership.is_changing(cluster) and (devices or cluster.phase is Phase.REMOVING):
-        raise Failed("the storage's machines are being changed; 'argosy storage status' shows how far that is")
+        raise Failed("the storage's machines are being changed; 'argosy storage status' shows the progress")
     if devices:
         changed, applicants = await _admit(call, cluster, devices, args.size)
         seed = AES256K * (item is None and await _all_have_aes256k(call, applicants)) + draw() + draw()
@@ -163,7 +163,7 @@ async def _admit(
     found = [text for one in applicants for text in membership.objections(cluster, one, size)]
     found += releases.objections(status_of(fleet.items(STATUS).get(STATUS)) if cluster.members else None, applicants)
     if found:
-        raise Failed("\n".join(["these machines cannot keep copies; nothing was changed", *found]))
+        raise Failed("\n".join(["these machines cannot store replicas; nothing was changed", *found]))
     return membership.admit(cluster, applicants, size, call.wall()), applicants
 
 
@@ -235,7 +235,7 @@ async def disable(call: Call, args: DisableArguments) -> StorageReport:
     if args.machine:
         machine = call.fleet.find_machine(args.machine)
         if cluster.member(machine) is None:
-            raise BadRequest(f"{args.machine} keeps no copies; 'argosy storage status' lists the machines that do")
+            raise BadRequest(f"{args.machine} stores no replicas; 'argosy storage status' lists the machines that do")
         await check_removal(call, machine)
         await _store(call, item, replace(membership.with_phase(cluster, [machine], Phase.REMOVING), failure=""), [])
     else:
@@ -310,6 +310,8 @@ async def _settled(call: Call, seconds: float) -> StorageReport:
     while (cluster := cluster_of(await _stored(call))) is not None and membership.is_changing(cluster):
         if call.actor.now() >= deadline:
             reason = (await status(call, Arguments())).reason or "the machines have not finished"
-            raise ReplicaError(TIMED_OUT, f"{reason}; the cluster goes on, and 'argosy storage status' shows how far")
+            raise ReplicaError(
+                TIMED_OUT, f"{reason}; the cluster continues, and 'argosy storage status' shows the progress"
+            )
         await call.actor.sleep(POLL_S)
     return await status(call, Arguments())

@@ -72,13 +72,17 @@ class Network:
         untold = [machine for machine, one in self._probes.items() if one.answers and one.clock is None]
         left = self._known.keys() - self._probes.keys() - self._lost
         gaps = (
-            (Check.NETWORK, self._names(self._mute), "did not test the other voters, as before version 0.3.0"),
+            (Check.NETWORK, self._names(self._mute), "did not probe the other voters, which needs version 0.3.0"),
             (Check.NETWORK, self._names(self._lost), "lost"),
-            (Check.NETWORK, self._names(left), f"one check probes {PROBED_MAX} machines"),
+            (Check.NETWORK, self._names(left), f"each run probes at most {PROBED_MAX} machines"),
             (Check.CLOCKS, self._names(self._lost | self.silent()), "no answer"),
-            (Check.CLOCKS, self._names(untold), "did not tell the time, as before version 0.3.0"),
-            (Check.CLOCKS, coarse, "the round trip is too long to tell"),
-            (Check.CLOCKS, self._names(left), "their reports suggest better clocks than those that were measured"),
+            (Check.CLOCKS, self._names(untold), "did not report the time, which needs version 0.3.0"),
+            (Check.CLOCKS, coarse, "the round-trip time is too long for an accurate measurement"),
+            (
+                Check.CLOCKS,
+                self._names(left),
+                "not measured, because their reports suggest less clock skew than on the measured machines",
+            ),
         )
         for which, names, why in gaps:
             if names:

@@ -40,7 +40,7 @@ def _problem(fleet: FleetMirror, app: str, name: str, part: Part) -> Problem | N
         check=Check.UNITS,
         id=f"stopped/{name}",
         summary=f"{some(down)} {'is' if len(down) == 1 else 'are'} {'stopped' if stored else 'missing'}",
-        reason=f"the live release of {app} has this service, and nothing will start it without a command",
+        reason=f"this service is part of the live release of {app}, and will not start automatically",
         remedy="Remove the service from the application, or start it",
         fix=argosy("unit", "start", *stopped) if 0 < len(stopped) <= NAMED_MAX else deploy_again(app),
         details=argosy("app", "status", app),

@@ -103,16 +103,16 @@ async def _shortage(call: Call, units: set[str]) -> str:
         for machine in sorted({machine for unit in units for machine in state.where.get(unit, ())}):
             await pace.count(len(state.on[machine]) * len(state.machines))
             for unit, why in stranded(machine, units, state).items():
-                return f"without {state.machines[machine].name}, no machine takes {unit}: {why}"
+                return f"without {state.machines[machine].name}, no machine can run {unit}: {why}"
     return ""
 
 
 def _obstacles(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[str]:
     if 2 * (sum(map(fleet.is_alive, voters)) - 1) <= len(voters):
-        yield "the cluster cannot spare a voter"
+        yield "the cluster would lose its quorum if a voter failed"
     usable = {machine for machine in fleet.machines() if fleet.is_alive(machine) and not fleet.orders(machine).drain}
     if len(usable) < 2 <= sum(map(fleet.is_alive, fleet.machines())):
-        yield "no second machine takes units, because the others are drained"
+        yield "no second machine accepts units, because the others are drained"
     if ties.local:
         yield f"not replicated: {some(ties.local)}"
     if ties.pinned:
@@ -139,7 +139,7 @@ async def unreplicated(call: Call) -> list[Problem]:
                     id=f"not-replicated/{app}",
                     summary=f"{app} does not survive the loss of a machine",
                     reason=f"not replicated: {some(volumes)}",
-                    remedy="Declare each volume local in its file, or replicate it",
+                    remedy="Declare each volume as local in the application's files, or replicate it",
                     fix=argosy("volume", "replicate", min(volumes)),
                     details=argosy("app", "status", app),
                 )

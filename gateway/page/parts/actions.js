@@ -13,8 +13,8 @@ export function restartUnit(unit) {
     label: "Restart",
     title: `Restart ${shortName(unit)}`,
     effect: isRolling
-      ? "Its instances are restarted in steps. The restart ends if one of them fails."
-      : "It is stopped and started again, and does not serve in between.",
+      ? "This is a rolling restart. It stops if an instance fails."
+      : "The unit is unavailable while it restarts.",
     verb: isRolling ? "unit.restart-rolling" : "unit.restart",
     args: () => ({ units: [unit], no_block: true }),
     command: () => `argosy unit restart ${isRolling ? "--rolling " : ""}${quoted(unit)}`,
@@ -36,7 +36,7 @@ export const scale = (template, instances) => ({
 export const rollBackUnit = (unit, hash) => ({
   label: "Roll back",
   title: `Roll ${shortName(unit)} back to version ${hash.slice(0, 8)}`,
-  effect: "That version of its file is rolled out like an update.",
+  effect: "That version of the unit file is deployed with a rolling update.",
   verb: "unit.rollback",
   args: () => ({ unit, to: hash }),
   command: () => `argosy unit rollback ${quoted(unit)} --to ${hash.slice(0, 8)}`,
@@ -81,7 +81,7 @@ export const drain = (machine) => ({
 export const undrain = (machine) => ({
   label: "End drain",
   title: `End the drain of ${machine}`,
-  effect: "It gets units again. Those that have left do not return by themselves.",
+  effect: "The machine accepts units again. Units that have moved away do not move back automatically.",
   verb: "machine.undrain",
   args: () => ({ machine }),
   command: () => `argosy machine undrain ${quoted(machine)}`,

@@ -9,9 +9,9 @@ export const askCluster = () => ask("cluster.status");
 /** `{isLive, word, tone, warning}`; only a recent answer of a cluster that has a leader is live. */
 export function connection() {
   const { value, error, isStale, answeredAt } = askCluster();
-  const since = answeredAt ? ` What you see is as of ${clock(answeredAt / 1000)}.` : "";
+  const since = answeredAt ? ` This page was last updated at ${clock(answeredAt / 1000)}.` : "";
   if (error?.code === "disconnected") {
-    const remedy = isConsole ? " If it has ended, start it again." : "";
+    const remedy = isConsole ? " If the command has exited, start it again." : "";
     return { word: "Disconnected", tone: "bad", warning: `No connection: ${error.message}.${remedy}${since}` };
   }
   if (error) return { word: "No answer", tone: "bad", warning: `${sentence(error.message)}.${since}` };

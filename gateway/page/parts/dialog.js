@@ -60,7 +60,7 @@ function question(state) {
 
 function outcome({ result, error }) {
   if (result) return h("div", { class: "notice ok" }, icon("ok"), h("div", null, result));
-  const doubt = UNCERTAIN.includes(error.code) && h("p", null, "It may have been done all the same: see the audit log or the events.");
+  const doubt = UNCERTAIN.includes(error.code) && h("p", null, "The action may still have succeeded. Check the audit log or the events.");
   return notice("bad", error.message, doubt);
 }
 

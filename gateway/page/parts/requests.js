@@ -28,7 +28,7 @@ export function requests() {
   const query = askIfAllowed("ingress.logs", { route: search.trim(), status: state, lines: LINES }, EVERY_MS);
   const keyOf = (row) => `${row.machine} ${row.time} ${row.client} ${row.path}`;
   return [
-    toolbar(searchField("A whole route or host name"), choices("state", CLASSES)),
+    toolbar(searchField("Exact route or host name"), choices("state", CLASSES)),
     query.value?.problems.map((problem) => notice("warn", problem)),
     panel("", loaded(query, (answer) => pagedTable([...answer.requests].reverse(), keyOf, COLUMNS, "No requests."))),
   ];

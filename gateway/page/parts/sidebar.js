@@ -34,7 +34,7 @@ export function sidebar(sections, current, { word, tone }) {
     h("nav", { "aria-label": "Sections" }, sections.map(([name, { title, shortcut }]) =>
       h("a", { key: name, href: address(name), "aria-current": name === current && "page", title: `${title} (g, then ${shortcut})` },
         icon(name || "overview"), title, !name && troubleCount()))),
-    h("p", { class: "user" }, isConsole ? [h("b", null, session.name), session.role !== session.name && session.role] : ["This page only shows. For logs, graphs and actions:", h("code", null, "argosy console")]),
+    h("p", { class: "user" }, isConsole ? [h("b", null, session.name), session.role !== session.name && session.role] : ["This page is read-only. For logs, graphs and actions:", h("code", null, "argosy console")]),
     h("div", { class: "tools" },
       h("span", { class: "connection", role: "status" }, h("span", { class: `dot ${tone}` }), word),
       tool("link", "Copy the link to this view", copyLink),

@@ -73,7 +73,7 @@ function rehearsals(name) {
 }
 
 function survival({ answer, reasons, is_capacity_checked }) {
-  const capacity = is_capacity_checked ? "the others have room" : "spare capacity is not checked";
+  const capacity = is_capacity_checked ? "the other machines have enough capacity" : "spare capacity is not checked";
   return `Survives the loss of any one machine: ${answer} (${reasons.join("; ") || capacity})`;
 }
 

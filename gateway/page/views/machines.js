@@ -18,7 +18,7 @@ import { askTroubles, pastTrouble, troublesOf } from "../parts/troubles.js";
 export function machines() {
   const cluster = askCluster().value;
   return [
-    heading("Machines", { about: cluster?.leader && `${cluster.leader} leads in term ${cluster.term}` }),
+    heading("Machines", { about: cluster?.leader && `${cluster.leader} is the leader in term ${cluster.term}` }),
     serverListing("machine.page", {}, "Find a machine", (rows) => machineTable(rows, cluster?.leader)),
   ];
 }
@@ -58,7 +58,7 @@ export function machine({ name, query }) {
     heading(name, {
       above: [link(address("machines"), "Machines")],
       state: row && (asked.isStale ? badge(row.state, "off") : machineBadge(row)),
-      about: row && `${plural(row.units, "unit")}${askCluster().value?.leader === name ? " · leads the cluster" : ""}`,
+      about: row && `${plural(row.units, "unit")}${askCluster().value?.leader === name ? " · cluster leader" : ""}`,
       actions: row && actionButton(isDraining ? undrain(name) : drain(name)),
     }),
     tabs({

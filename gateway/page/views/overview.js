@@ -24,7 +24,7 @@ function trouble(query, advice) {
     const reasons = [...new Set(Object.values(unchecked))], more = sum(Object.values(omitted));
     const isCalm = !troubles.length && !reasons.length;
     return [
-      isCalm && h("div", { class: "calm ok" }, icon("ok"), query.isStale ? "Nothing had failed at the last answer" : calm),
+      isCalm && h("div", { class: "calm ok" }, icon("ok"), query.isStale ? "Nothing had failed when the cluster last responded" : calm),
       troubleList(troubles),
       more > 0 && notice("warn", `${count(more)} more of the same kinds are not listed.`),
       reasons.map((why) => notice("warn", `Not everything could be checked: ${why}`)),
@@ -100,7 +100,7 @@ export function overview() {
       tile("machines", "Machines", machines, ({ counts }) => share(withProblems(counts, current), "ready", "healthy")),
       tile("machines", "Quorum", cluster, quorum)),
     underWay(),
-    advice?.length > 0 && panel("What argosy doctor also finds", adviceList(advice)),
+    advice?.length > 0 && panel("Other findings of argosy doctor", adviceList(advice)),
     pastTrouble("Earlier problems", {}, LAST_DAY, { isShown: isPast, whenEmpty: "No other problems in the last 24 hours." }),
     apps.value?.length > 0 && panel("Applications",
       loaded(apps, (rows) => table(byUrgency(rows).slice(0, ROWS), (row) => row.app, APP_COLUMNS)), link(address("apps"), "All applications")),

@@ -16,7 +16,7 @@ import { table } from "../parts/table.js";
 
 const CHANGES_SHOWN = 6;
 
-const logsLink = (app, release) => link(address("apps", app, { tab: "logs", ...around(release.ended ?? release.began) }), "All logs of that time");
+const logsLink = (app, release) => link(address("apps", app, { tab: "logs", ...around(release.ended ?? release.began) }), "All logs from that time");
 
 export function failedRelease({ app, release: live, releases }) {
   const failed = releases.at(-1);
@@ -25,7 +25,7 @@ export function failedRelease({ app, release: live, releases }) {
     return { lines: linesOf(streams).map((line, key) => ({ ...line, key })), problems: problemsOf(streams) };
   };
   const log = ({ lines, problems }) => [
-    lines.length > 0 && [h("p", { class: "faint" }, `The last lines of ${shortName(failed.culprit)}:`), logLines(lines)],
+    lines.length > 0 && [h("p", { class: "faint" }, `The last log lines of ${shortName(failed.culprit)}:`), logLines(lines)],
     problems.map((text) => h("p", { class: "faint" }, text)),
   ];
   const then = !failed.ended ? "It is being rolled back." : live ? `It was rolled back, and release ${live} is live.` : "Its units were destroyed.";

@@ -22,7 +22,7 @@ export function volumes() {
 }
 
 function backups(name) {
-  if (!may("volume.backups")) return empty("Administrators see the backups in 'argosy console'.");
+  if (!may("volume.backups")) return empty("Administrators can see the backups in 'argosy console'.");
   const query = askBackups(name);
   if (query.error?.code === "missing") {
     return h("div", { class: "empty" }, h("p", null, "No backups of this volume are set up."), command(`argosy volume backup ${quoted(name)} REPOSITORY`));

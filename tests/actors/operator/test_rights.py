@@ -100,7 +100,7 @@ def test_ordinary_changes_are_accepted(text: str) -> None:
 
 def test_an_operator_changes_no_mount_by_changing_the_dialect() -> None:
     legacy = CONTAINER + "Volume=/srv/${APP}:/etc/app\n"
-    with pytest.raises(Forbidden, match=r"container\.volumes.*an administrator submits it"):
+    with pytest.raises(Forbidden, match=r"container\.volumes.*an administrator must submit it"):
         submit(legacy, legacy)
     submit(marked(legacy), legacy.replace("app:1", "app:2"))
 
@@ -145,7 +145,7 @@ def test_an_operator_chooses_no_user_or_group_by_the_name_of_an_instance(stored:
 )
 def test_a_variable_does_not_hide_the_name_of_an_instance(source: str, line: str) -> None:
     start = asked("unit.start", units=["api@disk"])
-    with pytest.raises(Forbidden, match="an administrator starts it first"):
+    with pytest.raises(Forbidden, match="an administrator must start it first"):
         run(*start, f"{CONTAINER}{line}\n[Service]\n{source}\n")
     run(*start, f"{CONTAINER}User=${{OWN}}\nLabel=a=${{WHO}}\n[Service]\nEnvironment=OWN=app\nEnvironment=WHO=%i\n")
 
@@ -156,7 +156,7 @@ def test_an_operator_hides_no_service_by_the_name_of_an_instance(line: str) -> N
     run(*start, stored)
     stored += "Network=shop.network\n"
     run(*asked("unit.scale", unit="api@", count=2), stored)
-    with pytest.raises(Forbidden, match="an administrator starts it first"):
+    with pytest.raises(Forbidden, match="an administrator must start it first"):
         run(*start, stored)
 
 

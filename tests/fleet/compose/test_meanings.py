@@ -85,7 +85,7 @@ def test_templates_are_replaced_or_named() -> None:
     request = created(found, "web@2")
     assert "A=shop_web 2 5%i {{.Other}}" in request["Env"]
     assert request["Hostname"] == "web-2"
-    assert "warning: web: environment: {{.Service.Labels}} stays as it is" in notes(found)
+    assert "warning: web: environment: {{.Service.Labels}} is not expanded" in notes(found)
 
 
 @pytest.mark.parametrize(
@@ -96,7 +96,7 @@ def test_a_timer_takes_no_new_files_from_a_service(other: dict[str, Any], brings
     mount = {"volumes": [bind("code", "/code")]}
     found = project({"web": mount | other, "job": mount | {"x-argosy": {"schedule": "daily"}}}, {"code/a": b"1"})
     assert bool(synced_volumes(spec(found, "job"))) == brings_files
-    assert "content once" not in notes(found)
+    assert "from the folder only once" not in notes(found)
 
 
 @pytest.mark.parametrize(("name", "start"), [("code.fossil", b"SQLite format 3\0"), ("rows.duckdb", b"\0")])

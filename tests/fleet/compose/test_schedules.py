@@ -69,4 +69,4 @@ def test_a_job_can_have_a_time_limit() -> None:
     for timeout, line in (("1h30m", "TimeoutStartSec=5400s"), (90, "TimeoutStartSec=90s")):
         assert line in lines(project({"web": {"x-argosy": {"schedule": "daily", "timeout": timeout}}}))
     assert "timeout" in refusal({"web": {"x-argosy": {"schedule": "daily", "timeout": "soon"}}})
-    assert "is for jobs" in refusal({"web": {"x-argosy": {"timeout": "1h"}}})
+    assert "applies only to jobs" in refusal({"web": {"x-argosy": {"timeout": "1h"}}})

@@ -89,7 +89,7 @@ def test_ports() -> None:
         *("6000-7999:5000-6999/udp", "1", "[::1]::2", "80:8080")
     }
     assert "80 cannot be published on a machine that runs the ingress" in notes(found)
-    assert "::1 is reached only from the machine" in notes(found)
+    assert "::1 is reachable only from the machine" in notes(found)
 
 
 def test_services_keep_their_names_in_the_network() -> None:
@@ -171,8 +171,8 @@ def test_an_inline_dockerfile_reaches_the_build_unchanged() -> None:
         ({"cap_add": ["NET_ADMN"]}, "cap_add: unknown capability 'NET_ADMN'"),
         ({"user": "a\n[Service]\nExecStartPre=b"}, "user: 'a\\n[Service]\\nExecStartPre=b' has a control character"),
         ({"restart": "sometimes"}, "restart: 'sometimes' is not one of"),
-        ({"entrypoint": []}, "entrypoint: an empty one"),
-        ({"network_mode": "bridge", "links": ["db"]}, "network_mode: bridge has no names for links; remove it"),
+        ({"entrypoint": []}, "entrypoint: in Argosy, an empty entrypoint"),
+        ({"network_mode": "bridge", "links": ["db"]}, "network_mode: links do not work with bridge; remove it"),
     ],
 )
 def test_what_cannot_work_is_refused_by_name(service: dict[str, Any], wanted: str) -> None:

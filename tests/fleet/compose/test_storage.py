@@ -29,9 +29,7 @@ def test_what_is_only_read_is_shipped() -> None:
         "File=./site,target=/site",
         "File=./sql,target=/docker-entrypoint-initdb.d",
     }
-    assert "warning: web: volumes: ./a.conf is shipped with each release, and what is written to it stays" in notes(
-        found
-    )
+    assert "warning: web: volumes: ./a.conf is shipped with each release, and writes to it stay" in notes(found)
 
 
 @pytest.mark.parametrize(("files", "imported"), [({}, False), ({"data/db/": b""}, False), ({"data/db/a": b""}, True)])
@@ -74,7 +72,9 @@ def test_a_missing_file_is_an_error(mount: dict[str, object]) -> None:
 
 def test_data_inside_the_folder_of_another_service_is_refused() -> None:
     services = {"db": {"volumes": [bind("data/db", "/d")]}, "backup": {"volumes": [bind("data", "/b", read_only=True)]}}
-    assert "services.backup.volumes: ./data/db is mounted apart from ./data" in refusal(services, {"data/db/a": b""})
+    assert "services.backup.volumes: ./data/db is mounted separately from ./data" in refusal(
+        services, {"data/db/a": b""}
+    )
 
 
 def test_services_that_share_storage_meet_in_whatever_order_they_start() -> None:
@@ -105,7 +105,7 @@ def test_a_group_has_the_constraints_of_all_its_services() -> None:
         return {"volumes": [volume("one")], "deploy": {"placement": {"constraints": [f"node.hostname == {machine}"]}}}
 
     assert spec(project({"db": on("m2"), "web": {"volumes": [volume("one")]}})).machine_id == "m2"
-    assert "it names m2 and m3" in refusal({"db": on("m2"), "web": on("m3")})
+    assert "pinned to different machines: m2 and m3" in refusal({"db": on("m2"), "web": on("m3")})
 
 
 def test_only_paths_with_data_tie_a_service_to_its_machine() -> None:
@@ -137,7 +137,7 @@ def test_volumes_with_options() -> None:
     assert spec(found).volumes == ("pg", "db-dir")
     assert "External=yes" in lines(found, "old.volume")
     cifs = {"driver_opts": {"type": "cifs", "o": "username=me,password=hunter2", "device": "//nas/a"}}
-    assert "o has a password" in refusal({"web": {"volumes": [volume("nas")]}}, volumes={"nas": cifs})
+    assert "o contains a password" in refusal({"web": {"volumes": [volume("nas")]}}, volumes={"nas": cifs})
 
 
 def test_a_volume_without_a_name_keeps_its_data() -> None:

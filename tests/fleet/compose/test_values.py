@@ -118,5 +118,5 @@ def test_secrets_without_a_value_are_refused() -> None:
     assert refusal({"web": {"secrets": [{"source": key} for key in secrets]}}, secrets=secrets) == (
         "compose.yaml: secrets.a: the file ./a is missing\n"
         "compose.yaml: secrets.b: the variable UNSET is not set\n"
-        "compose.yaml: secrets.c: is empty: a secret has 1 to 512000 bytes"
+        "compose.yaml: secrets.c: is empty: a secret must have 1 to 512000 bytes"
     )

@@ -56,7 +56,7 @@ def test_a_dump_replaces_one_volume_and_its_command_stays_as_it_was_written() ->
         ({"dump": "d", "dump_of": "/x"}, "no writable volume is at /x"),
         ({"dump_of": "/db"}, "needs a dump command"),
         ({"dump": 1}, "expected 'dump: COMMAND'"),
-        ({"dump": "mysqldump --password=hunter2222"}, "has a password"),
+        ({"dump": "mysqldump --password=hunter2222"}, "contains a password"),
     ],
 )
 def test_a_wrong_dump_is_refused(extension: dict, text: str) -> None:

@@ -210,7 +210,7 @@ def test_an_application_keeps_the_kind_that_it_was_deployed_as(site: Site, commi
         text = file.read().replace("services:", "services:\n  web: {image: 'localhost/box:1', restart: always}")
         file.seek(0)
         file.write(text)
-    assert "because it was deployed as that" in project.deploy()
+    assert "because it was deployed that way before" in project.deploy()
     assert restart_of(site, f"{project.name}-import") == restart
     site.ok("app", "remove", project.name)
 

@@ -82,7 +82,7 @@ def test_the_doctor_leads_from_a_snapshot_to_a_whole_cluster(tmp_path: Path) -> 
     try:
         assert "'argosy doctor'" in found_from_snapshot(site, tmp_path)
         found = problems(site).values()
-        assert not [one for one in found if "asks for less" in one["remedy"]]
+        assert not [one for one in found if "the unit's requirements" in one["remedy"]]
         assert next(iter(found))["id"].startswith("image-gone/"), "a unit fails if its volume comes first"
         assert len(runbook()) == 4
         for command in runbook():

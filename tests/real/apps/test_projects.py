@@ -211,7 +211,7 @@ def test_a_global_service_is_rolled_and_replicas_and_profiles_come_and_go(site: 
         return [ask(f"{machine.address}:9100").split()[0] for machine in site.machines.values()]
 
     monitor = Project(site, "monitor")
-    assert "left out unless --profile names them: debug" in monitor.deploy()
+    assert "not deployed unless you enable them with --profile: debug" in monitor.deploy()
     first = monitor.containers()
     assert (first.keys(), exporters()) == ({"exporter", "collector@1"}, ["h1-1", "h2-1", "h3-1"])
     with closing((found := site.container("monitor-collector@1"))[0].engine()) as client:

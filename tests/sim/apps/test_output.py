@@ -122,7 +122,7 @@ def test_a_terminal_shows_new_notes_and_all_warnings(
     monkeypatch.setattr("cli.apps.loading.notes", lambda _: notes)
     assert "note: old" in shell.ok("app", "deploy", folder)
     notes.append("note: new")
-    assert shell.ok("app", "deploy", folder).startswith("warning: risky\nnote: new\n1 note is as before; --verbose")
+    assert shell.ok("app", "deploy", folder).startswith("warning: risky\nnote: new\n1 note is unchanged; --verbose")
     assert "note: old" in shell.ok("app", "deploy", folder, "--verbose")
     assert json.loads(shell.ok("app", "deploy", folder, "--json"))["notes"] == notes
     monkeypatch.setattr(app, "_is_for_person", lambda: False)

@@ -127,11 +127,11 @@ def test_an_operator_gets_no_route_and_no_service_of_others(edge: Edge) -> None:
     edge.ask("unit.submit", files=[timer, *(file(f"my-{name}@", text) for name, text in keys.items())])
     token = edge.ask("access.grant", name="ci", role="operator", units=["my-*"], ttl_s=600)["token"]
     for unit in ("my-path@admin", "my-host@shop", "my-part@shop", "my-tick@admin.timer"):
-        with pytest.raises(Forbidden, match="an administrator starts it first"):
+        with pytest.raises(Forbidden, match="an administrator must start it first"):
             edge.ask("unit.start", token, units=[unit])
-    with pytest.raises(Forbidden, match="an administrator starts it first"):
+    with pytest.raises(Forbidden, match="an administrator must start it first"):
         edge.ask("unit.submit", token, files=[file("my-host@shop", keys["host"])])
-    with pytest.raises(Forbidden, match="an administrator starts it first"):
+    with pytest.raises(Forbidden, match="an administrator must start it first"):
         edge.ask("unit.scale", token, unit="my-path@", count=1)
     for changed in ("Route=shop.test/admin", "Route=own.test\nService=shop"):
         with pytest.raises(Forbidden, match="only administrators change"):

@@ -103,7 +103,7 @@ def test_operators_are_limited_to_their_units() -> None:
     assert _refusal(OPERATOR, "unit.logs", units=["*"])
     assert _refusal(Access(Role.OPERATOR, 0.0, ("api?",)), "unit.logs", units=["api*"]), "a wider pattern"
     assert _refusal(OPERATOR, "unit.logs", units=["api@1"], after={"db.service@m1": ""})
-    assert "names the units" in _refusal(OPERATOR, "unit.records")
+    assert "must name the units" in _refusal(OPERATOR, "unit.records")
     assert "db.service" in _refusal(OPERATOR, "unit.start", units=["api-db"]), "an alias is no way around"
 
 
@@ -387,11 +387,11 @@ def test_access_expires(office: Office) -> None:
     assert office.client(bob, "certificate.renew", certificate=bob, request=b"key")["certificate"] == bob
     assert office.bearer(token, "unit.records") == []
     office.world.run(70)
-    with pytest.raises(UnknownCaller, match="has ended"):
+    with pytest.raises(UnknownCaller, match="has expired"):
         office.client(bob, "unit.list")
-    with pytest.raises(UnknownCaller, match="has ended"):
+    with pytest.raises(UnknownCaller, match="has expired"):
         office.bearer(token, "unit.list")
-    with pytest.raises(UnknownCaller, match="has ended"):
+    with pytest.raises(UnknownCaller, match="has expired"):
         office.ask(Command("certificate.renew", {"certificate": bob, "request": b"key"}))
 
 

@@ -264,8 +264,8 @@ def test_they_yield_to_a_backup_and_the_copy_from_a_restore_only_to_a_volume_tha
 def test_volumes_of_other_applications_are_left_out_and_a_local_one_is_refused(case: Case) -> None:
     case.start("local")
     plan = case.shop.release(files("2", "local"))
-    (line,) = (note for note in plan["notes"] if "no way back" in note)
-    assert f"--data --before 2 --leave {FILES}' returns" in str(plan["notes"])
+    (line,) = (note for note in plan["notes"] if "cannot be rolled back" in note)
+    assert f"--data --before 2 --leave {FILES}' restores" in str(plan["notes"])
     assert FILES in line and "--backup" in line and not case.shop.ended()["reason"]
     case.write(b"bad")
     runs = case.site.runs("shop-db")

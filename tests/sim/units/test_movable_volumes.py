@@ -129,7 +129,7 @@ def test_after_a_loss_the_unit_starts_empty_and_never_finds_the_old_copy(here: S
     [old] = here.old_copies()
     assert (old["machine"], old["state"]) == ("a1", "lost")
     here.wait(lambda: old["volume"] in str(server), 120)
-    assert "cache.service has started anew with an empty volume data" in str(server)
+    assert "cache.service was restarted with an empty volume data" in str(server)
     assert "where a unit would find it" in here.refused("volume.forget", volume=old["volume"])
 
     here.machine("a2").crash(power=True)
