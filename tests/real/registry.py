@@ -22,8 +22,15 @@ def _digest(data: bytes) -> str:
     return f"sha256:{hashlib.sha256(data).hexdigest()}"
 
 
+class Layer:
+    """A tar archive, as a registry stores it."""
+
+    def __init__(self, tar: bytes) -> None:
+        self.diff_id, self.packed = _digest(tar), gzip.compress(tar, 1)
+
+
 class Registry(ThreadingHTTPServer):
-    """Has ``box:2``; says ``manifest unknown`` of every other image."""
+    """Has ``box:2`` and what is published; says ``manifest unknown`` of every other image."""
 
     daemon_threads = True
 
@@ -36,29 +43,30 @@ class Registry(ThreadingHTTPServer):
             link = tarfile.TarInfo("bin/sleep")
             link.type, link.linkname = tarfile.SYMTYPE, "busybox"
             tar.addfile(link)
-        packed = gzip.compress(layer.getvalue(), 1)
+        #: by path: the kind of the content, and the content
+        self.served = {"/v2/": ("application/json", b"{}")}
+        self.publish(
+            "box:2", [Layer(layer.getvalue())], {"Env": ["PATH=/bin"], "Volumes": {path: {} for path in volumes}}
+        )
+
+    def publish(self, image: str, layers: list[Layer], settings: dict[str, object]) -> None:
+        """Add an image, and point its tag to it."""
+        name, tag = image.split(":")
         about = {
             "architecture": _ARCHITECTURES[platform.machine()],
             "os": "linux",
-            "config": {"Env": ["PATH=/bin"], "Volumes": {path: {} for path in volumes}},
-            "rootfs": {"type": "layers", "diff_ids": [_digest(layer.getvalue())]},
+            "config": settings,
+            "rootfs": {"type": "layers", "diff_ids": [layer.diff_id for layer in layers]},
         }
-        config = json.dumps(about).encode()
-        parts = [
-            {"mediaType": kind, "size": len(data), "digest": _digest(data)}
-            for kind, data in ((_CONFIG, config), (_LAYER, packed))
-        ]
+        config, parts = json.dumps(about).encode(), []
+        for kind, data in ((_CONFIG, config), *((_LAYER, layer.packed) for layer in layers)):
+            parts.append({"mediaType": kind, "size": len(data), "digest": (digest := _digest(data))})
+            self.served[f"/v2/{name}/blobs/{digest}"] = "application/octet-stream", data
         manifest = json.dumps(
             {"schemaVersion": 2, "mediaType": _MANIFEST, "config": parts[0], "layers": parts[1:]}
         ).encode()
-        #: by path: the kind of the content, and the content
-        self.served = {
-            "/v2/": ("application/json", b"{}"),
-            "/v2/box/manifests/2": (_MANIFEST, manifest),
-            f"/v2/box/manifests/{_digest(manifest)}": (_MANIFEST, manifest),
-            f"/v2/box/blobs/{_digest(config)}": ("application/octet-stream", config),
-            f"/v2/box/blobs/{_digest(packed)}": ("application/octet-stream", packed),
-        }
+        for reference in (tag, _digest(manifest)):
+            self.served[f"/v2/{name}/manifests/{reference}"] = _MANIFEST, manifest
 
 
 class _Handler(BaseHTTPRequestHandler):

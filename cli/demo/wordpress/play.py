@@ -146,6 +146,7 @@ def _play(stage: Stage, steps: Steps, bases: dict[str, Path]) -> Post:
         steps.enable_storage()
         steps.deploy()
         post = steps.write_post()
+        steps.rehearse_bad_update(post)
         steps.roll_out(post)
         steps.lose_each_machine(post)
     return post

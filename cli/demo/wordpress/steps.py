@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import secrets
+import shlex
 import shutil
 import ssl
 import subprocess
@@ -37,12 +38,21 @@ ANSWERS_MIN = 50
 STORAGE_BYTES = 2 * 1024**3
 #: Seconds that one question to the cluster may take, while the demo polls.
 _POLL_S = 5.0
+_BAD_MIGRATION = "ALTER TABLE wp_posts DROP post_content; ALTER TABLE wp_posts ADD UNIQUE (post_author)"
 
 
 def packages_of(service: Path) -> list[str]:
     """The Debian packages that the Dockerfile in a folder names."""
     (line,) = re.findall(r'^ARG PACKAGES="(.*)"$', (service / "Dockerfile").read_text(), re.M)
     return str(line).split()
+
+
+def _requests(readers: Readers) -> str:
+    """How many requests were made; raises :class:`DemoFailed` if one has failed."""
+    count = readers.answers.total() + len(readers.failures)
+    if readers.failures:
+        raise DemoFailed(f"{len(readers.failures)} of {count} requests failed; the first: {readers.failures[0]}")
+    return f"{count} requests, 0 failed"
 
 
 class Steps:
@@ -87,10 +97,10 @@ class Steps:
         services = {service: {"build": {"args": {"BASE": f"localhost/base/{service}"}}} for service in bases}
         (self.project / "compose.override.yaml").write_bytes(msgspec.json.encode({"services": services}))
 
-    def deploy(self) -> None:
-        """Run the one command, and show what it prints."""
-        self._stage.say(f"$ argosy app deploy {self.project.name}")
-        command = [*self.command_line, "app", "deploy", str(self.project)]
+    def deploy(self, *options: str, status: int = 0) -> str:
+        """Run the one command, which must exit with ``status``; shows and returns what it prints."""
+        self._stage.say(f"$ argosy app deploy {shlex.join([self.project.name, *options])}")
+        command = [*self.command_line, "app", "deploy", str(self.project), *options]
         process = subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
         )
@@ -100,8 +110,9 @@ class Steps:
             for line in lines:
                 said.append(line)
                 self._stage.say(f"    {line.rstrip()}")
-        if process.wait():
+        if process.wait() != status:
             raise DemoFailed(f"the deployment: {''.join(said[-1:]).strip()}")
+        return "".join(said)
 
     def write_post(self) -> Post:
         """Install WordPress, and publish a post."""
@@ -112,19 +123,42 @@ class Steps:
         self._stage.say(f"wrote a post with a picture: https://{HOST}{post.page}")
         return post
 
+    def rehearse_bad_update(self, post: Post) -> None:
+        """Under load, try a migration that works on empty tables, and stops halfway on the real ones."""
+        override = self.project / "compose.override.yaml"
+        original = override.read_bytes()
+        services = msgspec.json.decode(original)["services"]
+        services["migrate"] = {
+            "build": {"context": "db", **services["db"]["build"]},
+            "environment": {"MYSQL_PWD": "${DB_PASSWORD}"},
+            "command": ["mariadb", "--no-defaults", "-h", "db", "-u", "wordpress", "-e", _BAD_MIGRATION, "wordpress"],
+            "depends_on": {"db": {"condition": "service_healthy"}},
+        }
+        services["wordpress"]["depends_on"] = {"migrate": {"condition": "service_completed_successfully"}}
+        override.write_bytes(msgspec.json.encode({"services": services}))
+        self._stage.say(f"added a bad migration, while readers load the site: {_BAD_MIGRATION}")
+        with Readers(self._blogs(), post) as readers:
+            said = self.deploy("--rehearse", status=1)
+        override.write_bytes(original)
+        if "Duplicate entry" not in said or len(self._session.call(app_verbs.RELEASES(APP))) != 1:
+            raise DemoFailed("the rehearsal did not stop the migration for its duplicate rows")
+        self._visitor().read_page(post)
+        self._stage.say(f"the bad update broke only the clone: {_requests(readers)}")
+
     def roll_out(self, post: Post) -> None:
-        """Change the web servers' image under load."""
+        """Change the web servers' image under load, after a rehearsal."""
         settings = self.project / "web" / "nginx.conf"
         settings.write_text(settings.read_text().replace("X-Web-Version 1", "X-Web-Version 2"))
-        self._stage.say("changed web/nginx.conf; readers load the site through all three machines")
+        self._stage.say(
+            "removed the migration, and changed web/nginx.conf; readers load the site through all three machines"
+        )
         with Readers(self._blogs(), post) as readers:
             self._stage.await_("version 1", lambda: readers.answers["1"] >= ANSWERS_MIN or readers.failures)
-            self.deploy()
+            self.deploy(
+                "--rehearse", "--test", "web", f"busybox wget -qO- http://127.0.0.1:8080{post.picture} | grep -q PNG"
+            )
             self._stage.await_("version 2", lambda: readers.answers["2"] >= ANSWERS_MIN or readers.failures)
-        count = readers.answers.total() + len(readers.failures)
-        if readers.failures:
-            raise DemoFailed(f"{len(readers.failures)} of {count} requests failed; the first: {readers.failures[0]}")
-        self._stage.say(f"both web servers have version 2: {count} requests, 0 failed")
+        self._stage.say(f"both web servers have version 2: {_requests(readers)}")
 
     def lose_each_machine(self, post: Post) -> None:
         """Each machine loses power once, the database's first.  Meanwhile all posts are read, and one is added."""

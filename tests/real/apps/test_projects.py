@@ -203,6 +203,18 @@ def test_built_images_reach_the_machines_and_a_rollback_needs_no_client(site: Si
 # -- monitor: global mode, replicas and profiles --------------------------------------------------------
 
 
+def test_a_rehearsal_changes_a_copy_of_the_data_and_then_deploys(site: Site) -> None:
+    notes = Project(site, "rehearsed", EDITION="1")
+    notes.deploy()
+    notes.read("box", "echo real >/data/row")
+    test = "grep real /data/row && echo $EDITION >>/data/row && ! probe lookup mail.test"
+    output = notes.deploy("--rehearse", "--test", "box", test, EDITION="2")
+    assert "rehearsal 1 of rehearsed: passed" in output and re.search("refused: .*mail.test", output), output
+    assert notes.read("box", "echo $EDITION $(cat /data/row)") == "2 real"
+    assert not [row for row in site.json("volume", "list") if row["volume"].startswith("rehearsal-")]
+    notes.run(0, "remove", "--no-block")
+
+
 def test_a_global_service_is_rolled_and_replicas_and_profiles_come_and_go(site: Site) -> None:
     def exporters() -> list[str]:
         def ask(address: str) -> str:

@@ -78,6 +78,8 @@ def test_the_demo_and_the_tutorial_work_and_leave_nothing_behind(tmp_path: Path)
     with port_offset(3) as offset, playing(tmp_path, offset) as process:
         wait_until("the demo's last step", lambda: process.poll() is not None or "Ctrl-C" in said(), DEMO_S)
         assert process.poll() is None, said()
+        assert re.findall(r"rehearsal \d of blog: (\w+)", said()) == ["failed", "passed"]
+        assert re.search(r"broke only the clone: \d{2,} requests, 0 failed", said())
         assert re.search(r"version 2: \d{3,} requests, 0 failed", said())
         assert re.findall(r"cutting the power of \w+, which runs (\w+)", said())[0] == "db"
         assert sorted(re.findall(r"wrote another post without (\w+)", said())) == list(NAMES)
