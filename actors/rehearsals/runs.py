@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from fleet.apps.backups.catalog import IMAGE, AppBackup
 from fleet.apps.rehearsals import updates
 from fleet.apps.rehearsals.records import CANDIDATES, Candidate, Outcome, Proof, Purpose, Rehearsals, Report, Verdict
+from fleet.apps.release_history import CANCELED
 from fleet.images import names
 from fleet.notify.messages import one_line
 from fleet.records import key_of
@@ -107,17 +108,16 @@ async def _release(work: RunWork, candidate: Candidate, backup: str) -> None:
 
 async def _follow_release(work: RunWork) -> Ended:
     number, token = work.release, ""
-    why = f"release {number} had it, and was rolled back or replaced"
-    await work.save(
-        replace(work.run, release=number, step=f"deploying release {number} to production"),
-        lambda record: record.rejecting({one.new: why for one in work.run.images}),
-    )
+    used = {one.new: f"release {number} had it, and was rolled back or replaced" for one in work.run.images}
+    await work.save(replace(work.run, release=number, step=f"deploying release {number} to production"))
     while True:
         status = await work.send(None, app_verbs.STATUS(work.name, token, POLL_S), AppStatus)
         token, release = status.token, next((one for one in status.releases if one.release == number), None)
-        if release is None or release.ended:
-            reason = release.reason if release is not None else ""
-            return Ended(Outcome.ROLLED_BACK if reason else Outcome.LIVE, reason)
+        if release is None or (release.ended and not release.reason):
+            return Ended(Outcome.LIVE, "", rejects=used)
+        if release.ended:
+            is_blamed = release.culprit or release.reason.startswith(CANCELED)  # not if only its snapshots have failed
+            return Ended(Outcome.ROLLED_BACK, release.reason, rejects=used if is_blamed else None)
         if canary := next((row.unit for row in status.services if row.state == "canary"), ""):
             await work.step(f"the canaries are healthy; continue with 'argosy unit rollout {canary} promote'")
 
@@ -159,7 +159,9 @@ async def _drill(work: RunWork) -> None:
 
 
 async def _finish(work: RunWork, end: Ended) -> None:
-    if end.rejects or (work.run.images and end.outcome in (Outcome.FAILED, Outcome.ROLLED_BACK)):
+    if end.outcome is Outcome.FAILED:
+        end.rejects = {one.new: f"it has failed rehearsal {work.run.number}" for one in work.run.images}
+    if end.rejects and end.outcome is not Outcome.LIVE:
         work.note(updates.OVERRIDE)
     run = replace(
         work.run,
@@ -171,8 +173,6 @@ async def _finish(work: RunWork, end: Ended) -> None:
     )
 
     def conclude(record: Rehearsals) -> Rehearsals:
-        if run.outcome is Outcome.FAILED:
-            return record.rejecting({one.new: f"it has failed rehearsal {run.number}" for one in run.images})
         return (
             replace(record, proof=Proof(run.backup, run.ended))
             if run.outcome is Outcome.VERIFIED

@@ -180,6 +180,7 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     snapshots: tuple[str, ...] = ()
     snapshots_due: float = 0.0
     snapshots_yield: bool = False  # it runs no job, and goes on without them if it must
+    needs_way_back: bool = False  # of an automatic update: it fails unless a rollback can use its snapshots
     #: of a rollback with data: the operations on its volumes, until they are done; and since when it stops the units
     restores: tuple[str, ...] = ()
     stopping_since: float = 0.0

@@ -82,4 +82,7 @@ def with_snapshots(record: AppRecord, time: float, copies: dict[str, str], probl
     *earlier, release = record.releases
     before = release.before or Moment(record.current)
     release = replace(release, before=replace(before, time=round(time, 3), copies=copies, problem=problem))
-    return replace(record, releases=(*earlier, release), deployment=replace(record.deployment, snapshots=()))
+    after = replace(record, releases=(*earlier, release), deployment=replace(record.deployment, snapshots=()))
+    if problem and record.deployment.needs_way_back:
+        return fail(after, f"its snapshots could not be used for a rollback: {problem}")
+    return after

@@ -223,8 +223,9 @@ async def _begin(
         assert work is not None
         work = replace(work, snapshots_yield=bool(answer.snapshots) and (bool(restores) or not draft.runs_job))
         guards, steps = homes_transaction(call, draft.data)
-        if run is not None:  # nobody watches an update, so it must not go on without its snapshots
-            work = replace(work, snapshots_yield=work.snapshots_yield and run.purpose is not Purpose.UPDATE)
+        if run is not None and run.purpose is Purpose.UPDATE:
+            work = replace(work, snapshots_yield=False, needs_way_back=True)
+        if run is not None:
             guards += [unchanged(call.fleet, REHEARSALS, name)]
         if data is not None:
             work = replace(work, restores=tuple(one.id for one in data.operations))

@@ -4,8 +4,15 @@ from __future__ import annotations
 
 import pytest
 
+from actors.replica.messages import Propose
+from actors.storage.upkeep import VolumeUpkeep
+from brain import commands
 from fleet.apps.rehearsals.records import REHEARSALS
+from fleet.images import names
 from fleet.images.manifest import digest_of
+from fleet.images.port import LocalImage
+from fleet.records import SECRETS, key_of
+from fleet.storage.cluster import CLIENT_KEY, CLUSTER, Phase, StorageCluster
 
 from ..files.site import stored
 from .theatre import DB, TEST, URL, WEB, container, theatre
@@ -100,6 +107,44 @@ def test_a_local_volume_without_backups_holds_the_update(theatre):
     theatre.app("deploy")
     theatre.publish("2")
     assert "no way back for shop.data; set up backups" in theatre.app("update", *TEST, status=1)
+
+
+def test_an_update_needs_snapshots_of_one_moment_and_is_tried_again(theatre, monkeypatch):
+    async def apart(*args):
+        return await take(*args) or "they are not of one moment"
+
+    storage = StorageCluster("f", Phase.READY, external_monitors=("ceph:3300",), external_room=16 << 30)
+    for key, value in ((key_of(SECRETS, CLIENT_KEY), b"key"), (CLUSTER, storage.dump())):
+        theatre.machines["m1"].host.raft.ask(Propose(commands.put(key, value)), block=False)
+    theatre.write(web=container(more="Volume=data:/data\n[X-Argosy]\nVolumeStorage=data block size=256M\n"))
+    theatre.app("deploy")
+    theatre.publish("2")
+    take = VolumeUpkeep._take
+    with monkeypatch.context() as patch:
+        patch.setattr(VolumeUpkeep, "_take", apart)
+        assert "could not be used for a rollback" in theatre.app("update", *TEST, status=1)
+    assert "2" not in theatre.production()
+    theatre.app("update", *TEST)
+    theatre.app("rollback", "--data")
+    assert theatre.production()[-2:] == ["2", "1"]
+
+
+def test_an_update_that_is_rolled_back_during_its_release_is_rejected(theatre):
+    theatre.publish("2")
+    theatre.app("update", *TEST, "--no-block")
+    theatre.await_step("to production")
+    theatre.app("rollback")
+    theatre.await_tidy()
+    assert (theatre.outcomes(), theatre.states()) == (["rolled-back"], ["rejected"])
+
+
+def test_a_tag_that_is_pushed_to_the_cluster_is_followed(theatre):
+    theatre.write(web=container("mine:main"))
+    for layer, command in ((b"1", ("deploy",)), (b"2", ("update", *TEST))):
+        image = names.pinned("mine:main", theatre.push("mine:main", layer)["digest"])
+        theatre.engines["m1"].images[names.local_name(image)] = LocalImage("")
+        theatre.app(*command)
+        assert image in theatre.ok("unit", "cat", "shop-web")
 
 
 def test_an_update_keeps_what_was_scaled_or_stopped_by_hand(theatre):
