@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord
+from fleet.cluster.stalls import STALLS
 from fleet.records import UNITS, key_of, name_in
 from fleet.scheduling.reserve import stranded
 from fleet.storage.status import STATUS
@@ -108,7 +109,8 @@ async def _shortage(call: Call, units: set[str]) -> str:
 
 
 def _obstacles(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[str]:
-    if 2 * (sum(map(fleet.is_alive, voters)) - 1) <= len(voters):
+    voting = [one for one in voters if fleet.is_alive(one) and key_of(STALLS, one) not in fleet.items(STALLS)]
+    if 2 * (len(voting) - 1) <= len(voters):
         yield "the cluster would lose its quorum if a voter failed"
     usable = {machine for machine in fleet.machines() if fleet.is_alive(machine) and not fleet.orders(machine).drain}
     if len(usable) < 2 <= sum(map(fleet.is_alive, fleet.machines())):

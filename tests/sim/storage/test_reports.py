@@ -119,3 +119,16 @@ def test_the_data_of_a_replicated_volume_is_not_said_to_be_on_one_machine(site: 
     site.run(db=unit())
     (problem,) = (one for one in report(site).problems if one.id == f"no-backup/{DATA}")
     assert problem.reason.startswith("replication does not protect")
+
+
+def test_a_stalled_voter_is_no_reserve(site: VolumeSite, monkeypatch: pytest.MonkeyPatch) -> None:
+    shop = Shop(site, monkeypatch)
+    site.enable()
+    site.store(STATUS, HEALTHY)
+    shop.release({"db": keeping("data")})
+    assert not shop.ended()["reason"]
+    busy = site.where("shop-db"), site.fleet.leader().name
+    next(one for one in reversed(site.fleet.machines) if one.name not in busy).pause(12)
+    site.world.run(8)
+    assert list(shop.status()["survival"]["reasons"]) == ["the cluster would lose its quorum if a voter failed"]
+    site.wait(lambda: shop.status()["survival"]["answer"] == "yes")
