@@ -262,7 +262,8 @@ def app_deploy(
         from ..apps.seen_notes import without_seen
 
         news = without_seen(plan["notes"], session.context, plan["app"])
-        plan["notes"] = plan["notes"] if is_verbose else news
+        is_first = plan["release"] == 1 and plan["changes"]  # the cache may be from another cluster
+        plan["notes"] = plan["notes"] if is_verbose or is_first else news
     _release(session, plan, no_block, as_json)
     if not no_block and (why := left_down(session, plan["app"], is_unchanged=not plan["changes"])):
         die(show.cell(why), FAILED)
@@ -342,9 +343,7 @@ def _show_plan(plan: dict[str, Any]) -> None:
     show.table(changed, _PLAN_COLUMNS)
     for row in (row for row in changed if row["diff"]):
         click.echo(f"{row['unit']}:")
-        for line in row["diff"]:
-            colour = {"+": "green", "-": "red"}.get(line[:1]) if sys.stdout.isatty() else None
-            click.echo(click.style(line, fg=colour) if colour else line)
+        show.diff(row["diff"])
     same = len(plan["rows"]) - len(changed)
     click.echo(f"release {plan['release']} of {plan['app']}: {len(changed)} to change, {same} as they are")
 

@@ -94,19 +94,13 @@ def _changed(rows: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 def _show_plan(plan: dict[str, Any]) -> None:
-    from rich.markup import escape
-
-    from ..output.screen import console
-
     for warning in plan["warnings"]:
         click.echo(f"argosy: {warning}", err=True)
     changed = _changed(plan["rows"])
     if changed:
         show.table(changed, _PLAN_COLUMNS)
     for row in changed:
-        for line in row["diff"]:
-            colour = "green" if line.startswith("+") else "red" if line.startswith("-") else "dim"
-            console.print(f"[{colour}]{escape(line)}[/]", soft_wrap=True)
+        show.diff(row["diff"])
     same = len(plan["rows"]) - len(changed)
     click.echo(f"{len(changed)} to change, {same} as they are; plan {plan['token']}")
 

@@ -51,6 +51,8 @@ def table(lines: Sequence[Sequence[str]]) -> Table:
     built = Table(box=None, pad_edge=False, header_style="bold")
     for title in lines[0]:
         built.add_column(title)
+    # The first column has the names that other commands take, so the others are cut first.
+    built.columns[0].no_wrap = max(len(line[0]) for line in lines) <= console.width // 3
     for line in lines[1:]:
         built.add_row(*[Text(text, STYLES.get(text, "")) for text in line])
     return built

@@ -14,7 +14,7 @@ import click
 from fleet.sizes import format_size
 
 from ..session import print_json, warn
-from .terminal import visible_line
+from .terminal import visible, visible_line
 
 #: The most problems of machines that a command prints in full.
 PROBLEMS_SHOWN = 10
@@ -74,6 +74,18 @@ class Answer:
                 console.print(self.hint, style="dim", markup=False, soft_wrap=True)
         if self.status:
             raise SystemExit(self.status)
+
+
+def diff(changes: Iterable[str]) -> None:
+    """Print the lines of a unified diff, with colours in a terminal."""
+    for line in changes:
+        if sys.stdout.isatty():
+            from .screen import console
+
+            colour = {"+": "green", "-": "red"}.get(line[:1], "dim")
+            console.print(visible(line), style=colour, markup=False, soft_wrap=True)
+        else:
+            click.echo(line)
 
 
 def table(rows: Iterable[Mapping[str, Any]], columns: Columns) -> None:

@@ -15,3 +15,10 @@ def test_empty_columns_are_dropped_before_values_are_cut(width: int, titles: lis
         console.print(screen.table([["ADDRESS", "METADATA"], ["10.0.0.1:7001", "-"]]))
     head, row = printed.get().splitlines()
     assert head.split() == titles and "10.0.0.1:7001" in row
+
+
+def test_the_names_in_the_first_column_are_not_cut(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(screen, "console", console := Console(width=80, color_system=None))
+    with console.capture() as printed:
+        console.print(screen.table([["UNIT", *["RESTARTS"] * 8], ["shop-web@2.service", *["0"] * 8]]))
+    assert "shop-web@2.service" in printed.get()

@@ -125,6 +125,8 @@ def test_a_terminal_shows_new_notes_and_all_warnings(
     assert shell.ok("app", "deploy", folder).startswith("warning: risky\nnote: new\n1 note is unchanged; --verbose")
     assert "note: old" in shell.ok("app", "deploy", folder, "--verbose")
     assert json.loads(shell.ok("app", "deploy", folder, "--json"))["notes"] == notes
+    shell.ok("app", "remove", "shop")
+    assert "note: old" in shell.ok("app", "deploy", folder), "a first release, perhaps on another cluster"
     monkeypatch.setattr(app, "_is_for_person", lambda: False)
     assert "note: old" in shell.ok("app", "deploy", folder)
 
