@@ -167,10 +167,10 @@ class Machine:
 
     # -- the engine ------------------------------------------------------------------------
 
-    def start_docker(self, search_path: str = SEARCH_PATH) -> None:
-        """Start Docker at its usual socket, with its usual bridge and firewall rules."""
+    def start_docker(self, search_path: str = SEARCH_PATH, settings: str = "{}") -> None:
+        """Start Docker at its usual socket, with its usual bridge and firewall rules; ``settings``: its daemon.json."""
         clean = ("env", "-i", f"PATH={search_path}")
-        (self.disk / "daemon.json").write_text("{}")
+        (self.disk / "daemon.json").write_text(settings)
         (self.disk / "containerd.toml").write_text('version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri"]\n')
         runtime = (f"--config={self.disk}/containerd.toml", f"--root={self.disk}/containerd")
         self.spawn(*clean, "containerd", *runtime, log="engine")

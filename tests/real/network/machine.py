@@ -11,10 +11,12 @@ from ... import restic
 from ..engine import SEARCH_PATH
 from . import current_engine, images
 
-__all__ = ["CURRENT", "INSTALLED", "Machine", "child_of"]
+__all__ = ["CONTAINERD", "CURRENT", "INSTALLED", "Machine", "child_of"]
 
 #: The engines to choose from: that of the installed package, and that of Debian unstable.
 INSTALLED, CURRENT = "installed", "current"
+#: The second with the containerd image store, which is the default since Docker 29.
+CONTAINERD = "containerd"
 
 
 class Machine(lab.Machine):
@@ -26,8 +28,8 @@ class Machine(lab.Machine):
 
     def start_engine(self, engine: str = INSTALLED) -> None:
         """Start Docker, and import the images."""
-        path = {INSTALLED: lambda: SEARCH_PATH, CURRENT: lambda: f"{current_engine.search_path()}:{SEARCH_PATH}"}
-        self.start_docker(path[engine]())
+        path = SEARCH_PATH if engine == INSTALLED else f"{current_engine.search_path()}:{SEARCH_PATH}"
+        self.start_docker(path, '{"features": {"containerd-snapshotter": true}}' if engine == CONTAINERD else "{}")
         with closing(self.engine()) as client:
             for image in images.COMPILERS:
                 if not client.images(image):
