@@ -34,7 +34,6 @@ from ..namespaces import Network, missing
 ELSEWHERE = {
     "make demo": "tests/real/install/test_demo.py plays it",
     "sudo make demo APP=wordpress": "tests/real/install/test_wordpress.py plays it",
-    "DB_PASSWORD=": "needs machines with engines: tests/real/install/test_wordpress.py",
     "make test": "this is one of its tests",
     "argosy app deploy shop-2": "needs a release that fails: tests/real/storage/test_worst_day.py",
     "argosy app rollback shop --data": "needs replicated storage: tests/real/storage/test_worst_day.py",
@@ -46,7 +45,7 @@ ELSEWHERE = {
     "argosy cluster user-data --bootstrap": "needs a machine that boots: tests/os/fleet.py",
     "ssh debian@": "needs a machine that boots: tests/os/fleet.py",
     "argosy machine add": "needs machines with sshd: tests/real/install/test_debian_package.py",
-    "pipx install": "tests/real/stock/test_readme.py runs it",
+    "pipx install": "tests/real/stock/test_tutorial.py runs it",
     **dict.fromkeys(
         ("argosy cluster upgrade", "argosy machine reboot", "argosy machine updates"),
         "needs machines that boot: tests/real/stock/test_upgrades.py",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping, Sequence
@@ -15,6 +16,7 @@ from typing import Any
 from cli.demo.lab.machine import Machine
 from cli.demo.lab.network import in_network
 
+from ... import docker_compose
 from ...waiting import PATIENCE_S
 from .. import namespaces
 from ..booted import ROOT
@@ -66,6 +68,16 @@ class StockSite:
         ssh.chmod(0o755)
         return key.with_suffix(".pub").read_text()
 
+    def install_client(self, command: str) -> Path:
+        """Run pipx's command in a copy of this tree, which is returned; the workstation then uses that installation."""
+        ignored = shutil.ignore_patterns(".*", "__pycache__", "dist", "tests")
+        checkout = shutil.copytree(ROOT, self.folder / "checkout", ignore=ignored)
+        places = (f"PIPX_HOME={self.home}/pipx", f"PIPX_BIN_DIR={self.home}/.local/bin", "PYTHONPATH=")
+        trees.run("env", *places, f"PIP_CONSTRAINT={ROOT}/constraints.txt", "sh", "-c", command, cwd=checkout)
+        self.variables |= {"ARGOSY_COMPOSE": str(docker_compose.program()), "PYTHONPATH": ""}
+        self.variables["PATH"] = f"{self.home}/.local/bin:/usr/bin"
+        return checkout
+
     @property
     def destinations(self) -> list[str]:
         """The machines, as `machine add` takes them."""
@@ -106,16 +118,19 @@ def stock_site(
     docker: bool = False,
     available: Sequence[str] = (),
     guests: Sequence[str] = (),
+    installed: Sequence[str] = (),
+    subnet: str = "10.0.0",
 ) -> Iterator[StockSite]:
-    """Booted machines from 10.0.0.1 on; ``suites`` has ``bookworm`` or ``trixie`` for each name.
+    """Booted machines in ``subnet``, from 1 on; ``suites`` has ``bookworm``, ``trixie`` or ``forky`` for each name.
 
     With ``docker`` they have an engine already.  ``available`` names further packages for their repositories, and
-    ``guests`` the machines that run in QEMU.
+    ``guests`` the machines that run in QEMU.  They have the packages ``installed``.
     """
     download()
-    site = StockSite(folder, Network([*suites, WORKSTATION], "10.0.0"))
+    site = StockSite(folder, Network([*suites, WORKSTATION], subnet))
     for name, suite in suites.items():
-        tree = trees.tree(suite, *(trees.ENGINE[suite] if docker else ()), *(GUEST_PACKAGES if name in guests else ()))
+        engine = trees.ENGINE[suite] if docker else ()
+        tree = trees.tree(suite, *engine, *(GUEST_PACKAGES if name in guests else ()), *installed)
         kind = partial(Guest, site.command) if name in guests else StockMachine
         site.machines[name] = kind(folder, site.network, name, tree, trees.repository(suite, *available))
     with ExitStack() as stack:

@@ -20,6 +20,7 @@ _KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 #: What a hoster's image has besides apt.
 _INSTALLED = "systemd-sysv dbus openssh-server sudo python3 ca-certificates iproute2 procps netbase curl".split()
 ENGINE = {"bookworm": ("docker.io", "apparmor"), "trixie": ("docker.io", "apparmor", "docker-cli")}
+ENGINE["forky"] = ENGINE["trixie"]
 _ADD = f"""base=$1 root=$2 repository=$3; shift 3
 cp -a "$base" "$root"
 mount --bind "$repository" "$root{REPOSITORY}"
@@ -68,7 +69,10 @@ def tree(suite: str, *packages: str) -> Path:
     """A fresh installation with these further packages."""
 
     def bootstrap(root: Path) -> None:
-        options = ("--variant=apt", f"--include={','.join(_INSTALLED)}", "--dpkgopt=force-unsafe-io")
+        options: tuple[str, ...] = ("--variant=apt", f"--include={','.join(_INSTALLED)}", "--dpkgopt=force-unsafe-io")
+        # mmdebstrap does not read this machine's settings, and its mirror may be a dated copy
+        dated = run("apt-config", "dump", "Acquire::Check-Valid-Until").splitlines()
+        options += tuple(f"--aptopt={line}" for line in dated)
         run("unshare", "--mount", "mmdebstrap", *options, suite, root, source_of(suite))
         (root / REPOSITORY[1:]).mkdir()
         (root / "etc/apt/sources.list").write_text(f"deb [trusted=yes] file:{REPOSITORY} ./\n")

@@ -1,13 +1,13 @@
-"""The life of a cluster on stock Debian 12 and 13, from the README's commands to its removal.
+"""The life of a cluster on stock Debian 12 and 13, from the tutorial's commands to its removal.
 
-The tests are the steps of one story, in order.  Its only deviations: the workstation has its downloads and the
-example's base image beforehand, since it has no route out.
+The tests are the steps of one story, in order.  The workstation has its downloads and the example's base image
+beforehand, since it has no route out.  Replicated storage needs one release of Debian on all machines, so it is left to
+``test_rented_server.py``.
 """
 
 from __future__ import annotations
 
 import os
-import shutil
 import signal
 import ssl
 import subprocess
@@ -26,13 +26,10 @@ from cli.demo.wordpress.steps import SERVICES, packages_of
 from cli.provision.package import describe
 from fleet.version import VERSION
 
-from ... import docker_compose
 from ...waiting import PATIENCE_S, wait_until
-from ..booted import ROOT
-from ..install.test_docs import commands
+from ..install.test_docs import TUTORIAL, commands
 from . import StockSite, missing, packages, stock_site
 from .leftovers import leftovers
-from .trees import run
 
 pytestmark = [pytest.mark.thorough, pytest.mark.timeout(3600)]
 SUITES = {"alpha": "bookworm", "bravo": "trixie", "charlie": "bookworm"}
@@ -41,9 +38,8 @@ HOLD_LOCK = (
 )
 
 
-def readme(part: str) -> str:
-    (text,) = (command.text for command in commands(ROOT / "README.md") if part in command.text)
-    return text
+def tutorial(part: str) -> str:
+    return next(command.text for command in commands(TUTORIAL) if part in command.text).replace(" --storage", "")
 
 
 @dataclass
@@ -80,23 +76,16 @@ def story(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
     """In the second variant, the machine with Debian 13 has its own kernel."""
     if reason := missing("pipx"):
         pytest.skip(reason)
-    folder, guests = tmp_path_factory.mktemp("readme"), ["bravo"] if request.param == "guest" else []
-    checkout = shutil.copytree(
-        ROOT, folder / "checkout", ignore=shutil.ignore_patterns(".*", "__pycache__", "dist", "tests")
-    )
+    folder, guests = tmp_path_factory.mktemp("tutorial"), ["bravo"] if request.param == "guest" else []
     with stock_site(folder, SUITES, guests=guests) as site, patch.object(blog, "HOST", "blog.example.com"):
-        places = (f"PIPX_HOME={site.home}/pipx", f"PIPX_BIN_DIR={site.home}/.local/bin", "PYTHONPATH=")
-        run("env", *places, f"PIP_CONSTRAINT={ROOT}/constraints.txt", "sh", "-c", readme("pipx install"), cwd=checkout)
-        site.variables |= {"ARGOSY_COMPOSE": str(docker_compose.program()), "PYTHONPATH": ""}
-        site.variables["PATH"] = f"{site.home}/.local/bin:/usr/bin"
-        yield Story(site, checkout)
+        yield Story(site, site.install_client(tutorial("pipx install")))
 
 
 def test_no_machine_is_changed_while_one_is_unfit(story: Story) -> None:
     last = story.site.machines["charlie"]
     last.ok("hostname", "alpha")
     last.ok("systemd-run", "--unit=web", "--socket-property=ListenStream=80", "true")
-    refused = story.site.run(*story.shell(readme("machine add")))
+    refused = story.site.run(*story.shell(tutorial("machine add")))
     last.ok("systemctl", "stop", "web.socket")
     last.ok("hostname", last.name)
     assert refused.returncode == 1, refused.stderr
@@ -112,7 +101,7 @@ def test_the_installation_waits_for_apt_and_is_repeated_after_ctrl_c(story: Stor
     holding = bravo.command("python3", "-c", HOLD_LOCK, "/var/lib/dpkg/lock-frontend")
     with subprocess.Popen(holding, stdin=pipe, stdout=pipe) as holder, said.open("w") as log:
         holder.stdout.readline()
-        command = site.command("env", "--default-signal=INT", "setsid", *story.shell(readme("machine add")))
+        command = site.command("env", "--default-signal=INT", "setsid", *story.shell(tutorial("machine add")))
         adding = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         wait_until("it waits", lambda: "waiting for another" in said.read_text() or adding.poll(), 4 * PATIENCE_S)
         assert adding.poll() is None, said.read_text()
@@ -120,12 +109,12 @@ def test_the_installation_waits_for_apt_and_is_repeated_after_ctrl_c(story: Stor
         os.killpg(child_of(adding), signal.SIGINT)
         assert adding.wait(PATIENCE_S) != 0
     assert "Traceback" not in said.read_text()
-    story.type(readme("machine add"))
+    story.type(tutorial("machine add"))
     assert {row["name"]: row["state"] for row in site.json("machine", "list")} == dict.fromkeys(SUITES, "ready")
     assert story.on_each("dpkg", "--audit") == [""] * 3
     assert all("Server" in text for text in story.on_each("docker", "version"))
     hosts = story.on_each("systemctl", "show", "--property=MainPID", "argosy")
-    assert "installing" not in story.type(readme("machine add"))
+    assert "installing" not in story.type(tutorial("machine add"))
     assert story.on_each("systemctl", "show", "--property=MainPID", "argosy") == hosts
 
 
@@ -147,7 +136,7 @@ def test_wordpress_is_deployed_and_served_by_every_machine(story: Story) -> None
     with patch.dict(os.environ, XDG_CACHE_HOME=str(packages.CACHE_HOME)), closing(site.workstation.engine()) as engine:
         base = base_images.archive([name for service in SERVICES for name in packages_of(example / service)])
         engine.import_image_from_file(str(base), repository="debian", tag="12-slim")
-    story.type(readme("app deploy"))
+    story.type(f"{tutorial('export')}; {tutorial('app deploy')}")
     first, second, _ = story.blogs()
     with site.on_workstation():
         wait_until("the route", lambda: all(one.request("/wp-admin/install.php") for one in (first, second)))
