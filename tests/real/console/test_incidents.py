@@ -100,6 +100,9 @@ def test_a_release_whose_migration_fails(cluster: Cluster, url: str, browser: Br
         visit.is_at("shop")
         visit.sees("column email of orders contains null values")
         visit.sees("release 1 is live")
+        cluster.ask("app.update", name="shop")
+        visit.sees("No backup has been verified")
+        visit.sees("there is no image to update")
 
 
 def test_a_full_disk(cluster: Cluster, url: str, browser: Browser) -> None:
