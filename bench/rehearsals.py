@@ -80,7 +80,7 @@ def updates(lab: Lab) -> list[Row]:
             update.publish(accounts)
             run = accounts.rehearsal("update")
             said = " ".join([run["reason"], *run["report"]["log"]])
-            lab.say(f"{update.what}: {run['outcome']} {said[:400]}")
+            lab.say(f"{update.what}: {run['outcome']} {said[-400:]}")
             if update.cause:
                 is_right = run["outcome"] in ("failed", "held") and bool(re.search(update.cause, said))
                 is_right = is_right and accounts.state() == before

@@ -79,8 +79,8 @@ class Accounts:
             )
             with tarfile.open(fileobj=data, mode="w") as tar:
                 for folder in ("bin", "lib", "share"):
-                    tar.add(prefix / folder, f"opt/postgresql/{folder}")
-            layers, env["PATH"] = [Layer(data.getvalue())], f"/opt/postgresql/bin:{env['PATH']}"
+                    tar.add(prefix.resolve() / folder)  # its programs have that path built in
+            layers, env["PATH"] = [Layer(data.getvalue())], f"{prefix.resolve()}/bin:{env['PATH']}"
         own = {"Env": [f"{name}={value}" for name, value in env.items()], "Entrypoint": ["docker-entrypoint.sh"]}
         self._publish("postgres:latest", layers, POSTGRES.config | own)
 
