@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from fleet.workloads import Ended, Started
+from fleet.workloads import Ended, Hello, Started
 from runners import container_guard
 from runners.containers.fence import ContainerFence
 from runners.fence import LeaseFile
@@ -63,8 +63,9 @@ def test_a_process_is_killed_while_its_shim_waits_for_the_disk(disk: Path, is_sh
         pid = unit.await_(Started).pid
         start = start_time(pid)
         if is_shim_killed:
+            wait_until("the process is recorded", lambda: f'"{pid}"' in (unit.folder / "state.json").read_text())
             os.kill(unit.shim, signal.SIGKILL)
-            wait_until("the guard has taken over", lambda: "its guard goes on" in unit.log())
+            unit.await_(Hello, 2)
         with frozen(disk):
             wait_until("the process has ended", lambda: has_ended(pid, start), 20)
         assert unit.await_(Ended).fenced
