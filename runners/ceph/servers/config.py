@@ -17,6 +17,8 @@ ADMINISTRATOR = "admin"
 #: Otherwise the monitors commit a line of their log for each question.  It must apply to all of their channels:
 #: Ceph 16 aborts if one is on and another off.
 QUIET_MONITORS = ("clog_to_monitors", "false")
+#: Many virtual disks claim to rotate, and Ceph would then pause for 5 s after every two objects of a deleted snapshot.
+TRIM_PAUSE = ("osd_snap_trim_sleep_hdd", "0.050000")
 
 #: A client leaves a silent monitor before the lease of that machine ends.
 CLIENT_TIMERS = {
@@ -125,6 +127,7 @@ public_addr = {member.address}
 cluster_addr = {member.address}
 crush_location = root=default host={member.daemon}
 bluestore_block_create = false
+{" = ".join(TRIM_PAUSE)}
 
 [mds]
 mds_data = "{folder}"

@@ -22,7 +22,7 @@ from kernel.errors import Failed
 from ...network.programs import find_program, run_program
 from .. import releases
 from . import manager
-from .config import QUIET_MONITORS
+from .config import QUIET_MONITORS, TRIM_PAUSE
 from .connection import Ceph
 
 logger = logging.getLogger("argosy.storage")
@@ -113,7 +113,7 @@ class Housekeeper:
             report = ceph.read(_Report, "report")
         except Failed as error:
             return [str(error)]
-        steps, errors = [partial(_quieten, ceph), partial(_even_out, ceph, report.crushmap)], []
+        steps, errors = [partial(_apply_settings, ceph), partial(_even_out, ceph, report.crushmap)], []
         if setup.is_settled:
             steps.append(partial(_raise_release, ceph, report, survey.ceph))
         for step in steps:
@@ -158,11 +158,12 @@ class Housekeeper:
             self._failure = ""
 
 
-def _quieten(ceph: Ceph) -> None:
-    """For monitors that were started before their configuration file had this setting."""
-    name, value = QUIET_MONITORS
-    if _Setting("mon", name, value) not in ceph.read(list[_Setting], "config dump"):
-        ceph.run("config set", who="mon", name=name, value=value)
+def _apply_settings(ceph: Ceph) -> None:
+    """For daemons that were started before their configuration file had these settings."""
+    stored = ceph.read(list[_Setting], "config dump")
+    for one in (_Setting("mon", *QUIET_MONITORS), _Setting("osd", *TRIM_PAUSE)):
+        if one not in stored:
+            ceph.run("config set", who=one.section, name=one.name, value=one.value)
 
 
 def _even_out(ceph: Ceph, crush: _CrushMap) -> None:

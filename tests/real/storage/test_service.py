@@ -33,11 +33,12 @@ osd_scrub_load_threshold = 1000
 
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    """Its monitors are started as 0.4.0 did."""
+    """Its daemons are started as 0.4.0 did."""
     install("ceph-mgr")
     with laboratory(tmp_path_factory.mktemp("lab"), (2 * GIB,) * 3, FEW_MAPS) as made:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(config, "QUIET_MONITORS", ("# clog_to_monitors", "false"))
+            patch.setattr(config, "TRIM_PAUSE", ("# osd_snap_trim_sleep_hdd", "5"))
             made.create()
         for number, own in enumerate(made.files):
             own.create_metadata_server(made.setup(number), made.ceph)
@@ -57,6 +58,11 @@ def test_questions_make_the_monitors_write_nothing(lab: Lab) -> None:
         return commits() == before
 
     lab.until("a survey without a commit", is_quiet)
+
+
+def test_running_disks_free_deleted_snapshots_without_long_pauses(lab: Lab) -> None:
+    name = "osd_snap_trim_sleep_hdd"
+    lab.until("the setting", lambda: float(lab.read("config get", to=0, var=name)[name]) < 0.1)
 
 
 def test_all_data_has_three_places_beside_a_much_larger_disk(lab: Lab) -> None:
