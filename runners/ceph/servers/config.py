@@ -9,6 +9,8 @@ from fleet.storage.cluster import COPIES, COPIES_MIN, StorageCluster
 from fleet.storage.server_keys import derive_key
 from fleet.storage.server_port import Setup
 
+from ..client_options import CLIENT_TIMERS
+
 #: The daemons' sockets; the path of a data directory may be too long for one.
 RUN_DIRECTORY = Path("/run/argosy-storage-servers")
 #: The TCP ports of OSDs and metadata servers.
@@ -20,15 +22,6 @@ QUIET_MONITORS = ("clog_to_monitors", "false")
 #: Many virtual disks claim to rotate, and Ceph would then pause for 5 s after every two objects of a deleted snapshot.
 TRIM_PAUSE = ("osd_snap_trim_sleep_hdd", "0.050000")
 
-#: A client leaves a silent monitor before the lease of that machine ends.
-CLIENT_TIMERS = {
-    "mon_client_ping_interval": "0.5",
-    "mon_client_ping_timeout": "2",
-    "mon_client_hunt_interval": "0.5",
-    "mon_client_hunt_interval_max_multiple": "2",
-    "ms_max_backoff": "1",
-    "ms_async_op_threads": "1",
-}
 _FIXED = f"""\
 ms_bind_msgr1 = false
 ms_bind_port_min = {FIRST_PORT}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import mmap
 import os
 import re
+import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -115,6 +116,24 @@ def test_a_full_storage_can_be_freed(lab: Lab, kind: str) -> None:
         for name, ratio in limits.items():
             lab.ceph.run(f"osd set-{name}-ratio", ratio=ratio)
         lab.until("room", lambda: not any(disk.is_full for disk in lab.survey().disks))
+
+
+def test_an_idle_client_does_not_wait_for_a_disk_that_is_known_to_be_down(lab: Lab) -> None:
+    """A takeover begins with this request.  With Ceph's defaults, it would wait for at least 10 s."""
+    port = lab.port()
+    port.create(Stored("moving"), 16 * MIB)
+    primary = lab.read("osd map", pool="volumes", object="rbd_id.moving")["acting_primary"]
+    for change in ("set", "unset"):  # uses up the client's subscription to the next map
+        lab.ceph.run(f"osd {change}", key="noout")
+    lab.daemons["osd", primary].send_signal(signal.SIGSTOP)
+    try:
+        lab.ceph.run("osd down", ids=[str(primary)], definitely_dead=True)
+        lab.python("rbd.Image(pool, 'moving').close()")  # the other disks have taken over
+        assert port._helper.ask(list[str], "block", "clients", "moving", timeout_s=9.9) == []
+    finally:
+        lab.daemons["osd", primary].send_signal(signal.SIGCONT)
+        lab.await_clean()
+    port.delete(Stored("moving"))
 
 
 def test_a_damaged_disk_is_named_and_repaired(lab: Lab) -> None:
