@@ -36,7 +36,7 @@ def wordpress(lab: Lab) -> list[Row]:
     """A clone of WordPress with 5 GB on replicated storage."""
     if reason := machines.missing() or machines.missing_for_storage():
         raise MissingError(reason)
-    files = _QUICK_FILES if lab.effort.rounds <= QUICK.rounds else _FILES
+    files = _QUICK_FILES if lab.effort.load_s <= QUICK.load_s else _FILES
     (folder := lab.folder / "clones").mkdir()
     cluster, bases, times, copies = machines.Cluster(folder), _bases(), [], []
     with ExitStack() as stack:
@@ -48,6 +48,8 @@ def wordpress(lab: Lab) -> list[Row]:
         stage = Stage(ClientSession(str(cluster.context), cluster.endpoints, STEP_S))
         steps = Steps(stage, cluster)
         steps.prepare(examples.folder() / "wordpress", bases)
+        file = steps.project / "compose.yaml"
+        file.write_text(file.read_text().replace("\n  uploads:\n", "\n  uploads: {x-argosy: {size: 8G}}\n"))
         steps.found_cluster()
         with stage:
             stage.session.call(storage_verbs.ENABLE(devices=devices, within=STEP_S), STEP_S + 10)
@@ -81,7 +83,6 @@ def wordpress(lab: Lab) -> list[Row]:
 
 def _fill(lab: Lab, steps: Steps, files: int) -> None:
     lab.say(f"writing {files} files of uploads")
-    _argosy(steps, "volume", "resize", f"{APP}.uploads", "8G")
     script = (
         f"cd {_UPLOADS}; head -c {_FILE_BYTES} /dev/urandom > /tmp/noise; "
         f"for n in $(busybox seq {files}); do cp /tmp/noise $n; sync $n; done"

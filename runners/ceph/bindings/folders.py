@@ -80,7 +80,8 @@ class Folders:
     def delete_snapshot(self, name: str, snapshot: str) -> None:
         """Delete a snapshot, if it exists."""
         with self._session() as files, suppress(cephfs.ObjectNotFound):
-            files.rmdir(f"{_ROOT}/{name}/.snap/{snapshot}")
+            if snapshot in _snapshots(files, name):  # libcephfs hangs after an attempt to remove a missing one
+                files.rmdir(f"{_ROOT}/{name}/.snap/{snapshot}")
 
     @contextmanager
     def _session(self, mounts: bool = True) -> Iterator[cephfs.LibCephFS]:

@@ -12,7 +12,6 @@ _WRITER = """until [ -e /tmp/stop ]; do echo "insert into invoices values (defau
 def app(site: Site, *words: str, status: int = 0) -> str:
     """All that ``argosy app`` prints."""
     done = site.argosy(f"--timeout={RELEASE_S}", "app", *words)
-    print("$ argosy app", *words, f"\n{done.stderr}{done.stdout}")
     assert done.returncode == status, done.stderr + done.stdout
     return (done.stderr + done.stdout).strip()
 

@@ -153,6 +153,7 @@ def test_snapshots_are_read_elsewhere_and_rolled_back(machine, volume) -> None:
     assert "sync" in mount_at(path.parent).options
     assert [one.volume for one in home.attachments()] == [volume]
     home.delete_snapshot(volume, "before")
+    home.delete_snapshot(volume, "before")  # it can be repeated
     assert home.snapshots(volume) == []
 
 

@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.thorough, pytest.mark.timeout(1800), pytest.mark.skipi
 
 
 def rbd(site: Site, *words: str) -> Any:
-    return json.loads(site[1].ok("rbd", "-c", str(ceph_config(site, 1)), "--pool=argosy", "--format=json", *words))
+    return json.loads(site[1].ok("rbd", "-c", str(ceph_config(site, 1)), "--pool=volumes", "--format=json", *words))
 
 
 def test_a_clone_shares_the_blocks_of_its_source_and_leaves_nothing_behind(tmp_path: Path) -> None:
