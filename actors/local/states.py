@@ -130,6 +130,7 @@ class UnitStates:
             self._read_revisions()  # not after a late renewal, which would add to the load that has delayed it
         for unit in self._supervised:
             self.touch(unit)
+        self._schedule_write()  # the last unit may have left meanwhile
 
     def delete_stale(self, stored: dict[bytes, Item]) -> None:
         """Delete the states and endpoint records that an earlier incarnation wrote for units that are gone.

@@ -94,7 +94,7 @@ def play(seed: int) -> str:
         return site.clone_record().reason.partition(":")[0]
 
 
-@pytest.mark.parametrize("seed", few_of(range(1, 97), 0))
+@pytest.mark.parametrize("seed", few_of(range(1, 97), 0, found=[880]))
 def test_a_clone_never_harms_its_source_and_always_ends(seed: int) -> None:
     assert play(seed) in ("it has expired", "it could not be made")
 
