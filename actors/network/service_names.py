@@ -77,6 +77,7 @@ class ServiceNames(StoreClient):
         self.system.subscribe(NetworkState, self.actor_ref, replay=True)
         self.system.subscribe(Attached, self.actor_ref, replay=True)
         self.system.subscribe(TableLost, self.actor_ref)
+        self._publish_virtual_addresses()
         self._serve()
         if self._state.is_known:
             self._follow_table()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 from ..unitfile.spec import UnitSpec
@@ -9,7 +10,7 @@ from . import powers, service
 from .section import ContainerSpec
 
 #: Paths of the machine that a sealed container may mount read-only.
-_TIME_ZONE = ("/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo")
+_TIME_ZONE = re.compile(r"/etc/(localtime|timezone)|/usr/share/zoneinfo(/[\w+-]+)*/?")
 #: Keys whose values must be known when the file is read.
 _DECISIVE = ("Volume", "Mount", "AddCapability", "AddDevice", "PublishPort", "Runtime", "SeccompProfile")
 
@@ -37,8 +38,10 @@ def _breaches(spec: ContainerSpec) -> Iterator[tuple[str, str]]:
     if spec.seccomp_profile:
         yield "SeccompProfile", "it replaces the default seccomp profile"
     for path, is_written in powers.machine_paths(spec):
-        if path != "/usr" if spec.is_pod else is_written or path not in _TIME_ZONE:
+        if not (_TIME_ZONE.fullmatch(path) or (spec.is_pod and path == "/usr")):
             yield "Volume", f"it mounts the path {path} of its machine"
+        elif is_written:
+            yield "Volume", f"it can write to the path {path} of its machine; mount that with :ro"
     for mount in spec.mounts:
         driver = mount.get("VolumeOptions", {}).get("DriverConfig")
         if driver and (driver["Name"], driver["Options"].get("type")) != ("local", "tmpfs"):

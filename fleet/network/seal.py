@@ -11,6 +11,8 @@ from typing import NamedTuple
 from .ranges import SUBNET_PREFIX
 
 _TABLE = "inet argosy-seal"
+#: A script that changes nothing, and fails in a namespace that is not sealed.
+CHECK = f"add chain {_TABLE} output\n"
 #: The group of nfnetlink_log that gets refused packets, and how much of each it needs.
 LOG_GROUP, LOGGED_BYTES = 5301, 360
 #: Distinct destinations that are reported for one run of a container.

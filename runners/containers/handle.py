@@ -394,8 +394,12 @@ class ContainerHandle(Handle):
             self._spawn(self._adopt_seal(seen))
 
     async def _adopt_seal(self, seen: ContainerState) -> None:
-        with suppress(OSError):  # it has just ended
+        try:
             await self._seal.adopt(seen)
+        except OSError as error:  # as after 'docker restart' of its holder
+            if self._is_current(seen) and visible_start(seen.pid, seen.id):
+                self._write(f"the container is killed, because {error}")
+                await self._signal(int(signal.SIGKILL))
 
     async def _remove_anchor(self, seen: ContainerState) -> None:
         """A container refers to the volumes again, unless it has ended meanwhile."""

@@ -51,9 +51,9 @@ class UnitSeal:
         return holder
 
     async def adopt(self, container: ContainerState) -> None:
-        """Look after the namespace of a container that an earlier handle has sealed."""
+        """Look after the namespace of a container that an earlier handle has sealed; raises if the rules are gone."""
         if self._namespace is None:
-            await self._open(container, container.address, "")
+            await self._open(container, container.address, seal.CHECK)
 
     async def _open(self, member: ContainerState, address: str, rules: str) -> None:
         namespace = self._namespace = SealedNamespace(address, self._note)

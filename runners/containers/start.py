@@ -22,7 +22,7 @@ from .kept_volumes import KeptVolumes
 from .networking import Connector
 from .one_off import Rendezvous
 from .preparation import Preparer
-from .record import FENCED, GENERATION, MACHINE, UNIT, ContainerContext, ContainerRecord
+from .record import FENCED, GENERATION, MACHINE, SEAL, UNIT, ContainerContext, ContainerRecord
 from .seal import UnitSeal
 
 #: Attempts to use a name whose previous container is still being removed, and seconds between them.
@@ -158,12 +158,12 @@ class ContainerStart:
         """Remove every container of the unit but this run's.
 
         A container whose start was requested without an answer, and that has not started, is replaced: after a second
-        request the engine could start it twice.
+        request the engine could start it twice.  So is a sealed one that has not started, whose holder may be gone.
         """
         kept = None
         for seen in self._engine.labelled(self._unit_labels):
             ours = seen.invocation == self._invocation
-            if ours and (seen.started or seen.id not in self.sent):
+            if ours and (seen.started or not (seen.id in self.sent or seen.labels.get(SEAL))):
                 kept = seen
                 continue
             try:

@@ -64,6 +64,8 @@ class Answering:
             return self._counted("answered", query.answer(meaning))
         servers = self._servers(listener, source)
         if isinstance(meaning, Foreign):
+            if not servers and self._is_stranger(source):  # it should ask again
+                return self._counted("failed", query.error(Rcode.SERVFAIL))
             if not servers:
                 return self._counted("refused", query.error(Rcode.REFUSED))
             reply = await self._forwarder.ask(source, servers, query, FORWARD_S)

@@ -44,6 +44,7 @@ def test_a_way_past_the_seal_is_an_error(lines, reason):
 
 def test_a_sealed_container_has_networks_of_its_own_or_none():
     assert sealed("Volume=data:/data\nVolume=/etc/localtime:/etc/localtime:ro").container.is_sealed
+    assert sealed("Volume=/usr/share/zoneinfo/Europe/Berlin:/etc/localtime:ro").container.is_sealed
     assert sealed("", "Network=none").container.is_sealed
     with pytest.raises(UnitFileError, match=r"needs a \.network file"):
         sealed("", "")

@@ -62,3 +62,15 @@ def test_no_packet_escapes_whatever_happens(escapes):
     for disturbance in escapes.disturbances():
         assert escapes.leaked() == [], disturbance
     assert get(escapes.site, "trial-web", "db").startswith("trial-db")
+
+
+def test_a_host_replaces_a_container_that_has_lost_its_seal(escapes):
+    site = escapes.site
+    machine, first = site.container("trial-db")
+    site.kill(1)
+    pid = machine.ok("docker", "inspect", "-f", "{{.State.Pid}}", first).strip()
+    machine.ok("nsenter", "--net", "--target", pid, "nft", "flush", "ruleset")
+    site.start(1)
+    wait_until("it is killed", lambda: "the container is killed" in site.argosy("unit", "logs", "trial-db").stdout)
+    wait_until("it is replaced", lambda: site.container("trial-db")[1] != first)
+    assert get(site, "trial-web", "db").startswith("trial-db")
