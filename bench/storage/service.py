@@ -30,18 +30,24 @@ from tests.real.storage.site import missing
 from ..lab import FULL, Lab, MissingError, in_turns, median
 from ..table import Row
 from ..traffic.sites import rate_row
+from ..waiting import until
 
 FILES, BYTES, SHARE = 10_000, 1 << 30, 0.8
 SNAPSHOTS, OVERHEAD_MB = 8_760, 100
 _PEER, _LOCAL = "plain ext4 on RBD", "local disk"
 _BIG_TABLE = "create table big as select repeat('x', 1000) from generate_series(1, 300000)"
 _POSTGRES_OPTIONS = "-k '' --wal_level=minimal --max_wal_senders=0 --autovacuum=off"
-_BACK_UP = """\
-with rbd.Image(pool, "aging") as image:
-    for number in range({first}, {end}):
-        image.create_snap(str(number))
-        image.write(b"row" * 1000, 0)
-        image.remove_snap(str(number))
+#: Volumes that are backed up at once, and the snapshots between two runs of the housekeeping.
+_VOLUMES, _STEP = 6, 438
+_BACK_UP = f"""\
+from concurrent.futures import ThreadPoolExecutor
+def back_up(volume):
+    with rbd.Image(pool, f"aging{{volume}}") as image:
+        for _ in range({_STEP // _VOLUMES}):
+            image.create_snap("backup")
+            image.write(b"row" * 1000, 0)
+            image.remove_snap("backup")
+list(ThreadPoolExecutor({_VOLUMES}).map(back_up, range({_VOLUMES})))
 """
 
 
@@ -154,15 +160,20 @@ def aging(lab: Lab) -> list[Row]:
         ]
 
     lab.unshare()
-    count, step = SNAPSHOTS // _divisor(lab), housekeeping.DELETED_MAX + 10
+    count = SNAPSHOTS // _divisor(lab)
     with _storage(lab) as storage:
-        storage.port().create(Stored("aging"), 64 << 20)
+        port = storage.port()
+        for volume in range(_VOLUMES):
+            port.create(Stored(f"aging{volume}"), 64 << 20)
         before = stored()
-        for first in range(0, count, step):
-            storage.python(_BACK_UP.format(first=first, end=min(count, first + step)))
-            storage.until("the housekeeping", lambda: _is_tidy(storage))
-            lab.say(f"{min(count, first + step):,} snapshots")
-        grown = [(after - earlier) / 1e6 for earlier, after in zip(before, stored(), strict=True)]
+        for done in range(_STEP, count + 1, _STEP):
+            storage.python(_BACK_UP)
+            survey = storage.until("the housekeeping", storage.tend)
+            if done == count:
+                until("the end of the housekeeping", partial(_is_tidy, storage), 3 * housekeeping.RUN_S, 3.0)
+            grown = [(after - earlier) / 1e6 for earlier, after in zip(before, stored(), strict=True)]
+            used = max(disk.used for disk in survey.disks) / 1e6
+            lab.say(f"{done:,} snapshots: {max(grown):.0f} MB; an OSD uses {used:.0f} MB, including its database")
         begun = time.monotonic()
         _join(storage)
         joined = time.monotonic() - begun

@@ -40,5 +40,6 @@ def postgres(port: CephVolumes) -> Iterator[Callable[..., str]]:
     try:
         yield run
     finally:
+        subprocess.run(["umount", "--lazy", folder], check=True)
+        Path(folder).rmdir()  # also unmounts the copies in mount namespaces that were created meanwhile
         port.detach(POSTGRES)
-        Path(folder).rmdir()
