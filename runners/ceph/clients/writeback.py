@@ -18,14 +18,19 @@ from .programs import PROGRAM_S, SYSCALLS, start_daemon
 DIRTY_BYTES_MAX = 128 << 20
 #: Before Linux 6.2, its share of what the whole machine may have there, in percent.
 _DIRTY_PERCENT_MAX = 10
-_DEVICES = Path("/sys/class/bdi")
+#: The queue depth of a FUSE client's loop device, and the kernel's default.  The client serves one request at a time,
+#: so a deeper queue only makes each ``fsync`` wait behind more of the writeback.
+_LOOP_REQUESTS, _LOOP_REQUESTS_DEFAULT = 4, 128
+_DEVICES = Path("/sys/dev/block")
 
 
 def begin(place: Place, record: ClientRecord) -> None:
     """Limit the mounted volume's dirty data, and start its process unless that runs; it outlives the host."""
     if (mounted := mount_at(place.mount)) is None or _runs(record):
         return
-    _set(mounted.device, max_ratio=_DIRTY_PERCENT_MAX, max_bytes=DIRTY_BYTES_MAX, strict_limit=1)
+    _set(mounted.device, "bdi", max_ratio=_DIRTY_PERCENT_MAX, max_bytes=DIRTY_BYTES_MAX, strict_limit=1)
+    if not record.in_kernel:
+        _set(mounted.device, "queue", nr_requests=_LOOP_REQUESTS)
     pid = start_daemon(*SYSCALLS, "write_back", place.mount, mounted.device, log=place.runtime / "writeback.log")
     record.flusher = pid, start_time(pid)
     place.save(record)
@@ -38,7 +43,9 @@ def end(place: Place, record: ClientRecord, force: bool = False) -> None:
     if _runs(record):
         send_signal([record.flusher[0]], signal.SIGKILL)
     if mounted := mount_at(place.mount):
-        _set(mounted.device, strict_limit=0, max_ratio=100)
+        _set(mounted.device, "bdi", strict_limit=0, max_ratio=100)
+        if not record.in_kernel:
+            _set(mounted.device, "queue", nr_requests=_LOOP_REQUESTS_DEFAULT)
     if not force:
         place.programs.wait(lambda: not _runs(record), "its data was not written out", PROGRAM_S)
 
@@ -47,7 +54,7 @@ def _runs(record: ClientRecord) -> bool:
     return record.flusher is not None and not has_ended(*record.flusher)
 
 
-def _set(device: str, **settings: int) -> None:
+def _set(device: str, group: str, **settings: int) -> None:
     for name, value in settings.items():
         with suppress(OSError):  # the kernel lacks it, or its own limit is lower; or this is a container
-            (_DEVICES / device / name).write_text(str(value))
+            (_DEVICES / device / group / name).write_text(str(value))

@@ -318,6 +318,8 @@ def test_unsynced_writes_are_stored_soon_even_without_a_host(machine, volume, tm
     (path / "file").write_bytes(first)
     wait_until("the writeback", lambda: is_stored(first), 20)
     assert int((limits / "max_ratio").read_text()) < 100
+    queue = Path("/sys/dev/block", mount.device, "queue/nr_requests")
+    assert (int(queue.read_text()) < 10) == mount.source.startswith("/dev/loop"), "an fsync waits behind the queue"
     os.kill(killed := flusher(), signal.SIGKILL)
     (path / "file").write_bytes(second)
     port = machine("a")
