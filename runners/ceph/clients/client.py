@@ -65,6 +65,7 @@ class Client(ABC):
         """Call ``connect(monitors, options)``, the local monitor first: the kernel takes 30 s to leave a dead one."""
         settings = self.helper.connection
         options = f"name={settings.user},secret={settings.key},fsid={settings.fsid},ms_mode=prefer-crc,noshare"
+        options += ",osdkeepalive=1"  # seconds until a silent OSD makes it ask for a new map; the default is 5
         if local := next(filter(is_local, settings.monitors), None):
             with suppress(StorageError):
                 return connect(local, f"{options},mount_timeout={_LOCAL_MONITOR_S}")
