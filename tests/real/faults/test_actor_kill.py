@@ -16,39 +16,6 @@ from ...waiting import wait_until
 from ..cluster import Cluster
 
 OWN_ACTORS = ("raft", "machine", "scheduler", "timers", "rollouts", "lock-manager", "updater", "control", "gateway")
-#: ``test_agents`` kills these one by one, with agents that need them; here they are killed all at once.
-MORE_ACTORS = (
-    "certificates",
-    "desk",
-    "electorate",
-    "events",
-    "figures",
-    "files",
-    "floating-address",
-    "floating-peers",
-    "image-cleaner",
-    "images",
-    "ingress",
-    "monitor",
-    "mounter",
-    "names",
-    "notifier",
-    "relay",
-    "releases",
-    "reboots",
-    "routes",
-    "secret-keys",
-    "service-records",
-    "snapshot-lender",
-    "storage-keeper",
-    "storage-server",
-    "subnets",
-    "volume-operations",
-    "volume-upkeep",
-    "volume-watch",
-    "standby-images",
-    "volumes",
-)
 
 
 @pytest.fixture(scope="module")
@@ -155,8 +122,8 @@ def test_all_actors_of_the_leader_are_killed_at_once(cluster: Cluster, served: T
     leader = cluster.leader()
     before = _actors(cluster)
     mine = [path for path in before if path.startswith(f"{leader}/")]
-    order = ["units", *(name for name in (*OWN_ACTORS, *MORE_ACTORS) if name != "control"), "control"]
-    for path in sorted(mine, key=lambda path: order.index(path.split("/")[1])):
+    order = {name: rank for rank, name in enumerate(("units", *OWN_ACTORS))} | {"control": len(mine)}
+    for path in sorted(mine, key=lambda path: (order.get(path.split("/")[1], len(order)), path)):
         cluster.ask("actor.kill", path=path)
     own = [path for path in mine if "/units/" not in path]  # a unit's actor may be the new child of a new parent
     wait_until(
