@@ -6,9 +6,6 @@ manager on each machine; where Argosy's host process is paused, its engine is pa
 
 from __future__ import annotations
 
-import os
-import ssl
-import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -16,9 +13,7 @@ from contextlib import AbstractContextManager, ExitStack, closing, contextmanage
 from datetime import datetime
 from functools import partial
 from http.client import HTTPException
-from pathlib import Path
 from typing import NamedTuple
-from unittest import mock
 
 from docker.errors import NotFound
 
@@ -26,21 +21,18 @@ from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import kv as kv_verbs
 from actors.operator.verbs import storage as storage_verbs
-from cli import examples
-from cli.demo import base_images
 from cli.demo.lab import cluster as machines
 from cli.demo.lab.machine import Machine
-from cli.demo.lab.network import in_network
-from cli.demo.stage import STEP_S, Stage
+from cli.demo.stage import STEP_S
 from cli.demo.wordpress.blog import Blog, Post
 from cli.demo.wordpress.readers import Readers
-from cli.demo.wordpress.steps import APP, SERVICES, STORAGE_BYTES, Steps, packages_of
+from cli.demo.wordpress.steps import APP
 from cli.session import ClientSession
 from fleet.cluster.leases import LEASE_S
 from kernel.errors import ArgosyError
-from tests import docker_compose
 
-from .lab import QUICK, Lab, MissingError
+from .blog import bases, run, running
+from .lab import QUICK, Lab
 from .storage.machines import processes, send, stopped
 from .table import Row
 from .waiting import until
@@ -71,9 +63,9 @@ class Fault(NamedTuple):
 def stalls(lab: Lab) -> list[Row]:
     """Paused hosts, frozen and slow disks, packet loss, a partition and power cuts under WordPress."""
     lab.need("strace")
-    if reason := machines.missing() or machines.missing_for_storage():
-        raise MissingError(reason)
-    with _blog(lab) as site:
+    with running(lab, has_data_disks=True) as demo:
+        hosts = [demo.cluster.machines[name] for name in machines.NAMES]
+        site = _Site(lab, demo.cluster, hosts, demo.session, demo.blogs, demo.post)
         faults = _faults(site, is_quick=lab.effort.losses <= QUICK.losses)
         rows = [site.measure(fault) for fault in faults]
         cuts = [site.cut_power(unit, is_leader) for unit, is_leader in _CUTS]
@@ -117,11 +109,11 @@ def _pauses(victims: Sequence[Machine]) -> list[Callable[[], AbstractContextMana
 def _frozen(machine: Machine) -> Iterator[None]:
     folder = machine.disk / "argosy"
     assert folder.is_mount()
-    _run("fsfreeze", "--freeze", folder)
+    run("fsfreeze", "--freeze", folder)
     try:
         yield
     finally:
-        _run("fsfreeze", "--unfreeze", folder)
+        run("fsfreeze", "--unfreeze", folder)
 
 
 class _Site(NamedTuple):
@@ -244,7 +236,7 @@ class _Site(NamedTuple):
             machine.ok("docker", "swarm", "join", "--token", token, first.address)
         for machine in self.machines:
             with closing(machine.engine()) as engine:
-                engine.import_image_from_file(str(_bases()["web"]), repository="localhost/idle")
+                engine.import_image_from_file(str(bases()["web"]), repository="localhost/idle")
         options = ("--detach", "--no-resolve-image", "--replicas=6", "--stop-grace-period=1s", "--name=idle")
         first.ok("docker", "service", "create", *options, "localhost/idle", "busybox", "sleep", "100000")
 
@@ -278,57 +270,3 @@ def _running(machine: Machine, label: str) -> list[float]:
             with suppress(NotFound):
                 starts.append(datetime.fromisoformat(engine.inspect_container(one)["State"]["StartedAt"]).timestamp())
     return starts
-
-
-def _run(*words: str | Path) -> str:
-    return subprocess.run(words, check=True, capture_output=True, text=True).stdout.strip()
-
-
-def _bases() -> dict[str, Path]:
-    return {name: base_images.archive(packages_of(examples.folder() / "wordpress" / name)) for name in SERVICES}
-
-
-def _device(stack: ExitStack, image: Path, size: int) -> str:
-    with image.open("wb") as file:
-        file.truncate(size)
-    device = _run("losetup", "--find", "--show", image)
-    image.unlink()
-    stack.callback(_run, "losetup", "--detach", device)
-    return device
-
-
-@contextmanager
-def _blog(lab: Lab) -> Iterator[_Site]:
-    """The demo's machines, each with one device for Argosy's data and another for Ceph's."""
-    folder, bases = lab.folder / "stalls", _bases()  # the machines have no route to the packages
-    folder.mkdir()
-    cluster = machines.Cluster(folder)
-    hosts = [cluster.machines[name] for name in machines.NAMES]
-    with ExitStack() as stack:
-        stack.enter_context(mock.patch.dict(os.environ, ARGOSY_COMPOSE=str(docker_compose.program())))
-        stack.callback(cluster.remove)
-        cluster.power_on()
-        devices = {}
-        for machine in hosts:
-            disk, data = _device(stack, folder / "data", 4 * 1024**3), machine.disk / "argosy"
-            devices[machine.name] = _device(stack, folder / "ceph", STORAGE_BYTES)
-            data.mkdir()
-            _run("mkfs.ext4", "-q", "-m0", "-Elazy_journal_init=1", disk)
-            _run("mount", "-o", "noinit_itable", disk, data)
-            stack.callback(_run, "umount", "--lazy", data)
-            stack.callback(machine.power_off)
-            (data / "lost+found").rmdir()
-            for user in (machine, cluster.workstation):  # which reads the first host's context
-                user.ok("mount", "-n", disk, str(data))
-        stack.callback(cluster.save_logs)
-        stack.enter_context(in_network(cluster.workstation.process))
-        stage = Stage(ClientSession(str(cluster.context), cluster.endpoints, STEP_S))
-        steps = Steps(stage, cluster)
-        steps.prepare(examples.folder() / "wordpress", bases)
-        steps.found_cluster()
-        with stage:
-            stage.session.call(storage_verbs.ENABLE(devices=devices, within=STEP_S), STEP_S + 10)
-            steps.deploy()
-            post = steps.write_post()
-        trust = ssl.create_default_context(cadata=steps.authority)
-        yield _Site(lab, cluster, hosts, stage.session, [Blog(machine.address, trust) for machine in hosts], post)

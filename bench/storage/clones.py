@@ -4,26 +4,15 @@ from __future__ import annotations
 
 import json
 import os
-import ssl
 import subprocess
 import time
-from contextlib import ExitStack
 from statistics import median
-from unittest import mock
 
-from actors.operator.verbs import storage as storage_verbs
-from cli import examples
-from cli.demo.lab import cluster as machines
-from cli.demo.lab.network import in_network
-from cli.demo.stage import STEP_S, Stage
-from cli.demo.wordpress.blog import Blog
 from cli.demo.wordpress.readers import Readers
 from cli.demo.wordpress.steps import APP, Steps
-from cli.session import ClientSession
-from tests import docker_compose
 
-from ..lab import QUICK, Lab, MissingError
-from ..stalls import _bases, _device
+from ..blog import running
+from ..lab import QUICK, Lab
 from ..table import Row
 
 GOAL_S = 20.0
@@ -34,30 +23,12 @@ _UPLOADS = "/usr/share/wordpress/wp-content/uploads"
 
 def wordpress(lab: Lab) -> list[Row]:
     """A clone of WordPress with 5 GB on replicated storage."""
-    if reason := machines.missing() or machines.missing_for_storage():
-        raise MissingError(reason)
     files = _QUICK_FILES if lab.effort.load_s <= QUICK.load_s else _FILES
-    (folder := lab.folder / "clones").mkdir()
-    cluster, bases, times, copies = machines.Cluster(folder), _bases(), [], []
-    with ExitStack() as stack:
-        stack.enter_context(mock.patch.dict(os.environ, ARGOSY_COMPOSE=str(docker_compose.program())))
-        devices = {name: _device(stack, folder / "ceph", 32 * 1024**3) for name in machines.NAMES}
-        stack.callback(cluster.remove)
-        cluster.power_on()
-        stack.enter_context(in_network(cluster.workstation.process))
-        stage = Stage(ClientSession(str(cluster.context), cluster.endpoints, STEP_S))
-        steps = Steps(stage, cluster)
-        steps.prepare(examples.folder() / "wordpress", bases)
-        file = steps.project / "compose.yaml"
-        file.write_text(file.read_text().replace("\n  uploads:\n", "\n  uploads: {x-argosy: {size: 8G}}\n"))
-        steps.found_cluster()
-        with stage:
-            stage.session.call(storage_verbs.ENABLE(devices=devices, within=STEP_S), STEP_S + 10)
-            steps.deploy()
-            post = steps.write_post()
+    times, copies = [], []
+    with running(lab, uploads_gib=8) as demo:
+        steps = demo.steps
         _fill(lab, steps, files)
-        trust = ssl.create_default_context(cadata=steps.authority)
-        with Readers([Blog(cluster.machines[name].address, trust) for name in machines.NAMES], post) as readers:
+        with Readers(demo.blogs, demo.post) as readers:
             for _ in range(min(lab.effort.few, 3)):
                 begun = time.time()
                 _argosy(steps, "app", "clone", APP, "trial")

@@ -3,28 +3,19 @@
 from __future__ import annotations
 
 import os
-import tempfile
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import suppress
 from functools import partial
 from http.client import HTTPException
-from pathlib import Path
 
-from cli import examples
-from cli.demo import base_images
-from cli.demo.lab import cluster as machines
-from cli.demo.lab.network import in_network
-from cli.demo.stage import STEP_S, Stage
-from cli.demo.wordpress.steps import SERVICES, WEB_SERVERS, Steps, packages_of
-from cli.session import ClientSession
-from tests import docker_compose
+from cli.demo.stage import STEP_S
+from cli.demo.wordpress.steps import SERVICES, WEB_SERVERS, Steps
 
-from ..lab import FULL, Lab, MissingError, median
+from ..blog import running
+from ..lab import FULL, Lab, median
 from ..table import Row
 from ..waiting import OverdueError, until
-from .sites import keep_logs
 
 MEDIAN_S, LONGEST_S, CUTS = 10.0, 20.0, 10
 #: Seconds after which a visitor gives up a request, and between the arrivals of two visitors.
@@ -38,8 +29,8 @@ def power_cuts(lab: Lab) -> list[Row]:
     """
     taken: dict[str, list[float]] = {service: [] for service in SERVICES}
     cuts = CUTS if lab.effort.starts >= FULL.starts else 2
-    lab.unshare()
-    with _blog(lab) as steps:
+    with running(lab) as demo:
+        steps = demo.steps
         while len(taken[rarest := min(taken, key=lambda one: len(taken[one]))]) < cuts:
             until("health", steps._is_whole, STEP_S, 0.5)
             until("the web servers", lambda: len(steps._machines_of("web")) == WEB_SERVERS, STEP_S, 0.5)
@@ -90,25 +81,3 @@ def _outage(steps: Steps, victim: str) -> float:
             threading.Thread(target=visit, daemon=True).start()  # it inherits the workstation's network
         time.sleep(_ARRIVAL_S)
     return written[0] - begun
-
-
-@contextmanager
-def _blog(lab: Lab) -> Iterator[Steps]:
-    if reason := machines.missing() or machines.missing_for_storage():
-        raise MissingError(reason)
-    os.environ["ARGOSY_COMPOSE"] = str(docker_compose.program())
-    example, cluster = examples.folder() / "wordpress", machines.Cluster(Path(tempfile.mkdtemp(dir=lab.folder)))
-    bases = {service: base_images.archive(packages_of(example / service)) for service in SERVICES}
-    with ExitStack() as stack:
-        stack.callback(cluster.remove)
-        stack.callback(keep_logs, cluster.folder, "m?-host.log")
-        stack.callback(cluster.save_logs)
-        cluster.power_on()
-        stack.enter_context(in_network(cluster.workstation.process))
-        steps = Steps(Stage(ClientSession(str(cluster.context), cluster.endpoints, STEP_S)), cluster)
-        steps.prepare(example, bases)
-        steps.found_cluster()
-        steps.enable_storage()
-        steps.deploy()
-        steps.write_post()
-        yield steps
