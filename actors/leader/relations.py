@@ -63,7 +63,8 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
     follows_storage = False
     if spec is not None and spec.volumes and not has_timer:
         keeps_running = keeps_running or partitions.keeps_local(spec, wanted.content)
-        follows_storage = partitions.follows_storage(spec, wanted.content, [known.kind(one) for one, _ in mounts])
+        kinds = {volume: known.kind(volume) for volume, _ in mounts}
+        follows_storage = partitions.follows_storage(spec, wanted.content, kinds)
     record = PlaceRecord(
         wanted.content,
         wanted.hash,

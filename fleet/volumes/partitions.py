@@ -5,11 +5,11 @@ Only a stored file with the stamp of ``dialect.py`` does: a unit that an earlier
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from ..unitfile import dialect, names, parser
 from ..unitfile.spec import UnitSpec
-from .writes import remote_volumes
+from .writes import remote_volumes, written
 
 _LOCAL = "OnPartition: while all its volumes are local, it keeps running when its machine loses the lease"
 _REPLICATED = "OnPartition=keep: it also applies to replicated block volumes, for as long as the storage answers"
@@ -30,9 +30,16 @@ def keeps_local(spec: UnitSpec, content: str) -> bool:
     return spec.is_stop_implied and _has_one_writer(spec) and dialect.is_stamped(content)
 
 
-def follows_storage(spec: UnitSpec, content: str, kinds: Collection[str]) -> bool:
+def followed(spec: UnitSpec, replicated: Collection[str]) -> list[str]:
+    """The replicated volumes that decide whether a unit may run: those that it writes to, or else all of them."""
+    return sorted(set(written(spec)).intersection(replicated) or replicated)
+
+
+def follows_storage(spec: UnitSpec, content: str, kinds: Mapping[str, str]) -> bool:
     """Whether a unit whose replicated volumes have these kinds runs for as long as they accept its writes."""
-    return set(kinds) == {"block"} and _may_follow(spec) and dialect.is_stamped(content)
+    return (
+        _may_follow(spec) and {kinds[one] for one in followed(spec, kinds)} == {"block"} and dialect.is_stamped(content)
+    )
 
 
 def to_store(unit: str, text: str, stored: str, replicated: Collection[str], is_enabled: bool) -> str:

@@ -11,6 +11,7 @@ import msgspec
 from fleet.container.arguments import ContainerRun
 from fleet.container.replicated import with_folders
 from fleet.unitfile.spec import UnitSpec
+from fleet.volumes.partitions import followed
 from fleet.volumes.usage import asked_for, mounted
 from fleet.workloads import Process
 from kernel.replicated import StorageError, Stored
@@ -47,7 +48,9 @@ class VolumesHook(Hook):
     def complete(self, spec: UnitSpec, run: ContainerRun) -> ContainerRun:
         folders = self._folders()
         if self.context.workload.notes.follows_storage:
-            run = replace(run, follows=tuple(sorted(map(posixpath.dirname, folders.values()))))
+            run = replace(
+                run, follows=tuple(sorted(posixpath.dirname(folders[one]) for one in followed(spec, folders)))
+            )
         return with_folders(run, folders) if folders else run
 
     def complete_process(self, process: Process) -> Process:

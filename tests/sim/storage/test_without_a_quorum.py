@@ -22,6 +22,7 @@ from .volume_site import VolumeSite
 
 CONTAINER = "[Container]\nImage=db:1\nVolume=data:/data\n{container}\n[X-Argosy]\n{more}\n"
 BLOCK = "VolumeStorage=data block\n"
+SHARED = "VolumeStorage=certs shared\n"
 KEEP = "OnPartition=keep\n"
 NFS = "Volume=far.volume:/far\n[Volume far.volume]\nDevice=:/export\nType=nfs"
 
@@ -95,17 +96,28 @@ def test_a_database_keeps_running_without_a_quorum(site: Site, more: str) -> Non
     assert site.log() == ["+db"]
 
 
+def test_a_shared_volume_that_a_database_only_reads_does_not_stop_it(site: Site) -> None:
+    home = site.deploy(text(BLOCK + SHARED + KEEP, "Volume=certs:/certs:ro"))
+    site.lose_quorum(3 * LEASE_S)
+    assert not site.refuses(home) and site.log() == ["+db"]
+    site.world.run(2 * LEASE_S)
+    site.cut_off(home)
+    site.world.run(LEASE_S - 0.5)
+    assert site.refuses(home)
+
+
 @pytest.mark.parametrize(
     "content",
     [
         text("OnPartition=stop"),
         text(BLOCK),
         text("VolumeStorage=data shared\n" + KEEP),
+        text(BLOCK + SHARED + KEEP, "Volume=certs:/certs"),
         text(container=NFS),
         text(BLOCK + KEEP, NFS),
         text("SharedVolumes=other", "Volume=other:/other"),
     ],
-    ids=["explicit", "block by default", "shared", "NFS", "block and NFS", "SharedVolumes="],
+    ids=["explicit", "block by default", "shared", "block and shared", "NFS", "block and NFS", "SharedVolumes="],
 )
 def test_units_that_need_exclusivity_keep_it(site: Site, content: str) -> None:
     site.deploy(content)
