@@ -1,4 +1,7 @@
-"""The WordPress demo on its three machines, with replicated storage and one post."""
+"""The WordPress demo on its three machines, with replicated storage and one post.
+
+The private network uses plain routes: without WireGuard in the kernel, tunnels would take half of the processors.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 from unittest import mock
 
+from actors.operator.verbs import network as network_verbs
 from actors.operator.verbs import storage as storage_verbs
 from cli import examples
 from cli.demo import base_images
@@ -21,6 +25,7 @@ from cli.demo.stage import STEP_S, Stage
 from cli.demo.wordpress.blog import Blog, Post
 from cli.demo.wordpress.steps import SERVICES, STORAGE_BYTES, Steps, packages_of
 from cli.session import ClientSession
+from fleet.network.records import Mode
 from tests import docker_compose
 
 from .lab import Lab, MissingError
@@ -79,6 +84,7 @@ def running(lab: Lab, *, uploads_gib: int = 0, has_data_disks: bool = False) -> 
             file.write_text(file.read_text().replace("\n  uploads:\n", sized))
         steps.found_cluster()
         with stage:
+            stage.session.call(network_verbs.ENABLE(Mode.ROUTES, within=STEP_S), STEP_S + 10)
             stage.session.call(storage_verbs.ENABLE(devices=devices, within=STEP_S), STEP_S + 10)
             steps.deploy()
             post = steps.write_post()
