@@ -167,7 +167,7 @@ class _Check:
         for clone in self._clones:
             joins = f"the pod {pod}" if pod and owner_of_unit(self._fleet, pod) == clone else ""
             if what := joins or isolation.used_from_outside(clone, spec):
-                raise Failed(f"{unit}: {what} belongs to the clone {clone}, which nothing outside may use")
+                raise Failed(f"{unit}: {what} belongs to the clone {clone}, and cannot be used outside it")
 
     def _record(
         self, clone: str, volumes: Iterable[str] = (), secret_names: Iterable[str] = (), tags: Iterable[str] = ()

@@ -96,7 +96,7 @@ def request(session: ClientSession, command: Command) -> Rehearsals:
 
 def follow(session: ClientSession, name: str, run: Run, until_release: bool = False) -> Run:
     """Print the steps of a run until it has ended, or has begun its release."""
-    goes_on = f"the cluster goes on: 'argosy app rehearsals {name}' shows how far it is, and --cancel ends it"
+    goes_on = f"the cluster goes on: 'argosy app rehearsals {name}' shows the progress, and --cancel ends it"
     step, deadline, give_up = run.step, deadline_of(session), time.monotonic() + session.timeout
     try:
         while run.outcome is None and not (until_release and run.release):

@@ -242,8 +242,8 @@ def _warn_of_password(repository: str) -> None:
 def _outcome(session: ClientSession, task: Task, no_block: bool, text: str) -> Answer:
     log = f"'argosy unit logs {task.unit}'"
     if no_block:
-        return Answer(msgspec.to_builtins(task), text, hint=f"{log} shows how far it is")
-    goes_on = f"the cluster goes on: {log} shows how far it is, and 'argosy unit stop {task.unit}' cancels it"
+        return Answer(msgspec.to_builtins(task), text, hint=f"{log} shows the progress")
+    goes_on = f"the cluster goes on: {log} shows the progress, and 'argosy unit stop {task.unit}' cancels it"
     try:
         task = _follow(session, task, goes_on)
     except KeyboardInterrupt:

@@ -53,7 +53,7 @@ def app_clone(
     made = answer(session, verbs.CREATE(name, clone, seconds, backup, repository), Clone, REPOSITORY_S)
     _show_notes(made)
     if no_block:
-        return _answer(made, f"{clone} is being created; 'argosy app status {clone}' shows how far it is")
+        return _answer(made, f"{clone} is being created; 'argosy app status {clone}' shows the progress")
     shown, made = len(made.record.notes), _await_copy(session, made)
     _show_notes(made, shown)
     if not made.record.is_live:

@@ -490,7 +490,7 @@ def _initialize(session: ClientSession, name: str, repository: str) -> None:
 
 def _begun(row: OperationRow) -> Answer:
     text = f"{row.volume}: {row.summary}" if row.id else f"{row.volume} is on {row.machine}"
-    return Answer(msgspec.to_builtins(row), text, hint="'argosy volume list' shows how far it is")
+    return Answer(msgspec.to_builtins(row), text, hint="'argosy volume list' shows the progress")
 
 
 def _ended(row: OperationRow, lines: list[str], is_failure_wanted: bool = False) -> Answer:

@@ -43,11 +43,13 @@ def find(wanted: str, folder: Path) -> tuple[str, DemoEngine | None]:
     if answers(url):
         return url, None
     if wanted != "docker":
-        raise EngineError(f"no engine answers at {url}")
+        raise EngineError(f"no Docker engine responds at {url}")
     if os.geteuid() != 0:
-        raise EngineError(f"no engine answers at {url}; only root may start one")
+        raise EngineError(f"no Docker engine responds at {url}; only root may start one")
     if not shutil.which("dockerd", path=SEARCH_PATH):
-        raise EngineError(f"no engine answers at {url}, and none is installed (apt-get install docker.io iptables)")
+        raise EngineError(
+            f"no Docker engine responds at {url}, and none is installed (apt-get install docker.io iptables)"
+        )
     started = DemoEngine(folder)
     return started.url, started
 

@@ -87,7 +87,7 @@ def _play(stage: Stage, session: ClientSession, folder: Path, engine: str, etcd:
     if engine:
         stage.say(f"everything runs in containers, in the engine at {engine}")
     elif not shutil.which("haproxy", path=os.environ.get("PATH", "") + ":/usr/sbin"):
-        stage.say("HAProxy is not installed: a small proxy among the examples takes its place")
+        stage.say("HAProxy is not installed: using a small example proxy instead")
     submit(stage, session, bool(engine))
     session.call(kv_verbs.PUT(key="/config/db", value="db-1.example:5432"))
     ports = lb_ports(session)
@@ -106,7 +106,7 @@ def _play(stage: Stage, session: ClientSession, folder: Path, engine: str, etcd:
         client.stop()
     if client.failed:
         raise DemoFailed(f"{client.failed} of {client.good + client.failed} requests failed: {client.last_error}")
-    stage.say(f"{client.good} requests, not one failed (slowest {client.slowest_s * 1000:.0f} ms)")
+    stage.say(f"{client.good} requests, none failed (slowest {client.slowest_s * 1000:.0f} ms)")
 
 
 def _change_database(stage: Stage, session: ClientSession, ports: list[int]) -> None:
@@ -200,7 +200,7 @@ def _lose_the_quorum(
         rows = survivor.try_call(unit_verbs.LIST(), 3.0)
         return all((row["active"], row["health"]) == ("active", "passing") for row in rows)
 
-    stage.await_("the cluster to be whole again", is_whole)
+    stage.await_("the cluster to recover", is_whole)
     after = {row["unit"]: row["pid_or_container"] for row in survivor.call(unit_verbs.LIST())}
     if after != before:
         raise DemoFailed("units were restarted or moved because the quorum was lost")

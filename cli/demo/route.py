@@ -33,7 +33,7 @@ def remove_earlier(session: ClientSession) -> None:
 def serve_a_route(stage: Stage, session: ClientSession, offset: int) -> None:
     """Play the step, if HAProxy is installed."""
     if not shutil.which(PROGRAM, path=SEARCH_PATH):
-        stage.say("the step with a route is left out: it needs HAProxy ('apt-get install haproxy')")
+        stage.say("skipping the ingress step: it needs HAProxy ('apt-get install haproxy')")
         return
     for row in session.call(ingress_verbs.ENABLE(within=STEP_S), STEP_S + 10):
         if row["problem"]:
@@ -45,7 +45,7 @@ def serve_a_route(stage: Stage, session: ClientSession, offset: int) -> None:
     ports = [local_cluster.INGRESS_HTTPS + number + offset for number in range(1, MACHINES + 1)]
     secure = partial(fetch, tls=(SHOP_HOST, authority))
     stage.await_("the route", lambda: all(len({secure(port)["unit"] for _ in SHOPS}) == len(SHOPS) for port in ports))
-    stage.say(f"Route={SHOP_HOST}: every machine serves it over HTTPS, with a certificate of the cluster")
+    stage.say(f"Route={SHOP_HOST}: every machine serves it over HTTPS, with a cluster-issued certificate")
     clients = [Traffic([port], get=secure) for port in ports]
     for client in clients:
         client.start()
@@ -56,7 +56,7 @@ def serve_a_route(stage: Stage, session: ClientSession, offset: int) -> None:
             client.stop()
     if failed := next((client for client in clients if client.failed), None):
         raise DemoFailed(f"{failed.failed} requests failed during the update: {failed.last_error}")
-    stage.say(f"  both instances were updated under {sum(one.good for one in clients)} requests, and none failed")
+    stage.say(f"  both instances were updated during {sum(one.good for one in clients)} requests, and none failed")
 
 
 def _update(stage: Stage, session: ClientSession, file: UnitFile) -> None:

@@ -133,7 +133,7 @@ def play(
         return 130
     if once:
         down(folder)
-        print("every step held; everything is stopped")
+        print("all steps passed; everything is stopped")
         return 0
     stay(session, folder, offset)
     return 0

@@ -74,7 +74,7 @@ def _play(stage: Stage, session: ClientSession, folder: Path) -> None:
         client.stop()
     if client.failed:
         raise DemoFailed(f"{client.failed} of {client.good + client.failed} requests failed: {client.last_error}")
-    stage.say(f"{client.good} requests, not one failed (slowest {client.slowest_s * 1000:.0f} ms)")
+    stage.say(f"{client.good} requests, none failed (slowest {client.slowest_s * 1000:.0f} ms)")
 
 
 def _argosy(folder: Path, *arguments: str) -> str:
@@ -128,7 +128,7 @@ def _ports(session: ClientSession) -> list[int]:
 
 def _new_version(stage: Stage, session: ClientSession, folder: Path, client: Traffic) -> None:
     _publish(folder, NEW, 1, broken=False)
-    stage.say(f"version {NEW} is built, signed and published; it is rolled out: a canary, then half, then all")
+    stage.say(f"version {NEW} is built, signed and published; rolling it out to a canary, then half, then all")
     session.call(release_verbs.ROLLOUT(version=NEW, plan={"canaries": 1, "waves": [50, 100], "soak": 1.0}))
     seen: dict[str, str] = {}
 

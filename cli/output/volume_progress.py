@@ -86,7 +86,7 @@ def _ask(session: ClientSession, row: OperationRow, deadline: float) -> Operatio
 
 def _leave(row: OperationRow, why: str, status: int) -> NoReturn:
     ending = f", 'argosy volume cancel {row.volume}' ends it" if row.may_cancel else ""
-    goes_on = f"the cluster goes on: 'argosy volume list' shows how far it is{ending}"
+    goes_on = f"the cluster goes on: 'argosy volume list' shows the progress{ending}"
     die(f"{why}; {row.volume}: {row.summary}" + ("" if _is_over(row) else f"; {goes_on}"), status)
 
 

@@ -160,7 +160,7 @@ def machine_problems(target: Target, wanted: Wanted, architecture: str) -> Itera
     if architecture and architecture != facts.architecture:
         yield f"it is an {facts.architecture} machine, and {wanted.package} is for {architecture}"
     if not target.is_member:
-        yield from (f"its host name does not suit {text}" for text in name_problems(facts.name))
+        yield from (f"its host name is not valid as {text}" for text in name_problems(facts.name))
     if target.has_argosy:
         return
     if not architecture and facts.architecture not in ARCHITECTURES:
@@ -171,7 +171,7 @@ def machine_problems(target: Target, wanted: Wanted, architecture: str) -> Itera
         yield f"/opt has {facts.free_mib} MiB free, and needs {_DISK_MIB}"
     if not target.is_member:
         for port in sorted(facts.ports & (_HOST_PORTS | _INGRESS_PORTS if wanted.ingress else _HOST_PORTS)):
-            yield f"another program listens on port {port}; 'ss -ltnp' names it"
+            yield f"another program listens on port {port}; find it with 'ss -ltnp'"
 
 
 def founding_problems(targets: list[Target], wanted: Wanted, context: Path) -> Iterator[str]:
@@ -279,7 +279,7 @@ def _save(before: Context, after: Context) -> None:
         try:
             after.save()
         except OSError as error:
-            click.echo(f"warning: {after.path} cannot keep the machines' addresses: {error.strerror}", err=True)
+            click.echo(f"warning: cannot save the machines' addresses in {after.path}: {error.strerror}", err=True)
 
 
 def _await_ready(session: ClientSession, target: Target) -> None:
@@ -292,7 +292,7 @@ def _await_ready(session: ClientSession, target: Target) -> None:
         except (UnreachableError, ClientTimeout, RemoteError) as error:  # a host listens before it answers
             rows, silence = (
                 [],
-                f"the cluster does not answer here ({error}); open TCP port 7001, or let sshd forward to it\n",
+                f"the cluster is unreachable from here ({error}); open TCP port 7001, or let sshd forward to it\n",
             )
         return any(row["name"] == target.facts.name and row["state"] in _RUNNING for row in rows)
 

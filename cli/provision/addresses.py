@@ -43,9 +43,7 @@ def public_address(ssh_host: str, own: str) -> str:
         entries = []
     found = {str(entry[4][0]) for entry in entries}
     if any(map(is_loopback, found)) or (own not in found and len(found) != 1):
-        raise ValueError(
-            f"--public: {ssh_host} is not one address that other machines reach; name its public IP address"
-        )
+        raise ValueError(f"--public: {ssh_host} does not resolve to one routable address; name its public IP address")
     return "" if own in found else found.pop()
 
 

@@ -95,7 +95,7 @@ def unpack(path: Path, part: str) -> Tree:
 
 def _members(archive: bytes) -> dict[str, bytes]:
     if not archive.startswith(_MAGIC):
-        raise ValueError("not an archive of ar")
+        raise ValueError("not an ar archive")
     members, offset = {}, len(_MAGIC)
     while header := archive[offset : offset + _HEADER_BYTES]:
         start, size = offset + _HEADER_BYTES, int(header[48:58])

@@ -375,4 +375,4 @@ def await_cluster(session: ClientSession, machines: int) -> None:
             last = str(error)
         time.sleep(0.1)
     logs = Path(session.context).parent / "m*" / "host.log"
-    die(f"the cluster did not come up: {last}; 'tail {logs}' shows what its hosts say", TIMED_OUT)
+    die(f"the cluster did not come up: {last}; 'tail {logs}' shows the hosts' logs", TIMED_OUT)

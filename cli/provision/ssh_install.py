@@ -94,7 +94,7 @@ class RemoteFacts:
         wanted = {
             "the user must be root, or use sudo without a password": not self.found.isdisjoint({"root", "sudo"}),
             "it is neither Debian nor Ubuntu: it has no apt-get": "apt" in self.found,
-            "systemd does not run there": "systemd" in self.found,
+            "it is not running systemd": "systemd" in self.found,
         }
         return [phrase for phrase, is_there in wanted.items() if not is_there]
 

@@ -125,7 +125,7 @@ class Upgrade:
                 names = ", ".join(member.trial.destination for member in compiled if member.package == package)
                 yield (
                     f"{names} would lose the compiled modules, and become slower: "
-                    f"use --package with the file of 'make deb', or with {package} to do without them"
+                    f"use --package with the file from 'make deb', or with {package} to do without them"
                 )
         for old, new in sorted({(member.installed.version, member.version) for member in members}):
             if old and is_older(new, old):

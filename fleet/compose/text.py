@@ -56,7 +56,10 @@ class UnitText:
         """Add a line for each value that is neither empty nor 0, to be taken as it is written."""
         for value in map(str, filter(None, values)):
             if not value.isprintable() or value != value.strip() or value.endswith("\\") or value[0] == '"':
-                self.refuse(origin, f"{value[:80]!r} has a control character, or a space, quote or backslash at an end")
+                self.refuse(
+                    origin,
+                    f"{value[:80]!r} has a control character, or a leading or trailing space, quote or backslash",
+                )
             else:
                 self._append(origin, key, value)
 

@@ -81,7 +81,7 @@ def problems(spec: ContainerSpec) -> list[tuple[str, str]]:
     if len(names) > NETWORKS_MAX:
         found.append(("Network", f"networks_max: a container is in at most {NETWORKS_MAX} networks"))
     elif len(names) > 1 and (alone := next((name for name in names if name in _ALONE), "")):
-        found.append(("Network", f"{alone} excludes other networks"))
+        found.append(("Network", f"{alone} cannot be combined with other networks"))
     elif spec.private_networks and foreign:
         reason = "which cannot be combined with a .network file; write such a file for it"
         found.append(("Network", f"{foreign[0]} is a network of one machine's engine, {reason}"))

@@ -194,7 +194,7 @@ def finish(spec: ContainerSpec) -> list[tuple[str, str]]:
     if spec.publish and network in ("host", "none"):
         out.append(("PublishPort", f"has no meaning with Network={network}"))
     if spec.reload_cmd and spec.reload_signal:
-        out.append(("ReloadSignal", "excludes ReloadCmd"))
+        out.append(("ReloadSignal", "cannot be combined with ReloadCmd"))
     if spec.log_options and spec.log_driver == "none":
         out.append(("LogOpt", "has no meaning with LogDriver=none"))
     wants_health = "HealthOnFailure" if spec.health_on_failure != "none" else "Notify" if spec.notify_healthy else ""

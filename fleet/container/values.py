@@ -68,7 +68,7 @@ def finite(value: str) -> float:
 def absolute(value: str) -> str:
     """An absolute path."""
     if not value.startswith("/"):
-        raise ValueError(f"{value!r}: an absolute path")
+        raise ValueError(f"{value!r}: expected an absolute path")
     return value
 
 

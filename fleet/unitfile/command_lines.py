@@ -25,7 +25,8 @@ def parse(draft: Draft[UnitSpec], value: str) -> list[ExecCommand]:
     for command in found:
         if _NOT_A_PROGRAM.search(command.words[0]):
             raise ValueError(
-                f"{command.words[0]!r}: a program has no double quotes, backslashes, control characters or final /"
+                f"{command.words[0]!r}: a program name cannot contain double quotes, backslashes "
+                "or control characters, or end in /"
             )
         if "'" in command.words[0]:
             draft.warnings.append(
@@ -34,7 +35,7 @@ def parse(draft: Draft[UnitSpec], value: str) -> list[ExecCommand]:
         if command.no_expansion:
             continue
         if "$" in command.argv0:
-            raise ValueError("the name to run under may not be a variable; the prefix : makes $ an ordinary character")
+            raise ValueError("argv[0] may not be a variable; the prefix : makes $ an ordinary character")
         draft.warnings += variables.warnings(command.words[1:])
     return found
 
@@ -55,7 +56,7 @@ def health_command(draft: Draft[UnitSpec], value: str) -> ExecCommand | None:
     if others:
         raise ValueError("a health check is one command; write \\; for a semicolon, or use sh -c")
     if command.ignore_failure or command.argv0 or command.prefix:
-        raise ValueError("of the prefixes of a command, a health check takes only :")
+        raise ValueError("a health check supports only the command prefix ':'")
     return command
 
 
@@ -95,11 +96,11 @@ def _command(words: list[str], expand: Callable[[str], str]) -> ExecCommand:
     if "$" in program:
         raise ValueError("the program itself may not be a variable")
     if not program.startswith("/") and "/" in program:
-        raise ValueError(f"{program!r}: an absolute path or a bare name")
+        raise ValueError(f"{program!r}: expected an absolute path or a bare name")
     argv0 = ""
     if "@" in flags:
         if not rest:
-            raise ValueError("@ needs the name to run under as its first word")
+            raise ValueError("the prefix @ needs a value for argv[0] after the program")
         argv0, *rest = rest
     prefix = "+" if "+" in flags else "!" * flags.count("!")
     return ExecCommand((program, *rest), "-" in flags, argv0, ":" in flags, prefix in ("+", "!"), prefix=prefix)

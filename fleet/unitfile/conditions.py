@@ -52,7 +52,7 @@ def parse(draft: Draft[UnitSpec], kind: str, is_assert: bool, value: str) -> Con
     if not text:
         raise ValueError("its argument is missing")
     if kind.startswith(("Path", "File", "Directory", "NeedsUpdate")) and not text.startswith("/"):
-        raise ValueError(f"{text!r}: an absolute path")
+        raise ValueError(f"{text!r}: expected an absolute path")
     condition = Condition(kind, _argument(kind, text), negated, triggering, is_assert)
     if kind in DELEGATED:
         draft.notes.append(f"{draft.file}: {condition} holds only on machines that have systemd-analyze")

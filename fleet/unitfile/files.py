@@ -52,7 +52,7 @@ def source_of(value: str) -> str:
     if not text or "\0" in text:
         raise ValueError("expected SOURCE[,target=PATH][,mode=MODE], with the name of a file or folder")
     if "%" in text.replace("%%", ""):
-        raise ValueError(f"{text}: a source has no specifiers, because it is read once; %% is a percent sign")
+        raise ValueError(f"{text}: a source cannot use specifiers, because it is read once; %% is a percent sign")
     return posixpath.normpath(text.replace("%%", "%"))
 
 

@@ -11,7 +11,7 @@ _NO_REBOOT = "a unit does not reboot or power off its machine here"
 _DROPPED = "systemd has dropped it, too"
 
 UNIT = {
-    "Documentation": "it is for readers of the file",
+    "Documentation": "it is only informational",
     "DefaultDependencies": "there are no dependencies by default",
     "SourcePath": "it is for generators",
     "StopWhenUnneeded": "the unit runs until it is stopped; PartOf= stops it with another",
@@ -46,7 +46,7 @@ UNIT = {
 SERVICE = {
     "Slice": "every unit has a control group of its own, below the machine's",
     "DelegateSubgroup": "the processes start in the unit's own control group",
-    "BusName": "there is no bus here",
+    "BusName": "Argosy does not use D-Bus",
     "RestartMode": "an automatic restart never counts as a failure, and affects only units that are bound to this one",
     "RuntimeRandomizedExtraSec": "the unit is stopped after exactly RuntimeMaxSec=",
     "RootDirectoryStartOnly": "RootDirectory= applies to every command",
@@ -66,9 +66,9 @@ INSTALL = _because(
 )
 
 TIMER = {
-    "WakeSystem": "no machine of the cluster is asleep",
-    "OnClockChange": "the clocks of many machines are not one clock",
+    "WakeSystem": "cluster machines are not expected to suspend",
+    "OnClockChange": "a cluster has no single system clock",
     "OnTimezoneChange": "write the time zone into OnCalendar=",
     "RemainAfterElapse": "a timer stays until it is stopped or destroyed",
-    "DeferReactivation": "an elapse is always skipped while the service runs",
+    "DeferReactivation": "a trigger is always skipped while the service is running",
 }

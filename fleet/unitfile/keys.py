@@ -129,7 +129,7 @@ def _stream(attribute: str) -> Handler:
         setattr(draft.spec, attribute, stream)
         is_logged = stream.kind == "log" or (stream.kind, attribute) == ("inherit", "standard_output")
         if is_logged and text not in ("journal", "syslog"):
-            draft.warnings.append(f"{text} is taken for journal: the output goes only to the unit's log")
+            draft.warnings.append(f"{text} is treated as journal: the output goes only to the unit's log")
 
     return take
 
@@ -182,7 +182,9 @@ def _related(draft: Draft[UnitSpec], other: names.UnitName) -> str:
 def _type(draft: Draft[UnitSpec], value: str) -> None:
     _choice("type", TYPES)(draft, value)
     if value == "dbus":
-        draft.warnings.append("dbus is taken for exec: the service counts as started before it has its name on the bus")
+        draft.warnings.append(
+            "dbus is treated as exec: the service counts as started before it has its name on the bus"
+        )
 
 
 def _assignments(draft: Draft[UnitSpec], value: str) -> list[str]:
@@ -216,7 +218,7 @@ def _working_directory(draft: Draft[UnitSpec], value: str) -> None:
     draft.spec.working_directory_optional = path.startswith("-")
     path = path.removeprefix("-") or "/"
     if not path.startswith("/") and path != "~":
-        raise ValueError(f"{path!r}: an absolute path, or ~ for the home of User=")
+        raise ValueError(f"{path!r}: expected an absolute path, or ~ for the home of User=")
     draft.spec.working_directory = path
 
 
@@ -229,7 +231,7 @@ def _directories(kind: str) -> Handler:
             path, colon, link = (word, "", "") if draft.is_legacy else word.partition(":")
             parts = [part for part in path.split("/") if part not in ("", ".")]
             if path.startswith("/") or not parts or ".." in parts:
-                raise ValueError(f"{word!r}: a relative path without . or ..")
+                raise ValueError(f"{word!r}: expected a relative path without . or ..")
             if colon:
                 draft.warnings.append(
                     f"{path} is created as a writable directory, without a link: ':{link}' has no effect"
@@ -248,7 +250,7 @@ def _directory_mode(kind: str) -> Handler:
 
 def _cpu_weight(draft: Draft[UnitSpec], value: str) -> None:
     if value == "idle":
-        draft.warnings.append("idle is taken for 1, the lowest weight")
+        draft.warnings.append("idle is treated as 1, the lowest weight")
     draft.spec.resources.cpu_weight = 1 if value == "idle" else integer(value, 1, 10_000)
 
 
@@ -272,7 +274,7 @@ def _zero_differs(handler: Handler, meaning: str) -> Handler:
     def take(draft: Draft[UnitSpec], value: str) -> None:
         handler(draft, value)
         if not syntax.duration(draft.expand(value)):
-            draft.warnings.append(f"0 means {meaning} here; in systemd the time is over at once")
+            draft.warnings.append(f"0 means {meaning} here; in systemd it times out immediately")
 
     return take
 

@@ -76,7 +76,7 @@ def sibling(name: UnitName, unit: str) -> UnitName:
 def parse_name(text: str) -> UnitName:
     """As :func:`parse`, but a slash is an error: ``n@/srv/web`` does not name ``web.service``."""
     if "/" in text:
-        raise NameError_(f"unknown unit {text[:NAME_CHARS_MAX]!r}: a name has no '/'")
+        raise NameError_(f"unknown unit {text[:NAME_CHARS_MAX]!r}: a name cannot contain '/'")
     return _parse(text)
 
 

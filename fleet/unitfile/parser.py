@@ -40,7 +40,7 @@ _SECTION_CHARS_MAX = 100
 #: How the refusal of a specifier that only the machine knows begins.
 _NOT_LOCAL = "must not depend on"
 #: Why a key that begins with X- has no effect.
-_FOREIGN = "it is not Argosy's"
+_FOREIGN = "Argosy does not use this key"
 #: Warnings about keys that only systemd implements.
 _NATIVE = 'accepted, and without effect: only systemd sets it up (supervisor = "systemd" on its machine)'
 _NEEDED = 'the unit starts only where systemd runs the units (supervisor = "systemd")'

@@ -79,15 +79,15 @@ def _finish_type(draft: Draft[UnitSpec], given: Collection[str]) -> Problems:
         spec.notify_access = "main"
     if spec.type != "oneshot":
         if len(spec.exec_start) > 1:
-            problems.append(("ExecStart", "more than one is only for Type=oneshot"))
+            problems.append(("ExecStart", "multiple commands require Type=oneshot"))
         return problems
     if spec.exit_type == "cgroup":
-        problems.append(("ExitType", "cgroup is not for Type=oneshot"))
+        problems.append(("ExitType", "cgroup is not allowed with Type=oneshot"))
     if spec.restart in ("always", "on-success"):
-        problems.append(("Restart", f"{spec.restart} is not for Type=oneshot"))
+        problems.append(("Restart", f"{spec.restart} is not allowed with Type=oneshot"))
     if "RuntimeMaxSec" in given:
         spec.runtime_max_sec = syntax.INFINITY
-        draft.notes.append(f"{draft.file}: RuntimeMaxSec= has no effect with Type=oneshot; TimeoutStartSec= has")
+        draft.notes.append(f"{draft.file}: RuntimeMaxSec= has no effect with Type=oneshot; use TimeoutStartSec=")
     if not draft.has_start_timeout:
         spec.timeout_start_sec = syntax.INFINITY
     return problems
@@ -102,11 +102,11 @@ def _finish_container(
     refused = (*_FOR_PROCESSES, *(service.COMMANDS if draft.is_legacy else ()))
     problems = [(key, reason) for key in refused if key in given]
     if spec.exec_reload and (inner.reload_cmd or inner.reload_signal):
-        problems.append(("ExecReload", "excludes ReloadCmd= and ReloadSignal= in [Container]"))
+        problems.append(("ExecReload", "cannot be combined with ReloadCmd= or ReloadSignal= in [Container]"))
     if spec.secrets:
         problems.append(("Secret", "in [X-Argosy] is for processes; a container has Secret= in [Container]"))
     if "Type" in given and spec.type not in ("exec", "notify", "oneshot"):
-        problems.append(("Type", f"{spec.type} is not for a container: use exec, notify or oneshot"))
+        problems.append(("Type", f"{spec.type} is not supported for containers: use exec, notify or oneshot"))
     if spec.type != "oneshot":
         spec.type = "notify" if inner.notify_healthy else "exec"
     if is_readable and not problems:
@@ -158,20 +158,20 @@ def _placement_problems(spec: UnitSpec) -> Problems:
     is_single = not spec.name.template and not spec.name.is_template
     problems: Problems = []
     if spec.machine_id and (spec.machine_of or excluded or spec.is_global):
-        problems.append(("MachineID", "excludes MachineOf, Conflicts, Global and Replaces"))
+        problems.append(("MachineID", "cannot be combined with MachineOf, Conflicts, Global or Replaces"))
     if spec.is_global and (spec.machine_of or spec.replaces):
-        problems.append(("Global", "excludes MachineOf and Replaces"))
+        problems.append(("Global", "cannot be combined with MachineOf or Replaces"))
     if spec.conflicts and spec.replaces:
-        problems.append(("Replaces", "excludes Conflicts"))
+        problems.append(("Replaces", "cannot be combined with Conflicts"))
     for peer in spec.machine_of:
         if placement.matching(excluded, peer):
             problems.append(("MachineOf", f"names {peer}, which Conflicts= or Replaces= matches"))
     if is_single and spec.replicas is not None:
-        problems.append(("Replicas", "is for templates (NAME@.service): a unit by itself runs once"))
+        problems.append(("Replicas", "is for templates (NAME@.service): other units have only one instance"))
     if is_single and spec.update.order == "start-first":
         problems.append(("Update", "order start-first is for templates: there is one copy of a unit at a time"))
     if spec.reachable == "running" and spec.routes:
-        problems.append(("Reachable", "running excludes Route=: the ingress serves only healthy instances"))
+        problems.append(("Reachable", "running conflicts with Route=: the ingress serves only healthy instances"))
     if spec.reschedule and spec.is_global:
         problems.append(("Reschedule", "is not for Global units: they run on every machine that qualifies"))
     if is_single and spec.max_per_machine:
@@ -187,7 +187,7 @@ def _finish_volumes(spec: UnitSpec, given: Collection[str]) -> Problems:
     """Determine which of the unit's volumes are local to a machine; a unit that is tied to one is exclusive."""
     own = usage.used(spec)
     shared = set(spec.shared_volumes)
-    known = f"one of {', '.join(own)}" if own else "a unit with Volume=NAME:PATH or StateDirectory= has some"
+    known = f"one of {', '.join(own)}" if own else "declare one with Volume=NAME:PATH or StateDirectory="
     if set(own).difference(spec.movable_volumes) and not spec.is_global and "OnPartition" not in given:
         spec.on_partition, spec.is_stop_implied = "stop", True
     if not spec.is_global:  # a global unit has separate data on each machine
@@ -196,7 +196,9 @@ def _finish_volumes(spec: UnitSpec, given: Collection[str]) -> Problems:
     missing = sorted(shared - set(own))[: syntax.PROBLEMS_MAX]
     problems = [("SharedVolumes", f"{name!r} is not a volume of this unit: {known}") for name in missing]
     unmounted = sorted(set(spec.movable_volumes).difference(of_images.mounts(spec).values()))[: syntax.PROBLEMS_MAX]
-    problems += [("MovableVolumes", f"{name!r} is in no Volume=NAME:PATH of this unit") for name in unmounted]
+    problems += [
+        ("MovableVolumes", f"{name!r} does not appear in any Volume=NAME:PATH of this unit") for name in unmounted
+    ]
     return problems + _finish_storage(spec, set(own), known)[: syntax.PROBLEMS_MAX]
 
 
@@ -210,5 +212,5 @@ def _finish_storage(spec: UnitSpec, own: set[str], known: str) -> Problems:
         elif one.kind == "block" and one.volume not in bound:
             problems.append(f"{one.volume} is used on several machines (Global=, SharedVolumes=): make it shared")
         elif one.kind != "local" and spec.has_dynamic_user:
-            problems.append("excludes DynamicUser=: the files need the same owner on every machine")
+            problems.append("cannot be combined with DynamicUser=: the files need the same owner on every machine")
     return [("VolumeStorage", problem) for problem in problems]

@@ -54,7 +54,7 @@ def resolve(
 def check_name(name: str) -> str:
     """Return a valid name of a secret; raises ``ValueError`` for any other."""
     if not _NAME.match(name):
-        raise ValueError(f"secret {name!r}: up to 200 letters, digits and . _ -")
+        raise ValueError(f"secret {name!r}: a name can have up to 200 letters, digits and . _ -")
     return name
 
 
@@ -76,7 +76,7 @@ def secret_of(name: str) -> str:
 def login_of(registry: str) -> str:
     """The name under which the login of a registry is stored; no other secret can have it."""
     if not _REGISTRY.match(registry):
-        raise ValueError(f"registry {registry!r}: HOST or HOST:PORT, with an IPv6 address in brackets")
+        raise ValueError(f"registry {registry!r}: expected HOST or HOST:PORT, with an IPv6 address in brackets")
     return _LOGIN + registry
 
 
@@ -116,16 +116,20 @@ def parse(value: str, in_container: bool = True) -> Secret:
         if {"uid", "gid", "mode"} & set(given):
             raise ValueError("uid=, gid= and mode= are for type=mount")
         if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", target):
-            raise ValueError(f"target={target}: a variable has letters, digits and _, and no digit first")
+            raise ValueError(
+                f"target={target}: expected a variable name of letters, digits and _, with no leading digit"
+            )
     elif not in_container:
         if "/" in target or target in (".", ".."):
-            raise ValueError(f"target={target}: a file's name, without /; it is created in $CREDENTIALS_DIRECTORY")
+            raise ValueError(
+                f"target={target}: expected a file name without /; it is created in $CREDENTIALS_DIRECTORY"
+            )
     elif not target.startswith("/"):
         if "/" in target or target in (".", ".."):
-            raise ValueError(f"target={target}: a file's name, or a whole path")
+            raise ValueError(f"target={target}: expected a file name or an absolute path")
         target = f"{FOLDER}/{target}"
     elif ":" in target or ".." in target.split("/"):
-        raise ValueError(f"target={target}: a path without : and ..")
+        raise ValueError(f"target={target}: the path cannot contain ':' or '..'")
     owner, mode = (0, 0o444) if in_container or kind == "env" else (UNITS_OWN, 0o400)
     return Secret(
         check_name(name),

@@ -22,12 +22,14 @@ from .keys import OLD_RELATIONS, START_LIMITS
 IGNORED = {
     "Unit": {
         **ignored.UNIT,
-        **dict.fromkeys((*RELATIONS, *OLD_RELATIONS), "a timer depends on no unit; the unit that it starts may"),
-        **dict.fromkeys(conditions.KEYS, "a timer runs on no machine; put the key into the unit that it starts"),
+        **dict.fromkeys(
+            (*RELATIONS, *OLD_RELATIONS), "a timer cannot have dependencies; add them to the unit that it starts"
+        ),
+        **dict.fromkeys(conditions.KEYS, "a timer is not placed on a machine; move the key to the unit that it starts"),
         **dict.fromkeys(START_LIMITS, "the start limit of the unit that it starts applies"),
     },
     "Timer": ignored.TIMER,
-    "Install": {**ignored.INSTALL, "Alias": "a timer has one name"},
+    "Install": {**ignored.INSTALL, "Alias": "a timer cannot have aliases"},
 }
 #: The default accuracy in seconds, and the least: the leader always acts a little after an elapse.
 ACCURACY_S, ACCURACY_S_MIN = 60.0, 1.0
@@ -150,13 +152,13 @@ def _accuracy(draft: Draft[TimerSpec], value: str) -> None:
     draft.spec.accuracy = seconds if draft.is_legacy else max(seconds, ACCURACY_S_MIN)
     if seconds < ACCURACY_S:
         late = f"{draft.spec.accuracy:g} s"
-        draft.notes.append(f"{draft.file}: AccuracySec=: an elapse that the leader misses by {late} is skipped")
+        draft.notes.append(f"{draft.file}: AccuracySec=: a trigger that the leader misses by {late} is skipped")
 
 
 def _service(value: str) -> str:
     name = names.parse(value)
     if name.suffix != ".service":
-        raise ValueError(f"{name.full}: a timer starts a service")
+        raise ValueError(f"{name.full}: a timer can only start a service")
     return name.full
 
 

@@ -106,7 +106,7 @@ def optional_path(value: str) -> tuple[str, bool]:
     """An absolute path, and whether a leading ``-`` makes it optional."""
     path = value.removeprefix("-")
     if not path.startswith("/"):
-        raise ValueError(f"{path!r}: an absolute path")
+        raise ValueError(f"{path!r}: expected an absolute path")
     return path, value.startswith("-")
 
 
@@ -127,7 +127,7 @@ def share(value: str) -> float | None:
 def cpu_quota(value: str) -> float:
     """A percentage of one processor, as a number of processors."""
     if not (found := share(value)):
-        raise ValueError(f"{value!r} is not a share of a processor above zero: 20% or 150%")
+        raise ValueError(f"{value!r} is not a positive CPU percentage, such as 20% or 150%")
     return found
 
 
@@ -207,7 +207,7 @@ def _check_host(host: str, url: str) -> None:
         except ValueError:
             raise ValueError(f"{url!r}: {host} is not an IPv6 address") from None
     elif ":" in host:
-        raise ValueError(f"{url!r}: an IPv6 address stands in brackets, as in tcp://[::1]:PORT")
+        raise ValueError(f"{url!r}: an IPv6 address must be in brackets, as in tcp://[::1]:PORT")
 
 
 def health_check(value: str) -> tuple[str, str]:

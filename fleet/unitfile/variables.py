@@ -61,4 +61,4 @@ def warnings(words: Iterable[str]) -> Iterator[str]:
             continue
         for match in _REFERENCE.finditer(word):
             if match[2] == "}" and not NAME.fullmatch(match[1]):
-                yield f"{match[0]} is replaced by nothing, as in systemd; write ${match[0]} to pass it to a shell"
+                yield f"{match[0]} expands to an empty string, as in systemd; write ${match[0]} to pass it to a shell"

@@ -43,7 +43,7 @@ def test_the_forms_of_the_key(value: str, file: ShippedFile) -> None:
         (f"{PROCESS}File=a,mode=4755", "a mode like 0400"),
         (f"{PROCESS}File=a,owner=me", "is not one of target="),
         (f"{PROCESS}File=a,uid=5", "are for containers"),
-        (f"{PROCESS}File=%i.conf", "has no specifiers"),
+        (f"{PROCESS}File=%i.conf", "cannot use specifiers"),
         (f"{PROCESS}File=a\nFile=b,target=a/b", "overlap"),
         (f"{PROCESS}File=a,mode=0600\n[Service]\nDynamicUser=yes", "must let others read"),
         (f"{PROCESS}FileVersion=a ../{'0' * 63}", "remove the line"),

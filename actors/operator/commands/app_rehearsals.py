@@ -226,7 +226,7 @@ async def _begin(
 
     def change(record: Rehearsals, app: AppRecord) -> Rehearsals:
         if app.deployment is not None:
-            raise Failed(f"{name} is being changed; 'argosy app status {name}' shows how far it is")
+            raise Failed(f"{name} is being changed; 'argosy app status {name}' shows the progress")
         if (other := record.active) is not None:
             if not other.is_scheduled or app.releases[-1].rehearsal == other.number:
                 raise Failed(

@@ -55,7 +55,7 @@ def refuse_during_restore(fleet: FleetMirror, application: str) -> None:
     if is_restoring(fleet, application):
         unit = tasks.restore_unit(application)
         raise Failed(
-            f"{application} is being restored: 'argosy unit logs {unit}' shows how far it is, "
+            f"{application} is being restored: 'argosy unit logs {unit}' shows the progress, "
             f"and 'argosy unit stop {unit}' cancels it"
         )
 

@@ -49,7 +49,7 @@ def run(folder: Path, offset: int, once: bool) -> int:
             stage = Stage(ClientSession(str(cluster.context), cluster.endpoints, STEP_S))
             bases = _base_images(stage)
             cluster.power_on()
-            stage.say("three machines and a workstation are on: namespaces with a Docker engine each, and no route out")
+            stage.say("three machines and a workstation are up: offline namespaces, each with its own Docker engine")
             stack.enter_context(in_network(cluster.workstation.process))
             steps = Steps(stage, cluster)
             post = _play(stage, steps, bases)
@@ -60,7 +60,7 @@ def run(folder: Path, offset: int, once: bool) -> int:
         return failed(error)
     except KeyboardInterrupt:
         return 0 if is_played else 130
-    print("every step held; everything is stopped")
+    print("all steps passed; everything is stopped")
     return 0
 
 
@@ -159,7 +159,7 @@ def _stay(cluster: lab.Cluster, steps: Steps, post: Post, listener: socket.socke
     program.write_text(f'#!/bin/sh\nexec {shlex.join(steps.command_line)} "$@"\n')
     authority.write_text(steps.authority)
     site = f"https://{HOST}:{listener.getsockname()[1]}"
-    print(f"\nevery step held; open:\n  {site}{post.page}   the post ({authority} signs the certificate)")
+    print(f"\nall steps passed; open:\n  {site}{post.page}   the post ({authority} signs the certificate)")
     print(f"  {site}/wp-admin/   log in as {USER}, with the password {steps.password}")
     print(f"try, as root:  {shlex.quote(str(program))} app status blog\nCtrl-C stops everything", flush=True)
     forward(listener, (lab.FLOATING_ADDRESS, 443))

@@ -55,8 +55,12 @@ def problem_inside(clone: str, spec: UnitSpec, is_own: Callable[[str], bool]) ->
     problems = [
         *(f"it lacks {key}" for key, is_given in needed.items() if not is_given),
         *(f"it has {key}" for key, is_given in forbidden.items() if is_given),
-        *(f"{what} is not the clone's" for what, name in _resources(spec) if not name.startswith(scoped(clone, ""))),
-        *(f"the unit {unit} is not the clone's" for unit in units if not is_own(unit)),
+        *(
+            f"{what} does not belong to the clone"
+            for what, name in _resources(spec)
+            if not name.startswith(scoped(clone, ""))
+        ),
+        *(f"the unit {unit} does not belong to the clone" for unit in units if not is_own(unit)),
     ]
     return next(iter(problems), "")
 

@@ -109,5 +109,5 @@ class Renaming(Namespace):
         if word not in self._timers and self._is_own(word):
             return self.file_name(word)
         if word.endswith(".service"):
-            self.dropped.add(f"the relation to {word}")
+            self.dropped.add(f"the reference to {word}")
         return ""

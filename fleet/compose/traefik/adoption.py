@@ -24,7 +24,9 @@ def translate(context: Context) -> list[str]:
         else:
             left += [one.route.name for one in candidates]
             for one in candidates:
-                unit.text.warn("labels", f"Traefik's have no effect; --adopt-routes publishes the route {one.text}")
+                unit.text.warn(
+                    "labels", f"Traefik labels have no effect; --adopt-routes publishes the route {one.text}"
+                )
     return left
 
 
@@ -40,7 +42,7 @@ def _candidates(context: Context) -> dict[str, list[Candidate]]:
         if is_traefik(unit.service):
             unit.text.note("labels", "Traefik itself gets no route; where the ingress replaces it, give it 'scale: 0'")
         elif unit.service.extension.route:
-            unit.text.note("labels", f"Traefik's have no effect beside {EXTENSION}.route")
+            unit.text.note("labels", f"Traefik labels are ignored because {EXTENSION}.route is set")
         else:
             try:
                 found[name] = routers.of_service(labels)
@@ -77,8 +79,8 @@ def _middlewares(services: Iterable[Labels], protocol: str) -> dict[str, Labels]
 
 
 def _decline(unit: Unit, reason: str) -> None:
-    remedy = f"write its routes, with their protection, in {EXTENSION}.route"
-    unit.text.warn("labels", f"Traefik's give this service no route: {reason}; {remedy}")
+    remedy = f"define its routes and their access restrictions in {EXTENSION}.route"
+    unit.text.warn("labels", f"Traefik labels cannot be translated: {reason}; {remedy}")
 
 
 def _adopt(context: Context, unit: Unit, candidate: Candidate) -> None:
@@ -87,4 +89,4 @@ def _adopt(context: Context, unit: Unit, candidate: Candidate) -> None:
         unit.text.refuse("labels", f"two middlewares would share the secret {secret}; rename one")
     unit.has_adopted_routes = True
     unit.text.add_words("labels", "X-Argosy.Route", [candidate.text])
-    unit.text.note("labels", f"Traefik's become the route {candidate.text}")
+    unit.text.note("labels", f"Traefik labels become the route {candidate.text}")

@@ -43,7 +43,7 @@ class EntryPoints:
     def of_router(self, names: str) -> list[EntryPoint]:
         """Those in a router's list, or the default ones; raises :class:`Untranslatable`."""
         if len(self._proxies) > 1 or any(key.endswith(".constraints") for key in self._settings):
-            raise Untranslatable("the project has several Traefiks, or one with constraints")
+            raise Untranslatable("the project has several Traefik services, or one with provider constraints")
         if self._proxies and (not self._declared or "configfile" in self._settings or _has_file(self._proxies[0])):
             raise Untranslatable("the project's Traefik does not take its entry points from arguments or variables")
         defaults = [name for name, keys in self._declared.items() if is_true(keys.get("asdefault", ""))]

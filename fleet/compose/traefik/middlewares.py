@@ -55,13 +55,13 @@ def effects(names: Iterable[str], defined: Mapping[str, Labels]) -> Effects:
     while pending:
         name = local(pending.pop(0))
         if not defined.get(name):
-            raise Untranslatable(f"the middleware {name[:80]} has no single definition in this project's labels")
+            raise Untranslatable(f"the middleware {name[:80]} is missing or ambiguous in this project's labels")
         written = " and ".join(sorted({key.partition(".")[0] for key in defined[name]}))
         kind, keys = written.replace("ipwhitelist", "ipallowlist"), below(defined[name], written)
         if kind not in _KEYS:
             raise Untranslatable(f"the middleware {name} is {written[:80]}, which has no equivalent")
         if (kind in seen and kind not in _REPEATABLE) or len(seen) == MIDDLEWARES_MAX:
-            raise Untranslatable(f"the middleware {name} is one {kind} too many for a route")
+            raise Untranslatable(f"the middleware {name} ({kind}) repeats a type or exceeds the limit per route")
         seen.append(kind)
         expect_only(keys, _KEYS[kind], f"the middleware {name}")
         pending[:0] = items(keys.get("middlewares", ""))

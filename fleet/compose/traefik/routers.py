@@ -85,13 +85,13 @@ def _matches(protocol: str, rule: str, port: int) -> list[rules.Match]:
 
 def _of_service(reference: str, services: Mapping[str, Labels]) -> list[str]:
     if local(reference) not in services if reference else len(services) > 1:
-        raise Untranslatable(f"a router's service ({reference[:80] or 'unnamed'}) is not one of this container's")
+        raise Untranslatable(f"a router's service ({reference[:80] or 'unnamed'}) is ambiguous or not in these labels")
     labels = services[local(reference)] if reference else next(iter(services.values()), {})
     keys = {key.removeprefix("loadbalancer."): value for key, value in labels.items()}
     expect_only(keys, _OF_SERVICE, "its load balancer")
     scheme, port = keys.get("server.scheme", "http"), keys.get("server.port", "")
     if scheme not in ("http", "h2c") or not is_true(keys.get("passhostheader", "true")):
-        raise Untranslatable("units get requests without TLS, and with the visitor's Host header")
+        raise Untranslatable("only http and h2c backends with passhostheader=true are supported")
     is_sticky = any(key.startswith("sticky") and value != "false" for key, value in keys.items())
     return [f"port={port}"] * bool(port) + ["protocol=h2c"] * (scheme == "h2c") + ["sticky"] * is_sticky
 

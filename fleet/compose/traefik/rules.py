@@ -42,7 +42,7 @@ def _take(tokens: deque[str], token: str) -> bool:
 
 def _expect(tokens: deque[str], token: str) -> None:
     if not _take(tokens, token):
-        raise Untranslatable(f"cannot be read at {tokens[0][:40] or 'its end'}")
+        raise Untranslatable(f"cannot be parsed at {tokens[0][:40] or 'its end'}")
 
 
 def _either(tokens: deque[str], depth: int) -> list[Match]:

@@ -104,7 +104,7 @@ def test_files_that_are_missing_count_as_empty() -> None:
         ("NetworkName=a/b", [], "cannot be the name of a network"),
         ("NetworkName=default", [], "cannot be the name of a network"),
         ("Intenral=true", [], "did you mean Internal?"),
-        ("", ["Network=host"], "host excludes other networks"),
+        ("", ["Network=host"], "host cannot be combined with other networks"),
         ("", ["Network=proxy"], "cannot be combined with a .network file"),
         ("", ["Network=back.network:ip=10.0.0.2"], "cannot own an address"),
         ("", ["Network=back.network:alais=a"], "alias=NAME is accepted"),

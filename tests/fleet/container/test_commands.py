@@ -24,7 +24,7 @@ def test_the_stop_timeout_of_the_container_does_not_shorten_them() -> None:
 
 
 def test_what_cannot_work_is_named() -> None:
-    assert "excludes ReloadCmd=" in str(problems("ReloadCmd=a", "[Service]", "ExecReload=/bin/b"))
+    assert "cannot be combined with ReloadCmd=" in str(problems("ReloadCmd=a", "[Service]", "ExecReload=/bin/b"))
     assert "is for processes" in str(problems("[Service]", "ExecStart=/bin/b"))
     assert "calls Podman" in str(warnings("[Service]", "ExecStartPre=-/usr/bin/podman pull a"))
     assert not warnings("[Service]", "Environment=A=/a", "UMask=077", "ExecStartPre=mkdir $A /srv/podman/a")

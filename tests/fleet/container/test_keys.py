@@ -341,7 +341,7 @@ def test_settings_for_the_supervisor() -> None:
         ("Environment==1", "'=1' is not NAME=VALUE"),
         ("LogDriver=json", "'json' is not one of json-file, local, journald, none (did you mean json-file?)"),
         ("ReadOnly=y", "Quadlet reads 'y' as no; write yes or no"),
-        ("Volume=/a:b", "'b': an absolute path"),
+        ("Volume=/a:b", "'b': expected an absolute path"),
         (
             "Volume=/a:/b:X",
             "option 'X' is not one of ro, rw, z, Z, U, nocopy, create, shared, slave, private, rshared, rslave, rprivate",
@@ -377,8 +377,8 @@ def test_errors_name_the_accepted_values(line: str, text: str) -> None:
     [
         (["Group=staff"], ("Group", "needs a User=")),
         (["User=a:b", "Group=c"], ("Group", "User=a:b names a group already")),
-        (["Network=a", "Network=host"], ("Network", "host excludes other networks")),
-        (["ReloadCmd=a", "ReloadSignal=HUP"], ("ReloadSignal", "excludes ReloadCmd")),
+        (["Network=a", "Network=host"], ("Network", "host cannot be combined with other networks")),
+        (["ReloadCmd=a", "ReloadSignal=HUP"], ("ReloadSignal", "cannot be combined with ReloadCmd")),
         (["HealthCmd=none", "HealthOnFailure=kill"], ("HealthOnFailure", "needs a HealthCmd=")),
         (["HealthCmd=none", "Notify=healthy"], ("Notify", "needs a HealthCmd=")),
         (["Volume=/a:/x", "Tmpfs=/x/"], ("Volume", "/x is mounted twice")),

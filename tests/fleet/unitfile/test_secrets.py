@@ -109,8 +109,8 @@ def test_a_process_names_secrets_in_its_unit_file(text: str, wanted: Secret) -> 
 @pytest.mark.parametrize(
     ("lines", "reason"),
     [
-        ("[Service]\nExecStart=/bin/true\n[X-Argosy]\nSecret=db,target=/etc/pw\n", "a file's name, without /"),
-        ("[Service]\nExecStart=/bin/true\n[X-Argosy]\nSecret=db,target=..\n", "a file's name, without /"),
+        ("[Service]\nExecStart=/bin/true\n[X-Argosy]\nSecret=db,target=/etc/pw\n", "a file name without /"),
+        ("[Service]\nExecStart=/bin/true\n[X-Argosy]\nSecret=db,target=..\n", "a file name without /"),
         ("[Service]\nExecStart=/bin/true\n[X-Argosy]\nSecret=a,target=x\nSecret=b,target=x\n", "another secret"),
         ("[Container]\nImage=x\n[X-Argosy]\nSecret=db\n", "a container has Secret= in"),
     ],

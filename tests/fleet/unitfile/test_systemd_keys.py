@@ -153,11 +153,11 @@ def test_value_forms(lines: str, attribute: str, value: object) -> None:
 @pytest.mark.parametrize(
     ("lines", "part"),
     [
-        ("Type=dbus", "a.service:3: Type: dbus is taken for exec"),
-        ("CPUWeight=idle", "idle is taken for 1"),
-        ("StandardOutput=inherit", "inherit is taken for journal"),
-        ("StandardOutput=tty", "tty is taken for journal"),
-        ("StandardError=fd:log", "fd:log is taken for journal"),
+        ("Type=dbus", "a.service:3: Type: dbus is treated as exec"),
+        ("CPUWeight=idle", "idle is treated as 1"),
+        ("StandardOutput=inherit", "inherit is treated as journal"),
+        ("StandardOutput=tty", "tty is treated as journal"),
+        ("StandardError=fd:log", "fd:log is treated as journal"),
         ("StandardError=journal+console", "only to the unit's log"),
         ("StateDirectory=a:b", "':b' has no effect"),
         ("RuntimeMaxSec=0", "0 means no limit here"),

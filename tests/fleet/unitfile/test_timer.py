@@ -36,7 +36,7 @@ def test_settings_of_a_timer_file() -> None:
         ("[Timer]\nPersistent=no\n", "needs at least one On...= key"),
         ("[Timer]\nOnCalendar=25:00\n", "0 to 23"),
         ("[Timer]\nOnCalender=daily\n", "did you mean OnCalendar?"),
-        ("[Timer]\nOnActiveSec=1\nUnit=a.timer\n", "a timer starts a service"),
+        ("[Timer]\nOnActiveSec=1\nUnit=a.timer\n", "a timer can only start a service"),
         ("[Timer]\nOnActiveSec=1\n[Service]\nExecStart=/bin/a\n", "unknown section [Service]"),
     ],
 )

@@ -240,7 +240,7 @@ def test_a_user_who_is_not_root_runs_the_demo_and_gets_the_examples(machine: Deb
     machine.ok(*as_user, "argosy", "unit", "verify", "examples/hello/hello@.service")
     done = machine.run(*as_user, "argosy", "demo", "--once", timeout=800)
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "every step held" in done.stdout
+    assert "all steps passed" in done.stdout
 
 
 def test_a_machine_is_added_over_ssh(founder: DebianMachine, machine: DebianMachine, shared: Path) -> None:

@@ -46,8 +46,8 @@ def test_the_demo_runs(installed: Path, tmp_path: Path) -> None:
     """Two load balancers and six servers survive a lost machine and a lost quorum; nothing is left behind."""
     done = play(installed, tmp_path, "demo")
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "every step held" in done.stdout
-    assert "not one failed" in done.stdout
+    assert "all steps passed" in done.stdout
+    assert "requests, none failed" in done.stdout
     assert "the quorum is back; no unit was restarted or moved" in done.stdout
     assert "every machine serves it over HTTPS" in done.stdout and "none failed" in done.stdout
     assert "\x1b[" not in done.stdout
@@ -60,8 +60,8 @@ def test_the_demo_runs_in_containers(installed: Path, tmp_path: Path) -> None:
     """The same eight units as containers, which read the store at the engine's bridge; nothing is left."""
     done = play(installed, tmp_path, "demo", "--engine", "docker", DOCKER_HOST=f"unix://{tmp_path}/no-engine-yet")
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "every step held" in done.stdout
-    assert "not one failed" in done.stdout
+    assert "all steps passed" in done.stdout
+    assert "requests, none failed" in done.stdout
     assert "everything runs in containers" in done.stdout
     assert processes_of(tmp_path / CLUSTER) == []
     assert str(tmp_path) not in Path("/proc/self/mountinfo").read_text()
@@ -74,7 +74,7 @@ def test_machines_update_themselves_and_roll_back_a_broken_version(installed: Pa
     (tmp_path / CLUSTER / "notes").write_text("a file of the user's")
     done = play(installed, tmp_path, "demo-update")
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "every step held" in done.stdout and "not one failed" in done.stdout
+    assert "all steps passed" in done.stdout and "requests, none failed" in done.stdout
     assert all(f"m{number}: idle (version demo-1, slot " in done.stdout for number in (1, 2, 3))
     assert "rolled back by itself; no other machine began" in done.stdout
     assert processes_of(tmp_path / CLUSTER) == []

@@ -33,7 +33,7 @@ def test_a_clone_has_no_timers_and_no_relations_to_other_units(site: CloneSite) 
     site.run(mail="")
     web = container("[Unit]\nWants=mail.service shop-db.service\n[X-Argosy]\nPort=http\nAnnounce=/web\nPriority=90")
     site.deploy({"db": container(), "web@": web, "bill": JOB, "bill.timer": "[Timer]\nOnActiveSec=1d\n"})
-    assert site.clone()["notes"][0] == "left out of the clone: Announce=, the relation to mail.service, timers"
+    assert site.clone()["notes"][0] == "left out of the clone: Announce=, the reference to mail.service, timers"
     assert {one for one in site.running() if "trial" in one} == {"trial-db", "trial-web@1", "trial-web@2"}
     assert key_of(UNITS, "trial-bill.timer") not in site.live
     spec = parser.load_shared("trial-web@1.service", site.text("trial-web@1"))
@@ -61,9 +61,11 @@ def test_no_command_unseals_a_clone(site: CloneSite) -> None:
     for changed, why in {
         text.replace("Sealed=yes", ""): "it lacks Sealed=yes",
         text + "Priority=50\n": "it lacks Priority=0",
-        text + "[Container]\nVolume=shop.data:/data\n": "the volume shop.data is not the clone's",
-        text + "[Unit]\nConflicts=shop-db.service\n": "the unit shop-db.service is not the clone's",
-        text + "[Container]\nNetwork=\n" + NETWORK.format("shop"): "the network shop.default is not the clone's",
+        text + "[Container]\nVolume=shop.data:/data\n": "the volume shop.data does not belong to the clone",
+        text + "[Unit]\nConflicts=shop-db.service\n": "the unit shop-db.service does not belong to the clone",
+        text
+        + "[Container]\nNetwork=\n"
+        + NETWORK.format("shop"): "the network shop.default does not belong to the clone",
     }.items():
         for verb in ("unit.submit", "unit.update"):
             with pytest.raises(ArgosyError, match=why):
@@ -114,7 +116,7 @@ def test_nothing_outside_uses_a_clone(site: CloneSite) -> None:
     site.deploy({"db": container()})
     site.clone()
     for lines in (NETWORK.format("trial"), "Volume=trial.data:/d", "Secret=trial.key", "[X-Argosy]\nApplication=trial"):
-        with pytest.raises(ArgosyError, match="belongs to the clone trial, which nothing outside may use"):
+        with pytest.raises(ArgosyError, match="belongs to the clone trial, and cannot be used outside it"):
             submit(site, "other", OUTSIDER.format(lines))
     with pytest.raises(ArgosyError, match="belongs to the clone trial"):
         site.deploy({"db": container("Volume=trial.data:/d")})
@@ -177,9 +179,9 @@ def test_an_operator_clones_only_what_it_can_read(site: CloneSite) -> None:
     site.write("shop-db", "outside", b"rows")
     site.clone()
     site.token = site.ask("access.grant", name="ci", role="operator", applications=["shop"])["token"]
-    with pytest.raises(ArgosyError, match="only administrators clone shop, because the volume outside"):
+    with pytest.raises(ArgosyError, match="only administrators can clone shop, because the volume outside"):
         site.clone("mine")
-    with pytest.raises(ArgosyError, match="only administrators clone a backup"):
+    with pytest.raises(ArgosyError, match="only administrators can clone a backup"):
         site.clone("mine", backup="latest")
     with pytest.raises(ArgosyError, match="blog is not your application"):
         site.ask("app.clone", name="blog", clone="mine")

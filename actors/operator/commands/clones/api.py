@@ -49,11 +49,11 @@ async def create(call: Call, args: CloneArguments) -> Clone:
         await catch_up(call, name)
     fleet.require(CLONES_APPLICATIONS)
     if not TTL_S_MIN <= args.ttl <= TTL_S_MAX:
-        raise BadRequest(f"--ttl: a clone lives from {TTL_S_MIN:g} seconds to {TTL_S_MAX / 86400:g} days")
+        raise BadRequest(f"--ttl: the lifetime must be from {TTL_S_MIN:g} seconds to {TTL_S_MAX / 86400:g} days")
     if args.repository and not args.backup:
         raise BadRequest("--repository needs --from-backup")
     if args.backup and call.keeps_rights:
-        raise Forbidden("only administrators clone a backup")
+        raise Forbidden("only administrators can clone a backup")
     refuse_clone(fleet, args.name, "cloned")
     key = key_of(CLONES, args.clone)
     earlier = fleet.items(CLONES).get(key)
@@ -68,7 +68,7 @@ async def create(call: Call, args: CloneArguments) -> Clone:
 async def _of_source(call: Call, clone: Clone, guards: list[commands.Compare]) -> Clone:
     source, host = clone.record.source, as_host(call)
     if find_app(call.fleet, source).deployment is not None:
-        raise Failed(f"{source} is being changed; 'argosy app status {source}' shows how far it is")
+        raise Failed(f"{source} is being changed; 'argosy app status {source}' shows the progress")
     plan = await planning.of_release(host, clone, await live_inventory(host, source))
     parts = plan.inventory.contents.parts.items()
     specs = (spec for unit, part in parts for spec in isolation.runnable(unit, part.content))
@@ -103,7 +103,7 @@ def _needs_administrator(call: Call, source: str, specs: Iterable[UnitSpec]) -> 
     """Whether these units have data from outside their application; then it raises for an operator."""
     foreign = next((what for spec in specs for what in isolation.foreign_data(source, spec)), "")
     if foreign and call.keeps_rights:
-        raise Forbidden(f"only administrators clone {source}, because {foreign} does not belong to it")
+        raise Forbidden(f"only administrators can clone {source}, because {foreign} does not belong to it")
     return bool(foreign)
 
 

@@ -131,7 +131,7 @@ def require_storage(fleet: FleetMirror, ledger: Ledger, new: Mapping[str, Replic
     if (after := room.spare_storage(dataclasses.replace(ledger, volumes={**ledger.volumes, **new}))) < 0:
         needed, spare = format_size(before - after), format_size(max(0, before))
         raise Failed(
-            f"the clone may need {needed} of replicated storage, and {spare} are spare; "
+            f"the clone may need {needed} of replicated storage, and {spare} are available; "
             "remove another clone, or use --from-backup"
         )
     if why := ledger.creation_refusal(new.values()) or disk_shortage(fleet):
