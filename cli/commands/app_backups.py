@@ -215,9 +215,8 @@ def back_up_now(session: ClientSession, name: str) -> str:
     """Make a backup in the repository of the last one, and return its id; exits unless that succeeds."""
 
     def newest() -> list[AppBackup]:
-        return [one for one in answer(session, verbs.BACKUPS(name, ""), list[AppBackup], REPOSITORY_S) if one.is_own][
-            -1:
-        ]
+        backups = answer(session, verbs.BACKUPS(name, ""), list[AppBackup], REPOSITORY_S)
+        return [one for one in backups if one.is_own][-1:]
 
     try:
         before = [one.id for one in newest()]
@@ -230,7 +229,7 @@ def back_up_now(session: ClientSession, name: str) -> str:
         die(f"nothing was deployed, because {task.unit} has made no backup: {task.reason or 'see its log'}", FAILED)
     if made[0].unsafe:
         warn(f"backup {made[0].id[:8]} is unsafe ({made[0].unsafe})")
-    warn(f"backup {made[0].id[:8]} is made; 'argosy app rollback {name} --data' returns to it")
+    warn(f"created backup {made[0].id[:8]}; 'argosy app rollback {name} --data' restores it")
     return made[0].id
 
 
