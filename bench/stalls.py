@@ -61,22 +61,34 @@ class Fault(NamedTuple):
 
 
 def stalls(lab: Lab) -> list[Row]:
-    """Paused hosts, frozen and slow disks, packet loss, a partition and power cuts under WordPress."""
+    """Paused hosts, frozen and slow disks, packet loss and a partition under WordPress."""
     lab.need("strace")
-    with running(lab, has_data_disks=True) as demo:
-        hosts = [demo.cluster.machines[name] for name in machines.NAMES]
-        site = _Site(lab, demo.cluster, hosts, demo.session, demo.blogs, demo.post)
+    with _site(lab, has_data_disks=True) as site:
         faults = _faults(site, is_quick=lab.effort.losses <= QUICK.losses)
         rows = [site.measure(fault) for fault in faults]
-        cuts = [site.cut_power(unit, is_leader) for unit, is_leader in _CUTS]
         site.start_swarm()
         for row, fault in zip(rows, faults, strict=True):
             if fault.peer is not None:
                 row.peer = site.measure_swarm(fault.peer, fault.seconds)
+        return rows
+
+
+def power_cuts(lab: Lab) -> list[Row]:
+    """A follower and the leader lose power under WordPress, until their containers run elsewhere."""
+    with _site(lab, has_data_disks=False) as site:
+        rows = [site.cut_power(unit, is_leader) for unit, is_leader in _CUTS]
+        site.start_swarm()
         peer = site.cut_power_of_swarm()
-        for row in cuts:
+        for row in rows:
             row.peer = f"Docker Swarm, without a volume: {peer:.1f} s"
-        return rows + cuts
+        return rows
+
+
+@contextmanager
+def _site(lab: Lab, has_data_disks: bool) -> Iterator[_Site]:
+    with running(lab, has_data_disks=has_data_disks) as demo:
+        hosts = [demo.cluster.machines[name] for name in machines.NAMES]
+        yield _Site(lab, demo.cluster, hosts, demo.session, demo.blogs, demo.post)
 
 
 def _faults(site: _Site, is_quick: bool) -> list[Fault]:
