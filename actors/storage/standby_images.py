@@ -1,14 +1,19 @@
-"""Has other machines pull the images of units with block volumes, so that a failover does not wait for a download."""
+"""Has other machines pull the images of units with block volumes, and of the rest of their applications.
+
+A failover then does not wait for a download.
+"""
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Iterator
+from functools import lru_cache
 
 from brain.store import Item
-from fleet.records import ALIVE, MACHINES, PLACES, VOLUMES, PlaceRecord, VolumeCopy, key_of, name_in
+from fleet.records import ALIVE, MACHINES, PLACES, VOLUMES, PlaceRecord, VolumeCopy, key_of, name_in, names_in
 from fleet.storage.cluster import CLUSTER, COPIES
 from fleet.storage.volumes import CLIENTS, REPLICATED, Clients, ReplicatedVolume
+from fleet.unitfile import parser
 from kernel.actor import Ref
 from transport.router import Router
 
@@ -22,6 +27,24 @@ logger = logging.getLogger("argosy.storage")
 
 #: Seconds between two rounds, and until a pull that has failed is repeated.
 ROUND_S, RETRY_S = 10.0, 600.0
+#: The most placements that a round searches for the other units of applications.
+SEARCHED_MAX = 2_000
+
+#: A machine, and a unit with its placement there.
+_Placed = tuple[str, str, PlaceRecord]
+
+
+@lru_cache(SEARCHED_MAX)
+def _movable_part_of(unit: str, place: PlaceRecord) -> str:
+    """The application of a service that could fail over to any machine; empty for other units, and for clones."""
+    try:
+        spec = parser.load_shared(unit, place.content)
+    except ValueError:
+        return ""
+    has_local_data = bool(set(spec.volumes).difference(dict(place.mounts), spec.movable_volumes))
+    is_bound = spec.is_global or spec.machine_id or spec.machine_metadata or has_local_data
+    is_clone = spec.container is not None and spec.container.is_sealed
+    return "" if is_bound or is_clone or spec.type == "oneshot" else spec.application
 
 
 class StandbyImages(LeaderActor):
@@ -55,9 +78,10 @@ class StandbyImages(LeaderActor):
         if self._ports.clock.monotonic() >= self._retry_at:
             self._forget_failures()
         machines = {one.machine: one.name for one in cluster.members} or dict([*mounters(self.items).items()][:COPIES])
+        users = list(self._users())
         wanted = {
             Fetch(machine, unit, place.hash): place.content
-            for home, unit, place in self._users()
+            for home, unit, place in (*users, *self._beside(users))
             for machine in machines
             if machine != home and key_of(ALIVE, machine) in self.items(ALIVE)
         }
@@ -79,7 +103,19 @@ class StandbyImages(LeaderActor):
         self._answers = {fetch: why for fetch, why in self._answers.items() if not why}
         self._retry_at = self._ports.clock.monotonic() + RETRY_S
 
-    def _users(self) -> Iterator[tuple[str, str, PlaceRecord]]:
+    def _beside(self, users: list[_Placed]) -> list[_Placed]:
+        """The movable services in the applications of these units; one instance stands for its template."""
+        applications = {_movable_part_of(unit, place) for _, unit, place in users} - {""}
+        if not applications or len(places := self.items(PLACES)) > SEARCHED_MAX:
+            return []
+        found: dict[str, _Placed] = {}
+        for key, item in places.items():
+            machine, unit = names_in(PLACES, key)
+            if _movable_part_of(unit, place := PlaceRecord.load(item.value)) in applications:
+                found.setdefault(place.hash, (machine, unit, place))
+        return list(found.values())
+
+    def _users(self) -> Iterator[_Placed]:
         """The units of mounted block volumes, each after its machine."""
         for key, item in self.items(REPLICATED).items():
             clients = self.items(CLIENTS).get(key_of(CLIENTS, ReplicatedVolume.load(item.value).name))
