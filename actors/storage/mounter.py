@@ -35,6 +35,8 @@ TRIM_S = 6 * 3600.0
 CONSOLIDATE_AFTER_S, CONSOLIDATE_S = 60.0, 600.0
 #: Seconds for which a snapshot that an earlier host process has mounted waits for its holder.
 ADOPT_S = 60.0
+#: Seconds for which the deletion of a volume is left to the first member of the storage that is alive.
+DELETE_AFTER_S = 600.0
 #: Probes in a row without an answer, while the storage serves others, after which the machine counts as cut off.
 SILENCES_MAX = 3
 CUT_OFF = "the replicated storage does not answer this machine; check its private network"
@@ -59,6 +61,7 @@ class Mounter(StoreClient):
         self._refused: dict[Stored, tuple[int, str]] = {}  # the sizes to which they have failed to grow, and why
         self._due: dict[tuple[str, Stored | None], float] = {}  # by chore; infinite while it runs
         self._failures: dict[tuple[str, Stored | None], str] = {}
+        self._deleted_at: dict[Stored, float] = {}  # when each volume was first seen to be marked for deletion
         self._problem = ""
         self._silences = 0
         self._began = 0.0
@@ -316,19 +319,28 @@ class Mounter(StoreClient):
 
     def _find_chores(self, attached: dict[Stored, Attachment], is_caretaker: bool) -> None:
         link, others = self._link, dict(attached)
+        deleted_at, self._deleted_at = self._deleted_at, {}
         for key, item in self._followed[REPLICATED].items.items():
             volume, record = name_in(REPLICATED, key), ReplicatedVolume.load(item.value)
             stored, found = record.stored, others.pop(record.stored, None)
             clients = _clients(self._followed[CLIENTS].items.get(key_of(CLIENTS, record.name)))
             if found is not None:
                 self._tend(volume, record, found, Client(link.machine, found.client) in clients)
-            if record.is_deleted and is_caretaker:
+            if record.is_deleted:
+                self._deleted_at[stored] = deleted_at.get(stored, self.now())
+            if record.is_deleted and is_caretaker and self._may_delete(stored):
                 self._begin("delete", stored, partial(chores.delete, link, volume))
             elif any(self._is_left_over(one, stored, found, is_caretaker) for one in clients):
                 self._begin("fence", stored, partial(chores.fence_leftovers, link, stored))
         for stored, found in others.items():
             if found.problem or (stored.snapshot and not self._is_used("", stored)):
                 self._begin("unmount", stored, partial(self._settle, "", stored))
+
+    def _may_delete(self, stored: Stored) -> bool:
+        """One machine deletes a volume, because concurrent removals make librbd leave parts of the image behind."""
+        members, here = self._cluster.members if self._cluster is not None else (), self._link.machine
+        alive = (one.machine for one in members if key_of(ALIVE, one.machine) in self._followed[ALIVE].items)
+        return next(alive, here) == here or self.now() >= self._deleted_at[stored] + DELETE_AFTER_S
 
     def _tend(self, volume: str, record: ReplicatedVolume, found: Attachment, is_recorded: bool) -> None:
         link, stored = self._link, record.stored

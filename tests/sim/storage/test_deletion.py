@@ -1,0 +1,39 @@
+"""One machine at a time deletes a replicated volume."""
+
+import pytest
+
+from actors.replica.messages import Propose
+from actors.storage import mounter
+from brain import commands
+from fleet.records import key_of
+from fleet.storage.volumes import REPLICATED, ReplicatedVolume, VolumeState
+from kernel.replicated import StorageError
+from kernel.sim import Faults, World
+from runners.sim.replicated import SimReplicated
+
+from .test_servers import Site
+
+pytestmark = pytest.mark.thorough
+
+
+@pytest.mark.parametrize("first_fails", [False, True])
+def test_the_others_step_in_only_if_the_first_member_keeps_failing(monkeypatch, first_fails):
+    tried = []
+
+    def delete(self, volume):
+        tried.append(self._machine.name)
+        if first_fails and tried[-1] == tried[0]:
+            raise StorageError("its helper does not start")
+
+    monkeypatch.setattr(SimReplicated, "delete", delete)
+    monkeypatch.setattr(mounter, "DELETE_AFTER_S", 10.0)
+    with World(1, Faults()) as world:
+        site = Site(world)
+        site.ask("storage.enable")
+        world.run(3)
+        raft, key = site.fleet.leader().host.raft, key_of(REPLICATED, "data")
+        record = ReplicatedVolume("data-1", state=VolumeState.DELETING)
+        raft.ask(Propose(commands.put(key, record.dump()), 5.0), block=False)
+        world.run(8)
+        assert len(set(tried)) == 1 and (key in raft.view.store.live) == first_fails
+        site.wait(lambda: key not in raft.view.store.live, 10)
