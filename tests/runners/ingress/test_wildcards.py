@@ -66,7 +66,7 @@ def test_a_failure_names_its_cause_and_no_credentials(server: Pebble, monkeypatc
 
     assert "exit status 7" in failure(f"EXEC_PATH={server.dns_hook()}\nTOKEN=wrong")
     assert "$EXEC_PATH: no such file" in failure("EXEC_PATH=/nonexistent/confidential")
-    assert "unrecognized DNS provider" in failure("", "nobody")
+    assert "has no DNS provider nobody" in failure("", "nobody")
     assert failure("confidential").startswith("line 1 of the secret dns is not NAME=VALUE")
     monkeypatch.setattr(lego, "PROGRAM", "no-lego")
     assert "apt-get install lego" in failure("")
