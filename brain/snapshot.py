@@ -187,6 +187,9 @@ class Reader:
         """What the file holds, once all of it was fed."""
         if self._rest or not self._ended or self.meta is None:
             raise DamagedLogError(self._path, self._offset, "the snapshot ends early")
-        store = self._loader.finish()
+        try:
+            store = self._loader.finish()
+        except (ValueError, TypeError, LookupError, AttributeError) as error:
+            raise DamagedLogError(self._path, self._offset, str(error)) from None
         store.was_compact = self._is_compact
         return self.meta, store

@@ -5,7 +5,11 @@ from __future__ import annotations
 import logging
 from pathlib import Path
 
+import cbor2
 import pytest
+
+from brain import snapshot
+from brain.wal import DamagedLogError
 
 from .fuzz import apis
 from .fuzz.inputs import run
@@ -40,3 +44,14 @@ def test_only_errors_logged_while_a_client_is_served_are_faults() -> None:
     apis.serve(lambda _: None)
     with pytest.raises(AssertionError, match="of this client"):
         apis.serve(lambda _: logger.error("of this client"))
+
+
+def test_a_snapshot_whose_records_do_not_fit_together_is_called_damaged() -> None:
+    records = [
+        ["meta", 1, 1, [["m1"], [], [], []]],
+        ["head", 3, None, 1000, 0, 10_000, 3_600_000, 0],
+        ["events", [[3, [], 0, 1000, []]]],
+        ["end", 3],
+    ]
+    with pytest.raises(DamagedLogError, match="None"):
+        snapshot.load("snap", snapshot.MAGIC + b"".join(snapshot._record(cbor2.dumps(one)) for one in records))
