@@ -51,7 +51,7 @@ def test_a_snapshot_whose_records_do_not_fit_together_is_called_damaged() -> Non
         ["meta", 1, 1, [["m1"], [], [], []]],
         ["head", 3, None, 1000, 0, 10_000, 3_600_000, 0],
         ["events", [[3, [], 0, 1000, []]]],
-        ["end", 3],
+        ["end", 2],
     ]
     with pytest.raises(DamagedLogError, match="None"):
         snapshot.load("snap", snapshot.MAGIC + b"".join(snapshot._record(cbor2.dumps(one)) for one in records))
