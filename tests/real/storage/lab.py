@@ -35,6 +35,11 @@ _PACKAGES = ("ceph-mon", "ceph-osd", "ceph-mgr", "ceph-common", "python3-rados",
 _PROGRAMS = ("ceph-mon", "ceph-osd", "ceph-mgr", "ceph-authtool", "monmaptool", "ceph", "rados", "python3")
 
 
+def ceph_of(suite: str) -> Path:
+    """Ceph of another release of Debian.  The first call downloads it, so it must be made outside a laboratory."""
+    return unpacked(f"ceph-{suite}", *_PACKAGES, suite=suite, whole=True)
+
+
 class Lab:
     """Members are given by number.  All have monitors."""
 
@@ -52,7 +57,7 @@ class Lab:
 
     def use(self, suite: str) -> None:
         """From now on, programs and bindings are those of a suite of Debian."""
-        root, wrappers = unpacked(f"ceph-{suite}", *_PACKAGES, suite=suite, whole=True), self.folder / suite
+        root, wrappers = ceph_of(suite), self.folder / suite
         wrappers.mkdir()
         for name in _PROGRAMS:
             inside = f'mount --bind {root}/usr /usr && exec /usr/bin/{name} "$@"'

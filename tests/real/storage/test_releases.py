@@ -12,9 +12,16 @@ from kernel.replicated import StorageError, Stored
 from runners.ceph import releases
 from runners.ceph.servers import manager
 
-from .lab import Lab, laboratory
+from .lab import Lab, ceph_of, laboratory
 
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(os.geteuid() != 0, reason="Ceph's servers need root")]
+
+
+@pytest.fixture(autouse=True)
+def downloaded() -> None:
+    """A laboratory's network has no route to the packages."""
+    for suite in ("trixie", "forky"):
+        ceph_of(suite)
 
 
 def assert_serves(lab: Lab, name: str) -> None:
