@@ -51,13 +51,14 @@ def idle(lab: Lab) -> list[Row]:
     """Memory, CPU time and writes of Ceph's servers and clients, on the machine where they need most."""
     ledger = lab.shared(for_timing)
     ledger.run("postgres", "sh", "-c", "psql -c vacuum -c checkpoint && sync -f $PGDATA")
+    seconds = 6 * lab.effort.idle_s
+    time.sleep(seconds / 2)  # PostgreSQL and ext4 keep writing for a while
     groups = [machines.processes(machine, machines.STORAGE) for machine in ledger.site.machines.values()]
     before, written = list(map(cpu_s, groups)), list(map(_written, groups))
-    time.sleep(lab.effort.idle_s)
-    shares = [100 * (cpu_s(group) - used) / lab.effort.idle_s for group, used in zip(groups, before, strict=True)]
+    time.sleep(seconds)
+    shares = [100 * (cpu_s(group) - used) / seconds for group, used in zip(groups, before, strict=True)]
     daily = [
-        (_written(group) - earlier) / lab.effort.idle_s * 86400 / 1e6
-        for group, earlier in zip(groups, written, strict=True)
+        (_written(group) - earlier) / seconds * 86400 / 1e6 for group, earlier in zip(groups, written, strict=True)
     ]
     return [
         Row(work, f"{max(each):.1f} {unit}", goal=f"<= {goal:g} {unit}", met=max(each) <= goal, data={unit: each})
