@@ -50,8 +50,9 @@ def pgbench(lab: Lab) -> list[Row]:
 def idle(lab: Lab) -> list[Row]:
     """Memory, CPU time and writes of Ceph's servers and clients, on the machine where they need most."""
     ledger = lab.shared(for_timing)
-    ledger.run("postgres", "sh", "-c", "psql -c vacuum -c checkpoint && sync -f $PGDATA")
-    seconds = 6 * lab.effort.idle_s
+    tidy = "for db in postgres template1; do psql -c analyze -c vacuum $db; done"  # or autovacuum would do it meanwhile
+    ledger.run("postgres", "sh", "-ec", f"{tidy}; psql -c checkpoint; sync -f $PGDATA")
+    seconds = 15 * lab.effort.idle_s
     time.sleep(seconds / 2)  # PostgreSQL and ext4 keep writing for a while
     groups = [machines.processes(machine, machines.STORAGE) for machine in ledger.site.machines.values()]
     before, written = list(map(cpu_s, groups)), list(map(_written, groups))
