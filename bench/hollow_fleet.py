@@ -43,7 +43,7 @@ MACHINES_PER_PROCESS = 1_250
 #: Renewals of leases that one processor can serve each second beside the work; with more, all clocks run slower.
 RENEWALS_PER_PROCESSOR = 500
 #: Seconds after which a size is given up, with what it reached.
-PATIENCE_S = 1800.0
+PATIENCE_S = 3600.0
 #: Seconds between two lines that say how far a step is.
 PROGRESS_S = 15.0
 
