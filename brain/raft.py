@@ -647,11 +647,13 @@ class Raft:
         if len(progress.inflight) >= self.settings.inflight_appends_max:
             oldest = progress.inflight[0]
             if received < oldest:
-                if oldest != progress.inflight_at_heartbeat:
-                    return  # it may still be on its way
-                progress.inflight.clear()  # the appends were lost: continue from the end of its log
-                progress.next = min(max(progress.match, received), self.log.last_index) + 1
-            elif self._unsynced_bytes(progress) < self.settings.unsynced_bytes_max:
+                # The appends were lost, or this reply is older than they are.  Repeating them would add to the delay,
+                # so an empty append finds out: the follower rejects it if they were lost.
+                if oldest == progress.inflight_at_heartbeat:
+                    progress.inflight_at_heartbeat = 0
+                    self._send_entries(to, progress.next - 1, ())
+                return
+            if self._unsynced_bytes(progress) < self.settings.unsynced_bytes_max:
                 progress.inflight.popleft()
             else:
                 self._send_entries(to, progress.next - 1, ())  # only the commit index
