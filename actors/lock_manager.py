@@ -406,7 +406,7 @@ class LockManager(StoreClient):
     @handles(ClaimsOf)
     def _on_claims(self, message: ClaimsOf) -> list[Claim]:
         if not (self._groups.ready and self._semaphores.ready):
-            raise ReplicaError(NO_LEADER, "this host does not know the locks yet")
+            raise ReplicaError(NO_LEADER, "this host has not loaded the reboot locks yet; try again")
         claims = []
         for state in map(self._current, self._names()):
             held = state.holders.get(message.machine)

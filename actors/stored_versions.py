@@ -148,7 +148,9 @@ def begin(
         return replace_files(stored, unit, content, now)
     policy = how or spec.update
     if policy.order == "start-first" and not is_template:
-        raise BadRequest(f"{unit}: order start-first is for templates; there is one copy of a unit at a time")
+        raise BadRequest(
+            f"{unit}: order start-first is for templates, because any other unit can only run once at a time"
+        )
     kind = RolloutKind.TEMPLATE if is_template else RolloutKind.GLOBAL if spec.is_global else RolloutKind.UNIT
     old = active.old if active is not None else stored.units[unit].record.hash
     record = rollout.begin(old, digest, targets, policy, now, kind, fetch=spec.container is not None)

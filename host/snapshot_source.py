@@ -124,7 +124,9 @@ def _read_directory(path: Path, options: ImportOptions, is_shared: bool) -> Sour
     if member is None:
         raise HostError(f"{path} is neither a snapshot nor a data directory of etcd, which has member/snap/db")
     if is_shared:
-        raise HostError(f"{path}: members must start alike; let all import one file of 'etcdctl snapshot save'")
+        raise HostError(
+            f"{path}: all members must start from the same data; import one file of 'etcdctl snapshot save' on each"
+        )
     database = member / "snap" / "db"
     imported, digest = _convert(_read(database), is_shared)
     segments = log_files(options.wal_dir or member / "wal")

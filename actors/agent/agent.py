@@ -201,7 +201,9 @@ class Agent(Actor):
                 if self.now() - asked >= self._voter_s:
                     self._voter_s = min(2 * self._voter_s, VOTER_S_MAX)
                 if not (may_repeat or error.is_undone):
-                    raise ReplicaError(TIMED_OUT, f"the voter did not answer, it may have been done: {error}") from None
+                    raise ReplicaError(
+                        TIMED_OUT, f"the voter did not answer, so the request may or may not have been applied: {error}"
+                    ) from None
                 if until - self.now() <= AGAIN_S:
                     raise ReplicaError(NO_LEADER, f"no voter could answer: {error}") from None
             await self.sleep(AGAIN_S)
@@ -269,7 +271,7 @@ class Agent(Actor):
     @handles(Propose)
     async def _on_propose(self, message: Propose) -> Any:
         if message.term:
-            raise ReplicaError(NO_LEADER, "a machine without a vote does not lead")
+            raise ReplicaError(NO_LEADER, "this machine is not a voter, so it cannot be the leader")
         command = AgentPropose(message.command, int(message.timeout * 1000))
         return await self._ask(command, message.timeout, may_repeat=False)
 
@@ -312,7 +314,7 @@ class Agent(Actor):
 
     @handles(Query)
     def _on_query(self, _: Query) -> Any:
-        raise ReplicaError(NO_LEADER, "a machine without a vote has no copy of the store")
+        raise ReplicaError(NO_LEADER, "this machine is not a voter, so it has no copy of the store")
 
     @handles(TransferLeadership)
     def _on_transfer(self, _: TransferLeadership) -> None:
@@ -323,7 +325,7 @@ class Agent(Actor):
     @handles(Watch)
     def _on_watch(self, message: Watch) -> Watching:
         if not message.start:
-            raise ReplicaError(NO_LEADER, "a machine without a vote watches from a revision on")
+            raise ReplicaError(NO_LEADER, "a watch on a machine that is not a voter needs a start revision")
         self._number += 1
         self._follows[self._number] = _Follower(message, message.start)
         self._follow(self._number)

@@ -67,7 +67,9 @@ class Follows:
             follow = None
         if follow is None:
             if len(self._follows) >= FOLLOWS_MAX:
-                raise NotAllowed(f"follows_max: agents follow {FOLLOWS_MAX} ranges here already")
+                raise NotAllowed(
+                    f"follows_max: this voter already serves its limit of {FOLLOWS_MAX} key watches for agents"
+                )
             follow = self._follows[key] = _Follow(agent, (message.key, message.end), message.start, now)
             self._numbers.setdefault(agent, set()).add(message.watch)
             self._owner.start_task(self._begin(key, follow))

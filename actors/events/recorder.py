@@ -215,7 +215,9 @@ class EventRecorder(StoreClient):
     @handles(Find)
     async def _on_find(self, message: Find) -> tuple[Found, list[str]]:
         if self._readers >= READERS_MAX:
-            raise ReplicaError(OVERLOADED, f"event_readers_max: {READERS_MAX} readers of events are waiting already")
+            raise ReplicaError(
+                OVERLOADED, f"event_readers_max: {READERS_MAX} clients are already waiting for events; try again later"
+            )
         self._readers += 1
         try:
             return await self._find(message)

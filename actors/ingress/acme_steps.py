@@ -107,7 +107,7 @@ class OrderStep:
         job, now = self._job, self._job.now()
         if not self._config.acme_dns:
             remedy = "argosy ingress enable --acme-dns PROVIDER --acme-dns-secret SECRET"
-            raise AcmeError(f"a wildcard is validated through the DNS: {remedy}", is_refusal=False)
+            raise AcmeError(f"a wildcard certificate requires DNS validation: {remedy}", is_refusal=False)
         settings = await self._setting(self._config.acme_dns_secret)
         await self._store(replace(self._order, began_at=now, next_at=now + orders.DNS_ORDER_S_MAX, problem=""))
         await self._keep(await job.run(lambda: job.issuer.order_by_dns(account, self._host, settings)))

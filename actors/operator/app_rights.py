@@ -141,10 +141,10 @@ def check_confined(call: Call, unit: str, action: str) -> None:
     known = call.fleet.stored_units()
     application = next((one for one in call.applications if rights.belongs_to(one, unit, known)), "")
     if not application or unit not in known:
-        raise Forbidden(f"only administrators and the operators of its application {action} {unit}")
+        raise Forbidden(f"only administrators and the operators of its application can {action} {unit}")
     text = _without_own_keys(known[unit].record.content)
     if problem := confinement.problem(application, unit, text, text, ()):
-        raise Forbidden(f"only administrators {action} {unit}, which is not confined: {problem}")
+        raise Forbidden(f"only administrators can {action} {unit}, which is not confined: {problem}")
 
 
 async def check_one_off(call: Call, application: str, unit: str, text: str, basic: str) -> None:
@@ -195,7 +195,7 @@ async def _check_storage(
         for storage in sorted(confinement.used_storage(spec).difference(allowed)) if is_root else ():
             for unit in (unit for unit, own in written.items() if any(one.includes(storage) for one in own)):
                 raise Forbidden(
-                    f"{unit}: only administrators let it change the {storage.kind} {storage.name}: {user} uses it, "
+                    f"{unit}: only administrators can let it change the {storage.kind} {storage.name}: {user} uses it, "
                     "and has root's rights on its machine"
                 )
 
@@ -208,7 +208,7 @@ async def check_secret(call: Call, application: str, name: str) -> None:
             is_own = rights.belongs_to(application, unit, known) if unit in known else spec.application == application
             if not is_own or rights.root_problem(spec):
                 why = "has root's rights on its machine" if is_own else f"does not belong to {application}"
-                raise Forbidden(f"only administrators change the secret {name}: {unit} uses it, and {why}")
+                raise Forbidden(f"only administrators can change the secret {name}: {unit} uses it, and {why}")
 
 
 async def check_tag(call: Call, tag: str) -> None:
@@ -216,7 +216,7 @@ async def check_tag(call: Call, tag: str) -> None:
     pinned = image_names.pinned(tag, "")
     for unit, spec in await _specs(call, lambda text: pinned in text):
         if rights.root_problem(spec):
-            raise Forbidden(f"only administrators push {tag}: {unit} runs it, and has root's rights on its machine")
+            raise Forbidden(f"only administrators can push {tag}: {unit} runs it, and has root's rights on its machine")
 
 
 async def _specs(call: Call, may_matter: Callable[[str], bool]) -> list[tuple[str, UnitSpec]]:

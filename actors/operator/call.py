@@ -174,7 +174,7 @@ class Call:
         """
         if self.keeps_rights:
             if self._authorize is None:
-                raise Forbidden("only administrators change the store")
+                raise Forbidden("only administrators can change the store")
             command = await self._authorize(self, commands.Command(command))
         command = await guard(self.fleet, Pace(self.actor), commands.Command(command))
         logged = self.logged if self.logged is not None and not self.logged.is_stored else None

@@ -95,7 +95,8 @@ def check(
             raise Forbidden(f"{unit} is new and has escaped characters: an administrator must start it first")
         if unit not in known and not _is_pattern(unit) and _leaves_its_directory(names.parse(unit).instance):
             raise Forbidden(
-                f"{unit} is new, and in a path it names another directory: an administrator must start it first"
+                f"{unit} is new, and its name would point a path at another directory: an administrator must "
+                "start it first"
             )
         if right is Right.OPERATE and unit not in known and not _is_pattern(unit):
             check_new_instance(unit, known)
@@ -208,8 +209,8 @@ def _check_characters(unit: str, stored: str, content: str) -> None:
     for number, line in enumerate(new, 1):
         if line not in approved and (found := _AMBIGUOUS.search(line)):
             raise Forbidden(
-                f"{unit}:{number}: only administrators write the character U+{ord(found[0]):04X}, which may be taken "
-                "for a line break or a space; remove it, or use a plain space or an escape sequence"
+                f"{unit}:{number}: only administrators can write the character U+{ord(found[0]):04X}, which may be "
+                "taken for a line break or a space; remove it, or use a plain space or an escape sequence"
             )
 
 
@@ -266,7 +267,9 @@ def _check_text(unit: str, stored: str, content: str) -> None:
     # these are found in the legacy dialect, even where the current one takes them for a part of another line
     before, after = (instances.own_texts(unmarked(text)) for text in (stored, content))
     if before != after or (after and dialect_of(stored) is Dialect.LEGACY):  # which ignores them
-        raise Forbidden(f"{unit}: only administrators change the drop-ins of instances, or a template that has some")
+        raise Forbidden(
+            f"{unit}: only administrators can change the drop-ins of instances, or a template that has some"
+        )
 
 
 def _check_settings(unit: str, old: list[syntax.Setting], new: list[syntax.Setting]) -> None:
@@ -279,7 +282,7 @@ def _check_settings(unit: str, old: list[syntax.Setting], new: list[syntax.Setti
     if kept != given:
         section, key, _ = min({*kept} ^ {*given} or given)
         accepted = ", ".join(sorted(f"{key}=" for _, key in open_keys))
-        raise Forbidden(f"{unit}: only administrators change {key}= in [{section}]; an operator changes {accepted}")
+        raise Forbidden(f"{unit}: only administrators can change {key}= in [{section}]; an operator changes {accepted}")
 
 
 def _check_session(unit: str, known: StoredUnits, states: Mapping[str, StateRecord]) -> None:
@@ -304,9 +307,9 @@ def _is_root(user: str) -> bool:
 def root_problem(spec: UnitSpec) -> str:
     """Why a unit's commands are for administrators only; empty if none of them runs as root on the machine."""
     if spec.container is not None and (key := way_to_machine(spec.container)):
-        return f"has {key}=, by which root in the container is root on the machine: only administrators change it"
+        return f"has {key}=, by which root in the container is root on the machine: only administrators can change it"
     if spec.container is not None:  # the commands may trust what the container has written
-        problem = "has commands in [Service], which run as root on the machine: only administrators change it"
+        problem = "has commands in [Service], which run as root on the machine: only administrators can change it"
         return problem if machine_commands(spec) else ""
     commands = (
         *spec.exec_condition,
@@ -318,9 +321,9 @@ def root_problem(spec: UnitSpec) -> str:
         *spec.exec_stop_post,
     )
     if _is_root(spec.user):
-        return "runs as root: only administrators choose its commands, until one sets User="
+        return "runs as root: only administrators can choose its commands, until one sets User="
     if any(command.privileged or command.prefix for command in commands):
-        return "has commands with +, ! or PermissionsStartOnly=, which run as root: only administrators change it"
+        return "has commands with +, ! or PermissionsStartOnly=, which run as root: only administrators can change it"
     if dict(spec.native).get("PAMName"):  # the modules get the unit's variables
-        return "has PAMName=, whose modules run as root: only administrators change it"
+        return "has PAMName=, whose modules run as root: only administrators can change it"
     return ""

@@ -48,7 +48,7 @@ async def check_protections(
     returning = await _returning(call, set(call.applications).difference(replaced)) if protected else []
     possible = [claim for claim in returning if claim.route not in protected or not claim.options.protections]
     if lost := unprotected(before, after) or unprotected(before, [*after, *map(_unreliable, possible)]):
-        raise Forbidden(f"{lost.unit}: only administrators change or remove the protection of Route={lost.route}")
+        raise Forbidden(f"{lost.unit}: only administrators can change or remove the protection of Route={lost.route}")
     return reservation if protected else None
 
 

@@ -105,14 +105,14 @@ def _written(step: Operation) -> tuple[bytes, bytes | None]:
         return put.key, put.value
     if commands.name_of(step) == commands.DELETE and (delete := commands.DeleteView(step)).end is None:
         return delete.key, None
-    raise Forbidden("only administrators make this kind of change to the store")
+    raise Forbidden("only administrators can make this kind of change to the store")
 
 
 def _rule_for(key: bytes) -> _Rule:
     for prefix, rule in _RULES.items():
         if key.startswith(prefix):
             return rule
-    raise Forbidden(f"only administrators write {key.decode(errors='replace')[:80]}")
+    raise Forbidden(f"only administrators can write {key.decode(errors='replace')[:80]}")
 
 
 # -- units and their rollouts ---------------------------------------------------------------------------
@@ -134,7 +134,7 @@ async def _unit(change: _Change, key: bytes, value: bytes | None) -> None:
         return
     old = known[source].record
     if record.set not in (old.set, None if source != unit else old.set) or record.next not in (old.next, None):
-        raise Forbidden(f"only administrators give {unit} another owner, or a file for some of its machines")
+        raise Forbidden(f"only administrators can give {unit} another owner, or a file for some of its machines")
     if record.content != old.content:
         await _new_text(change, unit, record.content)
     elif source != unit and change.is_own(unit):  # an administrator's Wants= has chosen the name of any other
@@ -161,7 +161,7 @@ async def _versions(change: _Change, key: bytes, value: bytes | None) -> None:
         await _new_text(change, unit, newest.content)
         had = {stored.units[unit].record.content, *(one.content for one in stored.versions_of(unit))}
         if not had.issuperset(one.content for one in earlier):
-            raise Forbidden(f"only administrators change the earlier versions of {unit}")
+            raise Forbidden(f"only administrators can change the earlier versions of {unit}")
 
 
 async def _rollout(change: _Change, key: bytes, value: bytes | None) -> None:
@@ -211,7 +211,7 @@ async def _rehearsals(change: _Change, key: bytes, value: bytes | None) -> None:
     old, new = rehearsals_of(change.call.fleet, name), Rehearsals.load(value or b"{}")
     added, removed = new.requests - old.requests, old.schedules.keys() - new.schedules.keys()
     if Purpose.DRILL in removed or any(one is Purpose.DRILL or who != change.call.sponsor for one, who, _ in added):
-        raise Forbidden("only administrators verify backups, and nobody acts with the rights of another")
+        raise Forbidden("only administrators can verify backups, or schedule work on behalf of another user")
 
 
 async def _candidate(change: _Change, key: bytes, value: bytes | None) -> None:
@@ -224,7 +224,7 @@ async def _new_volume(change: _Change, key: bytes, value: bytes | None) -> None:
     if value is None or await change.call.read(lambda store: key in store.live, linearizable=False):
         volume = name_in(REPLICATED, key) if key.startswith(REPLICATED) else names_in(VOLUMES, key)[1]
         if value is None or not volume.startswith(tuple(scoped(name, "") for name in change.call.applications)):
-            raise Forbidden(f"only administrators change the record of the volume {volume}")
+            raise Forbidden(f"only administrators can change the record of the volume {volume}")
 
 
 # -- what unit files name -------------------------------------------------------------------------------
@@ -239,7 +239,7 @@ async def _secret(change: _Change, key: bytes, value: bytes | None) -> None:
     name = name_in(SECRETS if key.startswith(SECRETS) else files.SECRET_VERSIONS, key)
     change.require_application(application := name.partition(".")[0])
     if value is None:
-        raise Forbidden("only administrators delete secrets")
+        raise Forbidden("only administrators can delete secrets")
     if not secrets.is_version(name):
         await app_rights.check_secret(change.call, application, name)
 
@@ -252,7 +252,7 @@ async def _tag(change: _Change, key: bytes, value: bytes | None) -> None:
 async def _harmless(change: _Change, key: bytes, value: bytes | None) -> None:
     """Keys that only order concurrent commands, and images, whose names are the digests of their content."""
     if value is None:
-        raise Forbidden(f"only administrators delete {key.decode(errors='replace')[:80]}")
+        raise Forbidden(f"only administrators can delete {key.decode(errors='replace')[:80]}")
 
 
 #: What an operator's commands may write, by the prefix of the key.

@@ -160,7 +160,7 @@ class RunWork(Work):
         if self.release:
             return
         if (newest := app.releases[-1]).number != self.run.after and self.run.purpose is not Purpose.DRILL:
-            raise Ended(Outcome.CANCELED, f"it gave way to release {newest.number}, which {newest.who} has begun")
+            raise Ended(Outcome.CANCELED, f"it was canceled because {newest.who} started release {newest.number}")
         if self.wall() > self.run.began + RUN_S:
             raise Ended(Outcome.INCONCLUSIVE, f"it has not ended within {RUN_S / 3600:g} hours")
 

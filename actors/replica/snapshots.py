@@ -299,9 +299,9 @@ class Snapshots:
             if is_duplicate or (message.offset == incoming.size and not incoming.promises):
                 return incoming
         if incoming is not None and incoming.promises:
-            raise ReplicaError("busy", "a piece of a snapshot is being written")
+            raise ReplicaError("busy", "a chunk of a snapshot is still being written")
         if message.offset:
-            raise ReplicaError("stale", "this is not the piece that was expected")
+            raise ReplicaError("stale", "a chunk of a snapshot arrived out of order")
         if self._runtime.now() < self._no_room_until:
             raise ReplicaError(NO_SPACE, "there was no room for a snapshot")
         if incoming is not None and incoming.index != message.index:

@@ -82,11 +82,15 @@ class Commands:
             command = replace(command, environment=command.environment | added, options=options)
         elif own := [name for name in added if name.startswith("ARGOSY_") or not name.isidentifier()]:
             # the host acts on some of them: it hands over the files beside ARGOSY_TOKEN_FILE
-            raise ValueError(f"--env {own[0][:80]!r}: expected a variable's name that does not begin with ARGOSY_")
+            raise ValueError(
+                f"--env {own[0][:80]!r}: invalid variable name; names that begin with ARGOSY_ are reserved"
+            )
         elif options == Execute(options.environment):
             command = self._complete(replace(command, environment=command.environment | added))
         else:
-            raise ValueError(f"--user, --workdir, --privileged and --detach are for containers; {self._unit} is none")
+            raise ValueError(
+                f"--user, --workdir, --privileged and --detach are for containers, and {self._unit} is not one"
+            )
         return self._workload.handle.enter(name, command, size, on_news)
 
     def _complete(self, process: Process) -> Process:

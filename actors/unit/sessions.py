@@ -66,7 +66,7 @@ class Sessions:
         is_connection = isinstance(message.request, Connect)
         alike = sum(opened.is_connection == is_connection for opened in self._open.values())
         if is_connection and alike >= CONNECTIONS_MAX:
-            raise SessionError(f"connections_max: {CONNECTIONS_MAX} forwarded connections to one unit")
+            raise SessionError(f"connections_max: a unit can have at most {CONNECTIONS_MAX} forwarded connections")
         if not is_connection and alike >= SESSIONS_MAX:
             raise SessionError(f"sessions_max: {SESSIONS_MAX} sessions in one unit")
         if not self._number:

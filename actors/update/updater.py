@@ -491,7 +491,9 @@ class Updater(StoreClient):
         unchanged = [commands.modified_at(key, revision), *(guards or [])]
         result = await self.change(commands.txn(unchanged, [commands.put(key, changed(orders, **changes).dump())]))
         if not result["succeeded"]:
-            raise ReplicaError("failed", "an operator is changing this machine's orders, or its lock")
+            raise ReplicaError(
+                "failed", "an operator is changing this machine's update instructions or its reboot lock"
+            )
 
     async def _ask_lock(self, message: Any, seconds: float = LOCK_S) -> Any:
         manager = self.system.find("lock-manager")

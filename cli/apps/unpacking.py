@@ -106,7 +106,7 @@ def _create(archive: tarfile.TarFile, member: tarfile.TarInfo, parent: int, name
         with suppress(FileExistsError):
             os.mkdir(name, mode | 0o700, dir_fd=parent)
         if not stat.S_ISDIR(os.lstat(name, dir_fd=parent).st_mode):
-            raise OSError(errno.ENOTDIR, "a folder does not replace a file, and links are not followed")
+            raise OSError(errno.ENOTDIR, "a folder cannot replace a file, and links are not followed")
     elif member.issym():
         with _replacing(parent, name) as temporary:
             os.symlink(member.linkname, temporary, dir_fd=parent)

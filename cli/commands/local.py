@@ -36,7 +36,7 @@ def up(
     try:
         if store and not insecure:
             raise local_cluster.LocalError(
-                "--store: whoever writes to it controls these machines; --insecure allows it"
+                "--store: anyone who can write to this etcd would control these machines; add --insecure to accept that"
             )
         local_cluster.create(cluster_dir, machines, offset, slots=slots, store=store)
     except local_cluster.LocalError as error:

@@ -117,7 +117,10 @@ def snapshot_restore(
 
     flags = {flag.replace("_", "-"): value for flag, value in initial.items() if value}
     if flags and (client or recovery_key or transport != HostConfig().transport):
-        raise click.UsageError("--transport, --client and --recovery-key are for a host, --initial-* for etcd")
+        raise click.UsageError(
+            "--transport, --client and --recovery-key restore an Argosy host, and cannot be combined with etcd's "
+            "--initial-* flags"
+        )
     if mark_compacted and not bump_revision:
         raise click.UsageError("--mark-compacted needs --bump-revision")
     options = ImportOptions(skip_hash_check, skip_v2_keys, wal_dir)

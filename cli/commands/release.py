@@ -358,8 +358,8 @@ def policy(session: ClientSession, /, **given: Any) -> Answer:
 
 @release_group.command("forget")
 @click.argument("machine", shell_complete=complete.machines)
-@click.option("--image", default="", help="The image to retry; default: all that failed.")
+@click.option("--image", default="", help="The system image to retry; default: all that failed.")
 @pass_session
 def forget(session: ClientSession, machine: str, image: str) -> None:
-    """Allow a machine to retry versions that failed on it."""
+    """Allow MACHINE to retry system updates that failed on it."""
     session.call(release_verbs.FORGET(machine=machine, manifest=image))

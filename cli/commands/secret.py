@@ -186,6 +186,6 @@ def registry_list(session: ClientSession) -> Answer:
 @click.argument("host")
 @pass_session
 def registry_logout(session: ClientSession, host: str) -> None:
-    """Delete a login."""
+    """Delete the cluster's stored credentials for a registry."""
     session.call(secret_verbs.DELETE(registry=host))
     click.echo(f"{host}: login deleted")

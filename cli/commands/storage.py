@@ -80,7 +80,7 @@ def storage_enable(
 @click.option(
     "--key-file", type=click.File("rb"), required=True, help="A file with the Ceph user's key; - for standard input."
 )
-@click.option("--pool", required=True, help="An RBD pool that only this cluster uses.")
+@click.option("--pool", required=True, help="An RBD pool that only this Argosy cluster uses.")
 @click.option(
     "--file-system", default="", help="The CephFS file system for shared volumes, which are unavailable without it."
 )

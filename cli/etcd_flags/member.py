@@ -52,7 +52,9 @@ def host_config(flags: Flags) -> HostConfig:
     """The member's name, data directory and addresses; raises :class:`HostError`."""
     advertised = [address_of("initial-advertise-peer-urls", url) for url in flags.words("initial-advertise-peer-urls")]
     if len(set(advertised)) > 1:
-        raise flags.invalid("initial-advertise-peer-urls", "one URL; a member has one peer URL here")
+        raise flags.invalid(
+            "initial-advertise-peer-urls", "expected one URL, because Argosy supports only one peer URL per member"
+        )
     own = advertised[0] if advertised else peer_addresses(flags)[0]
     has_peer_tls(flags)
     name = flags.text("name")
@@ -104,11 +106,11 @@ def founders_of(flags: Flags, own: str) -> dict[str, str]:
         if not equals:
             raise HostError(f"--initial-cluster: {entry!r} is not NAME=URL")
         if name in founders:
-            raise HostError(f"--initial-cluster: {name!r} comes twice; a member has one peer URL here")
+            raise HostError(f"--initial-cluster: {name!r} appears twice; Argosy supports only one peer URL per member")
         founders[name] = address_of("initial-cluster", url)
     if founders.get(own_name) != own:
         url = f"{'https' if has_peer_tls(flags) else 'http'}://{own}"
-        raise HostError(f"--initial-cluster: it has no {own_name}={url}, which this member is told to be")
+        raise HostError(f"--initial-cluster: it has no {own_name}={url}, which is this member's name and peer URL")
     return founders
 
 

@@ -188,5 +188,7 @@ def _ciphers(flags: Flags, least: ssl.TLSVersion) -> str:
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).set_ciphers(":".join(names))
     except ssl.SSLError:
-        raise HostError("--cipher-suites has no usable suite of TLS 1.2; --tls-min-version TLS1.3 ends it") from None
+        raise HostError(
+            "--cipher-suites has no usable suite for TLS 1.2; add one, or use --tls-min-version TLS1.3"
+        ) from None
     return ":".join(names)

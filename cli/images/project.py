@@ -190,7 +190,9 @@ class _Builder:
 
     def _build_bases(self, folder: Path, name: str, wanted: build_file.BuildFile) -> None:
         if folder / name in self._begun:
-            raise docker.ImageError(f"{folder / name}: it is built from an image that is built from its own")
+            raise docker.ImageError(
+                f"{folder / name}: its base image is built from this image, which is a circular dependency"
+            )
         self._begun.add(folder / name)
         others = self._makers.keys() - set(map(names.canonical, wanted.tags))
         for image in sorted(others & docker.needed_images(name, wanted, folder)) if others else ():

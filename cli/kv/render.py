@@ -101,7 +101,9 @@ class Renderer:
         now = time.monotonic()
         self._older_since = self._older_since or now
         if now - self._older_since < OLDER_S_MAX:
-            raise SourceError(f"the host is at revision {revision}, {self.revision} was seen before")
+            raise SourceError(
+                f"the host is at revision {revision}, but the newer revision {self.revision} was already seen"
+            )
 
     def update(self, check: str, execute: str) -> bool:
         """Write the file if its text has changed; returns whether it had.

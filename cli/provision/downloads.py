@@ -58,8 +58,8 @@ def fetch(sources: Sequence[Source], report: Callable[[str], None]) -> None:
         return
     if not (find_spec("pip") and find_spec("rattler")):
         raise PackageError(
-            "Python and its libraries cannot be downloaded by the Argosy of a Debian package or a system image; "
-            "use --package FILE, or an Argosy that pipx or uv has installed"
+            "an Argosy from a Debian package or a system image cannot download Python and its libraries; use "
+            "--package FILE, or install Argosy with pipx or uv"
         )
     report(f"downloading Python and its libraries: {len(missing)} of {len(sources)} files")
     if wheels := [one for one in missing if one.path.suffix == ".whl"]:

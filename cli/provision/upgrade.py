@@ -159,7 +159,7 @@ class Upgrade:
                 trial.begin(member.installed.version, self._start_s)
                 end = self._follow(name, trial, lambda: self._objection(machine, before))
         except AddError as error:
-            raise AddError(f"the trial on {name} could not be followed; {UNATTENDED}\n{error}") from None
+            raise AddError(f"contact with {name} was lost during its upgrade; {UNATTENDED}\n{error}") from None
         log = trial.log()
         if end.state != "kept" and end.state not in _ENDS:
             raise AddError(

@@ -112,7 +112,7 @@ def problem(
         return "its lines can be read in two ways; end them with a line feed, and continue them with one backslash"
     own_texts = instances.own_texts(unmarked(text))
     if own_texts and (not names.parse(unit).is_template or not own_texts.keys().isdisjoint(_SAMPLES)):
-        return f"only administrators write [{instances.SECTION}{min(own_texts)}]"
+        return f"only administrators can write [{instances.SECTION}{min(own_texts)}]"
     own = {name for name in units if not any(sample in name for sample in _SAMPLES)}
     try:
         for name in variants(unit, text):
@@ -233,7 +233,7 @@ def _of_lines(unit: str, text: str, stored: str, is_restored: bool) -> str:
         if is_restored and setting.key in _KEPT.get(setting.section, ()) and setting.key not in _OF_STORE:
             continue
         if not _is_allowed(setting, (setting.section, setting.key, setting.value) in approved):
-            return f"only administrators write {setting.key}={setting.value[:80]} in [{setting.section}]"
+            return f"only administrators can write {setting.key}={setting.value[:80]} in [{setting.section}]"
     return ""
 
 
@@ -258,7 +258,7 @@ def _of_unit(application: str, unit: str, text: str, stored: str, units: Collect
         if spec.application != application:
             return f"{unit} needs Application={application}"
         for power in _powers(spec.container or ContainerSpec()):
-            return f"only administrators give a container {power} of its machine"
+            return f"only administrators can give a container {power} of its machine"
         kept = set(_foreign(application, parser.load_shared(unit, stored), ())) if stored else set()
         kept.update(_ports(spec) if is_restored else ())
         found = [one for one in _foreign(application, spec, units) if one not in kept]

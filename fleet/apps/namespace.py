@@ -171,7 +171,9 @@ def replicas(name: str, text: str) -> int | None:
     if not found or not found[-1]:
         return None
     if not re.fullmatch(r"[0-9]{1,5}", found[-1]) or not names.parse(name).is_template:
-        raise ProjectError(f"{name}: Replicas={found[-1][:20]}: a number, in the file of a template (NAME@.service)")
+        raise ProjectError(
+            f"{name}: Replicas={found[-1][:20]}: expected a number, and only in a template (NAME@.service)"
+        )
     return int(found[-1])
 
 

@@ -120,7 +120,7 @@ def _check(texts: Mapping[str, str], services: Mapping[str, UnitSpec], replicas:
             raise ProjectError(f"{name}: RemoveAfter= is not for applications: every deployment would run it again")
     for name, count in replicas.items():
         if name not in services or not names.parse(name).is_template or count < 0:
-            raise ProjectError(f"{name}: Replicas= is for templates (NAME@.service), and is not negative")
+            raise ProjectError(f"{name}: Replicas= is for templates (NAME@.service), and must not be negative")
     _refuse_many(len(texts) + sum(replicas.values()))
 
 

@@ -138,7 +138,7 @@ class _Turn:
             if why:
                 raise _Failure(unit, why)
         if waiting and self._now - self._release.began > FETCH_S:
-            raise _Failure(min(waiting), f"it has no machine with its image after {FETCH_S:g} s")
+            raise _Failure(min(waiting), f"no suitable machine had its image after {FETCH_S:g} s")
         if waiting or self._edits:
             return self._step()
         if self._deployment.snapshots:

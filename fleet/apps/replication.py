@@ -53,7 +53,7 @@ def share_excess(application: str, replication: Replication, ledger: Ledger) -> 
         return ""
     return (
         f"the volumes of {application} would have {format_size(size)} of the storage's {format_size(room)}; "
-        "only administrators give an application more than half, so ask one, or set smaller sizes"
+        "only administrators can give an application more than half, so ask one, or set smaller sizes"
     )
 
 

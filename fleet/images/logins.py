@@ -24,7 +24,7 @@ def split(target: str) -> tuple[str, str]:
     secrets.login_of(registry)
     if slash and (len(path) > names.NAME_CHARS_MAX or not _PATH.fullmatch(path)):
         raise ValueError(
-            f"registry {target!r}: HOST or HOST:PORT, and perhaps the beginning of a path, as in HOST/team"
+            f"registry {target!r}: expected HOST or HOST:PORT, optionally with a path prefix, as in HOST/team"
         )
     return registry, path
 

@@ -126,7 +126,7 @@ def _tcp(text: str) -> str:
     if not re.fullmatch(rf"{TCP}[1-9][0-9]{{0,4}}", text) or tcp_port(text) > PORT_MAX:
         raise ValueError(f"{_shown(text)} is not {TCP}PORT with a number from 1 to {PORT_MAX}")
     if tcp_port(text) in (80, 443):
-        raise ValueError(f"{text}: the ingress has that port for HTTP; write a route with a host name")
+        raise ValueError(f"{text}: the ingress already uses that port for HTTP; write a route with a host name")
     return text
 
 

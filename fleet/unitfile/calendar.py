@@ -364,7 +364,10 @@ def _epoch(word: str, weekdays: tuple[int, ...]) -> Calendar:
 def _date(word: str) -> tuple[Spans, Spans, Spans, bool]:
     match = _DATE.fullmatch(word)
     if match is None:
-        raise ValueError(f"the date {word!r}: YYYY-MM-DD, MM-DD, YYYY-MM~DD and MM~DD are accepted; {_FORM}")
+        raise ValueError(
+            f"the date {word!r} is invalid: use [YYYY-]MM-DD, or [YYYY-]MM~DD to count days from the end of the "
+            f"month; {_FORM}"
+        )
     from_month_end = match["mark"] == "~"
     return (
         _spans("year", match["year"] or "*", YEAR_MIN, YEAR_MAX),
@@ -414,7 +417,7 @@ def _span(part: str, entry: str, low: int, high: int, from_end: bool) -> Span:
         raise ValueError(f"the {part} {entry!r} is out of range: {shown} are accepted")
     if not match[2]:
         if step > (start - low if from_end else high - start):
-            raise ValueError(f"the {part} {entry!r} has a step that leads out of the range at once")
+            raise ValueError(f"the {part} {entry!r} has a step that goes beyond the valid range")
         return Span(start, -1, max(step, 0))
     if stop < start:
         raise ValueError(f"the {part} {entry!r} runs backwards: the smaller number comes first")

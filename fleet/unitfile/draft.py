@@ -73,7 +73,9 @@ class Draft(Generic[S]):
         if letter in _RELEASE:
             return dict(machine.release).get(_RELEASE[letter], "") if machine.release else _ANY_RELEASE
         if letter in "yY":
-            raise ValueError(f"%{letter} stands for the path of the unit's file, which is in the cluster's store here")
+            raise ValueError(
+                f"%{letter} stands for the path of the unit's file, but Argosy keeps unit files in its store"
+            )
         if letter == "d":
             self.warnings.append(_CREDENTIALS)
         instance = name.instance or (ANY_INSTANCE if name.is_template else "")

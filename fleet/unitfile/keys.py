@@ -146,7 +146,9 @@ def _alias(draft: Draft[UnitSpec], value: str) -> None:
         if alias.suffix != draft.name.suffix:
             raise ValueError(f"{word}: the alias of a {draft.name.suffix} ends in {draft.name.suffix}, too")
         if draft.name.is_template and not alias.is_template and "%" not in word and not alias.instance:
-            raise ValueError(f"{word}: the alias of a template is a template, like {alias.prefix}@{alias.suffix}")
+            raise ValueError(
+                f"{word}: the alias of a template must be a template too, like {alias.prefix}@{alias.suffix}"
+            )
         if "%" in word and not draft.name.instance:
             continue  # it is an alias of the template's instances
         if alias.full != draft.name.full and not (draft.name.instance and alias.is_template):

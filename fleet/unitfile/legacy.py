@@ -104,7 +104,7 @@ def command_lines(value: str) -> list[list[str]]:
 def check_percent_signs(value: str) -> None:
     """Raise ``ValueError`` for a percent sign that does not begin a specifier."""
     if re.search(r"%[^A-Za-z0-9\n]", value.replace("%%", "_")) or (value.endswith("%") and not value.endswith("%%")):
-        raise ValueError("a % without a letter; %% is a percent sign")
+        raise ValueError("a % must be followed by a letter; %% is a percent sign")
 
 
 def expand(words: Iterable[str], environment: Mapping[str, str]) -> list[str]:

@@ -1,4 +1,4 @@
-"""The parts of a spec that only administrators change (docs/concepts/security.md).
+"""The parts of a spec that only administrators can change (docs/concepts/security.md).
 
 A field is protected unless it is listed here, so a new one is protected from the start.
 """

@@ -79,7 +79,7 @@ def window(text: str) -> Window:
     calendar.parse(when)
     seconds = syntax.duration(length)
     if not 60 <= seconds <= 7 * 86400:
-        raise ValueError(f"{text!r}: a window is between a minute and a week long")
+        raise ValueError(f"{text!r}: a window must be between a minute and a week long")
     return Window(when, seconds)
 
 
@@ -129,7 +129,7 @@ def policy(stored: Mapping[str, Any]) -> Policy:
     for text in made.block_queries:
         _check_query(text)
     if made.commit_after >= made.trial_limit:
-        raise ValueError("commit_after must be less than trial_limit: no version could be kept")
+        raise ValueError("commit_after must be less than trial_limit, or every update would be rolled back")
     return made
 
 
@@ -138,7 +138,7 @@ def _check_query(text: str) -> None:
     parts = urlsplit(server)
     if parts.username is not None or parts.password is not None:
         raise ValueError(
-            "block_queries: no name and no password in the URL, because everybody can read it; "
+            "block_queries: the URL must not contain a user name or password, because everybody can read it; "
             "restrict access to the server by its network"
         )
     if parts.scheme not in ("http", "https") or not parts.hostname or not expression.strip():

@@ -124,7 +124,7 @@ def statement(data: Any) -> Statement:
     """Validate a statement as it was signed; raises :class:`ReleaseError`."""
     made = _parsed_signed(Statement, data, "the statement")
     if made.floor >= made.sequence or made.created >= made.expires:
-        raise _malformed("floor or times of the statement are out of range")
+        raise _malformed("the release's minimum sequence number or its timestamps are out of range")
     return made
 
 
@@ -132,7 +132,7 @@ def trust(data: Any) -> Trust:
     """Validate keys to trust as they were signed, or kept; raises :class:`ReleaseError`."""
     made = _parsed_signed(Trust, data, "the record of trusted keys")
     if len(set(made.keys)) != len(made.keys) or not made.threshold <= len(made.keys) <= SIGNATURES_MAX:
-        raise _malformed("the threshold is between 1 and the number of different keys")
+        raise _malformed("the threshold must be between 1 and the number of different keys")
     return made
 
 
@@ -199,11 +199,12 @@ def check_statement(made: Statement, product: str, installed: int, now: float) -
         raise ReleaseError("expired", f"version {made.version} expired; sign and publish it again")
     if made.sequence < installed:
         raise ReleaseError(
-            "downgrade", f"version {made.version} has sequence {made.sequence}; {installed} runs already"
+            "downgrade",
+            f"version {made.version} has sequence {made.sequence}, but sequence {installed} is already installed",
         )
     if installed < made.floor:
         raise ReleaseError(
-            "floor", f"version {made.version} can be installed from sequence {made.floor} on; {installed} runs"
+            "floor", f"version {made.version} requires sequence {made.floor} or later, but {installed} is installed"
         )
 
 

@@ -39,7 +39,7 @@ def plan(stored: Mapping[str, Any]) -> Plan:
     """Validate a plan; raises ``ValueError``."""
     made = msgspec.convert(stored, Plan)
     if list(made.waves) != sorted(set(made.waves)) or made.waves[-1:] != (100,):
-        raise ValueError("waves grow, and end with 100 (per cent)")
+        raise ValueError("waves must be increasing percentages that end with 100")
     return made
 
 

@@ -47,7 +47,9 @@ def move(
             break
         group |= more
     if len(group) > VOLUMES_MAX:
-        raise BadRequest(f"volumes_max: {VOLUMES_MAX} volumes move together; the units of {volume} tie {len(group)}")
+        raise BadRequest(
+            f"volumes_max: at most {VOLUMES_MAX} volumes can move together, but the units of {volume} use {len(group)}"
+        )
     copied = [one for one in group if not any(contains(other, one) for other in group - {one})]
     plan = _plan(state, group, copied, users, (source, target))
     _check_target(state, group, [spec for spec in users if spec.name.full in wanted], source, target)
@@ -61,7 +63,7 @@ def move_exactly(state: Placements, group: set[str], source: str, target: str, a
         if any(state.volumes.home(volume, spec.name.full) == source for volume in set(spec.volumes) - group):
             raise Failed(f"{spec.name.full} has further volumes on {state.machines[source].name}")
     if len(group) > VOLUMES_MAX:
-        raise BadRequest(f"volumes_max: {VOLUMES_MAX} volumes move together, not {len(group)}")
+        raise BadRequest(f"volumes_max: at most {VOLUMES_MAX} volumes can move together, not {len(group)}")
     return _plan(state, group, sorted(group), users, (source, target))
 
 

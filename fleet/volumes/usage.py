@@ -38,7 +38,7 @@ _NAME = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_.-]*|{STATE_ROOT}(/(?!\.\.?(/|$))[^/
 def check_name(volume: str) -> None:
     """Raise ``ValueError`` unless this can be the name of a volume."""
     if not _NAME.fullmatch(volume):
-        raise ValueError(f"{volume!r} is no volume: expected a name like pgdata, or a path like {STATE_ROOT}/shop")
+        raise ValueError(f"{volume!r} is not a volume: expected a name like pgdata, or a path like {STATE_ROOT}/shop")
 
 
 def excess(spec: UnitSpec) -> str:

@@ -90,7 +90,7 @@ def connect(engine: Engine, container: str, port: int, hand_over: Callable[[sock
     """
     found = engine.call(QUERY_S_MAX, lambda client: client.inspect_container(container))
     if not is_in_container(found["State"]["Pid"], container):
-        raise OSError("the container does not run on the machine of its host")
+        raise OSError("the container runs on a remote Docker engine, which this host cannot enter")
     addresses = [one["IPAddress"] for one in found["NetworkSettings"]["Networks"].values() if one["IPAddress"]]
     if not addresses and (shared := (found["Config"].get("Labels") or {}).get(ADDRESS)):  # of its pod or its seal
         addresses = [shared]

@@ -109,7 +109,7 @@ class ContainerSession(UnitSession):
             if not runs or self._closed:
                 return int(code)
             if time.monotonic() > deadline:
-                raise OSError("the engine has ended the command's output, although it still runs")
+                raise OSError("Docker closed the command's output although the command is still running")
             time.sleep(pause := min(2 * pause, _RETRY_S))
 
     def _on_loop(self, work: Callable[[], None]) -> None:
@@ -133,7 +133,7 @@ class ContainerSession(UnitSession):
                 return
             self._on_loop(partial(self._on_output, *piece))
         if late >= _ENGINE_BYTES:
-            raise OSError("the engine may have dropped the end of the command's output, which was read too late")
+            raise OSError("the end of the command's output may be missing, because it was read too slowly")
 
     def _wait_for_space(self) -> float | None:
         """Returns None; or, if the command exits first, about when it did."""

@@ -94,7 +94,7 @@ class LayerFiles(Layers):
 
     def claim(self, ticket: str, blobs: Mapping[str, int]) -> list[str]:
         if not _TICKET.fullmatch(ticket):
-            raise BadRequest("the ticket of a push has 32 hexadecimal digits")
+            raise BadRequest("the ticket of a push must have 32 hexadecimal digits")
         with self._lock:
             survey = self.survey(blobs)
             missing = [digest for digest in blobs if digest not in survey.present]

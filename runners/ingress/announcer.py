@@ -75,7 +75,7 @@ class KeepalivedPort(Announcer):
     def _prepare(self, share: Share | None) -> None:
         if not self.is_set_up():
             if share is None:
-                raise ProxyError("this machine has not read its settings yet, which takes a quorum")
+                raise ProxyError("this machine cannot read its settings until the cluster has a quorum")
             self._credentials.write(NAME, "", "", [])
             self._folder.chmod(0o700)
         for stale in self._folder.glob("*.pid"):

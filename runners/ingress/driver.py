@@ -73,7 +73,7 @@ class Driver:
             if self._save_if_accepted(layout, wanted) is None and not self._files.exist():
                 raise ProxyError(f"HAProxy refuses its configuration: {self._objection}")
         elif not self._files.exist():
-            raise ProxyError("this machine has not read the routes and certificates yet, which takes a quorum")
+            raise ProxyError("this machine cannot read the routes and certificates until the cluster has a quorum")
         self._files.write(listeners.NOTICE_FILE, b"")
 
     def apply(self, wanted: Wanted) -> Applied:

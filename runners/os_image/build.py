@@ -35,7 +35,7 @@ def build(
     require(DISK_TOOLS | FORMAT_TOOLS.get(kind, {}) | ({} if isinstance(source, Path) else SYSTEM_TOOLS))
     system = source if isinstance(source, Path) else out.with_suffix(".squashfs")
     if out.resolve() == system.resolve():
-        raise ImageError(f"{out} is the name of the system: choose another one for the image")
+        raise ImageError(f"{out} is also where the system partition is written; choose another name for the image")
     if out.exists() and (kind == "pxe" or not out.is_file()):
         raise ImageError(f"{out} exists and cannot be replaced: choose another name")
     epoch = int(os.environ.get("SOURCE_DATE_EPOCH", EPOCH))

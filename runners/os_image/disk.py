@@ -50,7 +50,9 @@ def write(disk: Path, folder: Path, system: Path, sizes: Sizes, seed: Mapping[st
     """
     tree = verity.read(system)
     if tree.end > sizes.system:
-        raise ImageError(f"the system has {tree.end // MIB + 1} MiB, and its partition {sizes.system // MIB} MiB")
+        raise ImageError(
+            f"the system needs {tree.end // MIB + 1} MiB, but its partition has only {sizes.system // MIB} MiB"
+        )
     boot = debian.boot_files(system, folder)
     files: dict[str, Path | bytes] = {
         DEFAULT_LOADER: boot.loader,

@@ -57,7 +57,7 @@ class Group:
         elif key == "tasks_max":
             self.write_setting(self.folders["pids"], "pids.max", str(int(value)))
         else:
-            raise OSError(errno.ENOTSUP, f"{key} needs the unified hierarchy of control groups")
+            raise OSError(errno.ENOTSUP, f"{key} needs the unified hierarchy of control groups (cgroup v2)")
 
     @staticmethod
     def write_setting(folder: str, name: str, value: str) -> None:

@@ -68,7 +68,7 @@ def query(server: str, expression: str, seconds: float) -> str:
         error.close()
         raise ValueError(f"{server} answers HTTP {error.code} to {expression!r}") from None
     if not isinstance(answer, dict) or answer.get("status") != "success":
-        raise ValueError(f"{server} is no Prometheus server, or has no answer to {expression!r}")
+        raise ValueError(f"{server} is not a Prometheus server, or cannot evaluate {expression!r}")
     data = answer["data"]
     if data["resultType"] in ("scalar", "string"):
         value = data["result"][1]

@@ -96,7 +96,7 @@ class Search:
                     _limit(grep.pid)
                     out, errors = grep.communicate(text, BATCH_S)
                 except subprocess.TimeoutExpired:
-                    raise BadRequest(f"--grep: matching takes more than {BATCH_S:g} s a MiB; simplify it") from None
+                    raise BadRequest(f"--grep: matching takes more than {BATCH_S:g} s per MiB; simplify it") from None
                 finally:
                     grep.kill()
         if grep.returncode not in (0, 1):

@@ -52,7 +52,9 @@ class UnitSession(workloads.Session):
 
     def write(self, data: bytes) -> None:
         if len(self._backlog) + len(data) > self.input_bytes_max:
-            raise BufferError(f"input_bytes_max: {self.input_bytes_max} bytes wait for the command to read them")
+            raise BufferError(
+                f"input_bytes_max: the command is not reading its input, and {self.input_bytes_max} bytes are buffered"
+            )
         self._backlog += data
         self._flush_input()
 

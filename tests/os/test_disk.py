@@ -81,7 +81,7 @@ def test_a_qcow2_image_has_the_same_content(small: Path, tmp_path: Path) -> None
 
 
 def test_a_system_that_is_too_large_is_refused(small: Path, tmp_path: Path) -> None:
-    with pytest.raises(ImageError, match="the system has 4 MiB, and its partition 1 MiB"):
+    with pytest.raises(ImageError, match="the system needs 4 MiB, but its partition has only 1 MiB"):
         write(tmp_path / "one.img", small, disk.Sizes(disk.MIB, disk.MIB))
     assert not list(tmp_path.iterdir())
 

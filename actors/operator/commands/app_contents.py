@@ -108,7 +108,7 @@ def _refuse_foreign_units(name: str, files: CheckedFiles) -> None:
     for unit in files.texts:
         spec = files.services.get(unit)
         if not unit.startswith(f"{name}-") or (spec is not None and spec.application != name):
-            raise BadRequest(f"{unit}: the units of {name} are called {name}-NAME, and have Application={name}")
+            raise BadRequest(f"{unit}: the units of {name} must be named {name}-NAME, and must have Application={name}")
 
 
 def _contents_of(call: Call, files: CheckedFiles, replicas: Mapping[str, int]) -> Contents:

@@ -56,7 +56,7 @@ async def plan_data(
     result = Adopter(name, search, survey, state).decide(specs, wanted, live) if search is not None else Adoption()
     if result.adopted and call.keeps_rights:
         how = "an administrator deploys this release" + ", or --no-adopt starts without it" * bool(result.copies)
-        raise Forbidden(f"only administrators adopt data, such as {result.adopted[0]}: {how}")
+        raise Forbidden(f"only administrators can adopt data, such as {result.adopted[0]}: {how}")
     if result.copies and (older := fleet.lacking(GUARDS_DATA)):
         result.refusals.append(
             f"copying Compose's volume {result.copies[0].source} needs Argosy {GUARDS_DATA} on every machine; "
@@ -109,7 +109,7 @@ def _checked(call: Call, name: str, search: Search) -> Search:
         raise BadRequest(f"{key[:80]!r} is no volume of a Compose file")
     if call.keeps_rights:
         if search.expects_project:
-            raise Forbidden("only administrators adopt data with --adopt-project")
+            raise Forbidden("only administrators can adopt data with --adopt-project")
         own = tuple(one for one in search.projects if one.replace("_", "-") == name)
         search = replace(search, project=search.project if search.project in own else "", other_projects=own)
     return replace(search, machines=tuple(map(call.fleet.find_machine, search.machines)))

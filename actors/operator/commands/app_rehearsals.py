@@ -87,9 +87,11 @@ async def cancel(call: Call, args: AppArguments) -> Rehearsals:
         if record.active is None:
             raise Missing(f"no rehearsal of {args.name} is under way")
         if app.releases[-1].rehearsal == record.active.number:
-            raise Failed(f"its release has begun; 'argosy app rollback {args.name}' rolls that back")
+            raise Failed(
+                f"the rehearsed release is already being deployed; undo it with 'argosy app rollback {args.name}'"
+            )
         if call.keeps_rights and record.active.purpose is Purpose.DRILL:
-            raise Forbidden("only administrators cancel the verification of a backup")
+            raise Forbidden("only administrators can cancel the verification of a backup")
         return _canceled(call, record, f"{call.caller} has canceled it")
 
     return await _edit(call, args.name, change)
@@ -174,7 +176,7 @@ async def live_app(call: Call, name: str) -> AppRecord:
 
 def _require_backups(call: Call, name: str) -> None:
     if call.keeps_rights:
-        raise Forbidden("only administrators make backups")
+        raise Forbidden("only administrators can make backups")
     if call.fleet.unit(tasks.backup_unit(name)) is None:
         raise Missing(f"no backups of {name} are set up; first run 'argosy app backup {name} REPOSITORY'")
 

@@ -20,7 +20,7 @@ async def execute(call: Call, args: ExecArguments) -> str:
     if not args.argv or any(variable.find("=") < 1 for variable in args.options.environment):
         raise BadRequest("expected a command, and variables like NAME=VALUE")
     if args.options.is_privileged and call.keeps_rights:
-        raise Forbidden("only administrators use --privileged, by which root in the container is root on the machine")
+        raise Forbidden("only administrators can use --privileged, because it gives root access to the machine")
     if args.options.user:
         check_confined(call, args.unit, "choose the user in")
     return await _open(call, args.on, OpenArguments(args.unit, args.options, args.argv, args.size))
@@ -44,7 +44,7 @@ async def forward(call: Call, args: ForwardArguments) -> str:
     spec = call.fleet.stored_units().spec(args.unit)
     inner = spec.container if spec is not None else None
     if call.keeps_rights and inner is not None and ("host" in inner.networks or inner.pod_may_use_host_network):
-        raise Forbidden(f"only administrators forward to {args.unit}, whose ports are those of its machine")
+        raise Forbidden(f"only administrators can forward to {args.unit}, because it uses its machine's network")
     return await _open(call, args.on, OpenArguments(args.unit, Connect(args.port)))
 
 

@@ -92,7 +92,7 @@ async def plan_update(call: Call, args: ImagesArguments) -> UpdatePlan:
     ledger, _ = await call.read(storage_ledger.read)
     data = (await plan_data(call, name, new, live, None, ledger)).precautions
     if data.replicated and (why := ledger.snapshot_shortage([ledger.volumes[one] for one in data.replicated])):
-        raise Failed(f"there is no room for the snapshots that would be the way back: {why}")
+        raise Failed(f"there is no room for the snapshots that a rollback would need: {why}")
     return UpdatePlan(candidate, data.local)
 
 

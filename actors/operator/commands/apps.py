@@ -434,7 +434,7 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
     fleet, name, key = call.fleet, args.name, key_of(APPS, args.name)
     deletes = args.volumes or args.secrets
     if call.keeps_rights and deletes:
-        raise Forbidden("only administrators delete volumes and secrets")
+        raise Forbidden("only administrators can delete volumes and secrets")
     is_gone, ended = False, dict[str, str]()
     for _ in range(EDIT_TRIES):
         await catch_up(call, name)

@@ -116,7 +116,7 @@ class Added(Struct):
 async def add(call: Call, args: AddArguments) -> Added:
     """Store an operator's certificate; one of the same name is replaced."""
     if args.name and not _NAME.match(args.name):
-        raise BadRequest(f"--name {args.name[:80]!r}: up to 253 lower-case letters, digits and . _ -")
+        raise BadRequest(f"--name {args.name[:80]!r}: use up to 253 lower-case letters, digits and . _ -")
     issued = await _checked(call, args.pem)
     record = replace(issued.record, name=args.name or issued.record.name, stored_at=call.wall())
     encrypted = await call.ask(_keys(call), Encrypt(record.secret, issued.pem), KEYS_S)
@@ -207,12 +207,12 @@ async def authority(call: Call, args: AuthorityArguments) -> AuthorityRecord:
     """The authority of internal certificates, which the leader creates once the ingress is enabled."""
     stored, deadline = await call.read(_Stored), call.actor.now() + AUTHORITY_S
     if stored.inventory.config is None and (args.replace or stored.inventory.authority is None):
-        raise Failed("the authority is created for the ingress, which is not enabled: argosy ingress enable")
+        raise Failed("the ingress is not enabled, so it has no certificate authority yet; run: argosy ingress enable")
     if args.replace:
         await _commit(call, [stored.unchanged(AUTHORITY)], [commands.delete(AUTHORITY), delete_secret(AUTHORITY_KEY)])
     while (item := await call.read(lambda store: store.live.get(AUTHORITY))) is None:
         if call.actor.now() > deadline:
-            raise Failed("the leader has not created the authority yet; its log says why")
+            raise Failed("the leader has not created the certificate authority yet; check its log")
         await call.actor.sleep(AGAIN_S)
     return AuthorityRecord.load(item.value)
 

@@ -367,7 +367,7 @@ async def mirrored_units(call: Call) -> StoredUnits:
     await call.actor.events_taken()
     while not (fleet.follows(UNITS) and fleet.is_indexed):
         if not await call.until(lambda: (fleet.follows(UNITS) and fleet.is_indexed) or None, MIRROR_S):
-            raise ReplicaError(NO_LEADER, "this host is reading the units again; try again")
+            raise ReplicaError(NO_LEADER, "this host is reloading its list of units; try again")
         await call.actor.events_taken()
     return fleet.stored_units()
 

@@ -73,7 +73,9 @@ async def show(call: Call, args: EventsArguments) -> Events:
     end = found.rows[-1].revision if found.more and found.rows else found.head.revision
     losses = [loss for loss in found.losses if loss.first <= end]
     if losses and not args.notices and not selection.since:
-        raise StoreError("compacted", f"what happened after revision {args.since} is not all kept: {losses[0].text}")
+        raise StoreError(
+            "compacted", f"some events after revision {args.since} are no longer available: {losses[0].text}"
+        )
     return Events(rows, max(end, selection.after), found.more, "", _notices(losses, troubles))
 
 
@@ -81,7 +83,7 @@ def _selection(call: Call, args: EventsArguments) -> Selection:
     if not 0 <= args.lines <= ROWS_MAX:
         raise BadRequest(f"--lines: 0 to {ROWS_MAX}, not {args.lines}")
     if not all(math.isfinite(moment) and moment >= 0 for moment in (args.since_time, args.until_time)):
-        raise BadRequest("since_time and until_time are seconds since 1970")
+        raise BadRequest("since_time and until_time must be Unix timestamps in seconds")
     if unknown := [kind for kind in args.kinds if kind not in KINDS]:
         kind = unknown[0][:40]
         raise BadRequest(f"--kind {kind!r}{syntax.nearest(kind, KINDS)}: the kinds are {', '.join(KINDS)}")
@@ -156,7 +158,7 @@ async def _from_store(call: Call, selection: Selection, has_archive: bool) -> Fo
         if after is None:
             return _newest(store, selection, offset)
         if after < store.compacted and not selection.since:
-            raise StoreError("compacted", f"what happened before revision {store.compacted} is not kept any more")
+            raise StoreError("compacted", f"events before revision {store.compacted} are no longer available")
         begin = max(after, store.compacted)
         rows, last = _scan(store, store.events_since(begin + 1), selection, offset)
         end = last or store.revision

@@ -139,7 +139,8 @@ async def refuse_taken(call: Call, stored: StoredVersions, name: str, content: s
         is_other = record.desired is Desired.LAUNCHED and name not in (unit, template_of(unit))
         if is_other and (both := common(gained, written_by(unit, record.content))):
             raise Failed(
-                f"{unit} writes to {both[0]}, which version {parser.content_hash(content)[:8]} of {name} has, too; "
-                "nothing was changed. Stop it first; or, if they may share it, use 'argosy unit update' with that file"
+                f"{unit} writes to {both[0]}, which version {parser.content_hash(content)[:8]} of {name} also "
+                "mounts; nothing was changed. Stop it first; or, if they may share it, use 'argosy unit update' "
+                "with that file"
             )
         await pace.spend(len(item.value))

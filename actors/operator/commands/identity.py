@@ -95,7 +95,7 @@ async def join(call: Call, args: JoinArguments) -> Joined:
         raise BadRequest("this cluster assigns the ids of machines: install its version on the new machine first")
     ident, _, secret = args.token.partition(".")
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]{0,62}", args.name):
-        raise BadRequest(f"--name {args.name!r}: letters, digits, '.' and '-'")
+        raise BadRequest(f"--name {args.name!r}: use only letters, digits, '.' and '-'")
     key, new_id = key_of(TOKENS, ident), call.host.ports.rng.token()
 
     def read(store: Store) -> tuple[JoinToken | None, int, bool]:
@@ -213,7 +213,7 @@ async def sign_server(call: Call, args: ServerArguments) -> ServerCertificate:
     else:
         raise BadRequest(f"certificate: {role} {machine} is not a machine of this cluster")
     if not names:
-        raise BadRequest("names: this machine may have none of them")
+        raise BadRequest("names: this machine may not have a certificate for any of these names")
     return ServerCertificate(authority.sign_server(args.request, names), names)
 
 
@@ -221,7 +221,7 @@ async def show_keys(call: Call, args: CertificateArguments) -> dict[str, bytes]:
     """Give a voter the authorities' keys, so that any voter can admit machines."""
     name, role = _holder(call, args)
     if role != MACHINE or name not in (await call.status()).voters:
-        raise BadRequest(f"only a voter is given the authority's key; {role} {name} is none")
+        raise BadRequest(f"only voters can receive the certificate authority's key, and {role} {name} is not a voter")
     authority = _authority(call)
     return {"authorities": authority.certificates, "keys": authority.keys}
 

@@ -95,7 +95,7 @@ def _may_be_id(named: Named) -> bool:
 async def _check_operator(call: Call, named: Named, image: ImageRecord, before: list[str]) -> None:
     """An operator may name the images of all, of the unit's application, and of one that an administrator chose."""
     if machine_commands(named.spec) or way_to_machine(named.container):  # even if only the tag has moved
-        raise Forbidden(f"{named.unit} has root's rights on its machine: only administrators change its image")
+        raise Forbidden(f"{named.unit} has root's rights on its machine: only administrators can change its image")
     stored = call.fleet.stored_units().spec(named.unit)
     own = {named.spec.application} & {*call.applications, stored.application if stored is not None else ""}
     if (clone := call.fleet.find(CloneRecord, CLONES, named.spec.application)) is not None:

@@ -124,7 +124,7 @@ async def _survey(call: Call, able: list[str], blobs: dict[str, int]) -> dict[st
     found = {one: msgspec.convert(got, Survey) for one, got in by_machine.items() if not isinstance(got, BaseException)}
     if not found or len(found) < min(copies.COPIES, len(able)):
         causes = "".join(f"; {call.fleet.machine_name(one)}: {by_machine[one]}" for one in able if one not in found)
-        raise Failed(f"too few machines can keep the image now{causes}")
+        raise Failed(f"too few machines can store the image at the moment{causes}")
     return found
 
 

@@ -59,7 +59,7 @@ def _checked(text: str) -> bytes:
 def _writable(text: str) -> bytes:
     key = _checked(text)
     if key.startswith(OWN_PREFIX):
-        raise BadRequest("keys below /_argosy/ are Argosy's own and change by its commands only")
+        raise BadRequest("keys below /_argosy/ are Argosy's own, and cannot be changed directly")
     return key
 
 
@@ -125,7 +125,7 @@ async def browse(call: Call, args: BrowseArguments) -> Folder:
     try:
         start = max(prefix, bytes.fromhex(args.after))  # a key need not be text
     except ValueError:
-        raise BadRequest("after: the value of 'next' in the previous page") from None
+        raise BadRequest("after: expected the value of 'next' from the previous page") from None
 
     def read(store: Store) -> Folder:
         at, end = start, prefix_end(prefix) if prefix else b""

@@ -83,7 +83,7 @@ def _all_units(fleet: FleetMirror, limit: int | None = None) -> Iterable[str]:
     """The names of all units, for an answer with at most ``limit`` rows."""
     if len(fleet.items(UNITS)) > LISTED_MAX and (limit is None or limit > LISTED_MAX):
         raise BadRequest(
-            f"listed_max: more than {LISTED_MAX} units are not listed at once; use the console, or name a unit"
+            f"listed_max: at most {LISTED_MAX} units can be listed at once; use the console, or name a unit"
         )
     return (name_in(UNITS, key) for key in scan(fleet.items(UNITS)))
 

@@ -77,7 +77,9 @@ async def find_sources(call: Call, args: LogsArguments) -> Sources:
     homes = {unit: {only} if only else {*(fleet.states_of(unit) or fleet.placements_of(unit))} for unit in units}
     found = Sources({f"{unit}@{machine}" for unit in units for machine in homes[unit]})
     if (count := sum(len(machines) or 1 for machines in homes.values())) > LOG_SOURCES_MAX:
-        raise BadRequest(f"log_sources_max: {LOG_SOURCES_MAX} logs at a time, these are {count}")
+        raise BadRequest(
+            f"log_sources_max: at most {LOG_SOURCES_MAX} logs can be read at a time, but {count} were selected"
+        )
     searched = [unit for unit in units if not homes[unit] or (args.earlier and not only)]
     sought = [one for text, one in patterns.items() if one not in units and (args.earlier or not matches[text])]
     if searched or sought:
@@ -86,8 +88,8 @@ async def find_sources(call: Call, args: LogsArguments) -> Sources:
         found.names = {source for source in found.names if _belongs(fleet, args.app, source.rpartition("@")[0])}
     if len(found.names) > ALL_SOURCES_MAX:
         raise BadRequest(
-            f"log_sources_max: {ALL_SOURCES_MAX} logs at a time, and with earlier machines these are "
-            f"{len(found.names)}; name fewer units, or a machine"
+            f"log_sources_max: at most {ALL_SOURCES_MAX} logs can be read at a time, but there are "
+            f"{len(found.names)} with those on earlier machines; name fewer units, or a machine"
         )
     answered = {source.rpartition("@")[0] for source in found.names}
     for text in args.units if not args.app else ():
@@ -107,7 +109,10 @@ async def _known(call: Call, pattern: str) -> list[str]:
         while some := [key.rpartition(b"/")[2].decode() for key in islice(keys, TURN_RECORDS)]:
             found.update(fnmatch.filter(some, pattern))
             if len(found) > ALL_SOURCES_MAX:
-                raise BadRequest(f"log_sources_max: {LOG_SOURCES_MAX} logs at a time, these are over {ALL_SOURCES_MAX}")
+                raise BadRequest(
+                    f"log_sources_max: at most {LOG_SOURCES_MAX} logs can be read at a time, but more than "
+                    f"{ALL_SOURCES_MAX} were selected"
+                )
             await pace.count(len(some))
     return sorted(found)
 

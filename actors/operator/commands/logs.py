@@ -72,7 +72,10 @@ class Logs(Struct):
 async def show_logs(call: Call, args: LogsArguments) -> Logs:
     """Lines of units from the machines that run them, or ran them."""
     if len(args.after) > ALL_SOURCES_MAX:
-        raise BadRequest(f"log_sources_max: {ALL_SOURCES_MAX} logs at a time, these are {len(args.after)}")
+        raise BadRequest(
+            f"log_sources_max: at most {ALL_SOURCES_MAX} logs can be read at a time, but {len(args.after)} were "
+            "selected"
+        )
     _check_filter(args)
     began = call.wall()
     if args.after and args.app:
@@ -107,9 +110,9 @@ async def show_logs(call: Call, args: LogsArguments) -> Logs:
 
 def _check_filter(args: LogsArguments | LogArguments) -> None:
     if not all(map(math.isfinite, (args.since, args.until))):
-        raise BadRequest("since and until are seconds since 1970")
+        raise BadRequest("since and until must be Unix timestamps in seconds")
     if len(args.grep) > GREP_CHARS_MAX or "\n" in args.grep or "\0" in args.grep:
-        raise BadRequest(f"--grep: one line of at most {GREP_CHARS_MAX} characters; write alternatives as a|b")
+        raise BadRequest(f"--grep: expected one line of at most {GREP_CHARS_MAX} characters; write alternatives as a|b")
 
 
 def _fill(stream: LogStream, page: LogReply, args: LogsArguments) -> None:

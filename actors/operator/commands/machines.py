@@ -230,7 +230,9 @@ async def set_metadata(call: Call, args: MetadataArguments) -> dict[str, str]:
                 f"metadata key {key!r}: use letters and digits, and also _ . / - after the first character"
             )
         if len(value) > METADATA_VALUE_MAX or not value.isprintable() or "=" in value:
-            raise BadRequest(f"metadata {key}: at most {METADATA_VALUE_MAX} printable characters without '='")
+            raise BadRequest(
+                f"metadata {key}: a value can have at most {METADATA_VALUE_MAX} printable characters, and no '='"
+            )
     if ROLE_KEY in args.metadata:
         raise BadRequest(f"metadata {ROLE_KEY}: only 'argosy storage enable' and 'disable' change it")
     own = fleet.machines()[machine].metadata

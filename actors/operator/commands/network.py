@@ -129,7 +129,7 @@ async def enable(call: Call, args: EnableArguments) -> list[NetworkRow]:
     if config != before:
         guard = commands.modified_at(CONFIG, item.mod if item is not None else 0)
         if not await call.transaction([guard], [commands.put(CONFIG, config.dump())]):
-            raise Failed("somebody else changes the network right now; try again")
+            raise Failed("another command is changing the network; try again")
     settled = min(call.actor.now() + SETTLE_S, deadline)
     while True:
         rows = await status(call, args)
@@ -185,7 +185,7 @@ def _participants(call: Call, config: NetworkConfig) -> list[str]:
     if len(willing) > (count := len(subnets_of(config.container_range))):
         raise Failed(f"--container-range {config.container_range} has {count} subnets, for {len(willing)} machines")
     if not (alive := [machine for machine in willing if call.fleet.is_alive(machine)]):
-        raise Failed(f"no machine can take part in a private network: of each, {LEFT_ALONE}")
+        raise Failed(f"no machine can take part in a private network; on each of them, {LEFT_ALONE}")
     return alive
 
 

@@ -76,7 +76,7 @@ async def check(call: Call, args: CheckArguments) -> list[CheckRow]:
 def _choose(call: Call, everyone: list[NetworkRow], names: tuple[str, ...]) -> list[NetworkRow]:
     """The named machines; or a sample, up to half of which are machines that report trouble."""
     if len(names) > MACHINES_MAX:
-        raise BadRequest(f"machines_max: one check covers {MACHINES_MAX} machines, these are {len(names)}")
+        raise BadRequest(f"machines_max: one check can cover {MACHINES_MAX} machines, but {len(names)} were selected")
     if names:
         named = {call.fleet.find_machine(name) for name in names}
         return [row for row in everyone if row.id in named]

@@ -203,7 +203,7 @@ async def send_tests(call: Call, args: TrialArguments) -> list[TrialRow]:
     stored = await call.read(_Stored)
     names = [stored.known(args.name)] if args.name else list(stored.targets)
     if not names:
-        raise Missing("no target is stored; add one: argosy notify add URL")
+        raise Missing("no notification target is configured; add one: argosy notify add URL")
     errors: dict[str, str] = {}
 
     async def attempt(name: str) -> None:

@@ -216,7 +216,9 @@ async def _with_handovers(
     givers = sorted({*(one.giver for one in changing if one.giver in made.files), *filter(change.lost, starting)})
     for name in givers:
         if jobs := made.gates.get(name, NO_GATE).jobs:
-            raise Failed(f"{name} gives up storage, and so cannot wait for {min(jobs)}; apply that job first")
+            raise Failed(
+                f"{name} hands a volume over to another unit, so it cannot wait for {min(jobs)}; apply that job first"
+            )
     at_once = handovers.check_at_once(known, givers, sum(starting[name] for name in givers))
     notes = [*made.warnings, *warnings.values(), *handover.warnings(changing), *at_once]
     notes += handovers.way_back(changing, "apply", made.names("create"))
@@ -394,7 +396,7 @@ async def _predict(
 def _group(args: PlanArguments) -> str:
     group = args.set or "default"
     if not re.fullmatch(r"[A-Za-z0-9._-]{1,64}", group):
-        raise BadRequest(f"--set {group!r}: at most 64 letters, digits, and . _ -")
+        raise BadRequest(f"--set {group!r}: use at most 64 letters, digits, and . _ -")
     return group
 
 

@@ -114,7 +114,7 @@ async def _read(call: Call) -> tuple[RebootRound, int, Cluster]:
 
 async def _write(call: Call, following: RebootRound, revision: int, cluster: Cluster) -> RoundStatus:
     if not await call.transaction([commands.modified_at(ROUND, revision)], [commands.put(ROUND, following.dump())]):
-        raise Failed("the round has just changed; try again")
+        raise Failed("another command has just changed the rolling reboot; try again")
     return _status(following, cluster)
 
 

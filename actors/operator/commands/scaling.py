@@ -29,7 +29,7 @@ async def scale(call: Call, args: ScaleArguments) -> Scaled:
     stored = call.fleet.stored_units()
     template, count = call.fleet.unit_name(args.unit), args.count
     if not names.parse(template).is_template:
-        raise BadRequest(f"{template} is no template: only NAME@ can be scaled")
+        raise BadRequest(f"{template} is not a template: only NAME@ can be scaled")
     if not 0 <= count <= UNITS_MAX - 1:
         raise BadRequest(f"units_max: 0 to {UNITS_MAX - 1} instances, not {count}")
     wanted = numbered(template, count)

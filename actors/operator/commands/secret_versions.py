@@ -149,4 +149,7 @@ async def _check_room(call: Call, name: str, stored: _Stored, size: int) -> None
     if len(stored.versions) >= VERSIONS_MAX:
         raise Failed(f"secret_versions_max: {name} has {VERSIONS_MAX} versions; {remedy}")
     if await call.read(used) + size > VERSIONS_BYTES_MAX:
-        raise Failed(f"versions_bytes_max: the versions of secrets have {format_size(VERSIONS_BYTES_MAX)}; {remedy}")
+        raise Failed(
+            "versions_bytes_max: old versions of secrets have reached the limit of "
+            f"{format_size(VERSIONS_BYTES_MAX)}; {remedy}"
+        )

@@ -83,7 +83,7 @@ async def check_value(call: Call, name: str, value: bytes) -> None:
         )
     known = await call.read(_names)
     if name not in known and len(known) >= secrets.SECRETS_MAX:
-        raise Failed(f"secrets_max: {secrets.SECRETS_MAX} secrets are kept already")
+        raise Failed(f"secrets_max: the cluster already stores its limit of {secrets.SECRETS_MAX} secrets")
 
 
 async def rotate(call: Call, _: Arguments) -> Any:

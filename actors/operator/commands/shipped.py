@@ -107,7 +107,7 @@ async def put(call: Call, args: PutArguments) -> None:
         size = min(PIECE_BYTES, record.size - args.number * PIECE_BYTES)
         is_expected = 0 <= args.number < len(record.hashes) and len(args.data) == size
         if not is_expected or archive.hash_of(args.data) != record.hashes[args.number]:
-            raise BadRequest(f"piece {args.number} is not the one that was offered")
+            raise BadRequest(f"chunk {args.number} of the upload does not match its announced checksum")
         place, value = piece_key(version, args.number), args.data
         # data that looks encrypted is encrypted too, so that no reader has to guess
         if (args.is_private or key_of_piece(value)) and not call.fleet.lacking(ENCRYPTS_FILES):
@@ -115,7 +115,7 @@ async def put(call: Call, args: PutArguments) -> None:
         step = commands.put(place, value)
         if await call.transaction([commands.created_at(key, item.create)], [step]):
             return
-    raise Failed("the upload was not offered, or has taken too long; repeat the command")
+    raise Failed("the upload is unknown or has expired; repeat the command")
 
 
 async def refuse_older_machines(call: Call, what: str) -> None:

@@ -128,7 +128,7 @@ def _new_members(call: Call, cluster: StorageCluster, args: EnableArguments) -> 
     """The device of each machine to add, by id; empty for a file."""
     fleet, common = call.fleet, args.devices.get("", "")
     if not all(path.startswith("/") and path.isprintable() for path in args.devices.values()):
-        raise BadRequest("--device: an absolute path such as /dev/sdb, or MACHINE=PATH")
+        raise BadRequest("--device: expected an absolute path such as /dev/sdb, or MACHINE=PATH")
     named = {fleet.find_machine(name): path for name, path in args.devices.items() if name}
     chosen = {*map(fleet.find_machine, args.machines), *named}
     if not args.machines and not cluster.members:
@@ -154,7 +154,7 @@ async def _admit(
     if not await call.read(lambda store: NETWORK_CONFIG in store.live):
         raise Failed("replicated storage needs the private network; run 'argosy network enable' first")
     if not cluster.members and (taken := [unit for unit in STORAGE_UNITS if key_of(UNITS, unit) in fleet.items(UNITS)]):
-        raise Failed(f"the storage needs the name of the unit {taken[0]}; destroy that first")
+        raise Failed(f"the unit name {taken[0]} is reserved for the storage; destroy that unit first")
     if lost := [fleet.machine_name(machine) for machine in devices if not fleet.is_alive(machine)]:
         raise Failed(f"{', '.join(lost)}: {judgement.LOST}; start it, or choose others with --machine")
     records = fleet.machines()
@@ -198,9 +198,11 @@ def _external(args: ConnectArguments) -> tuple[StorageCluster, str]:
     """The record without its fsid, and the key."""
     user, found = args.user.removeprefix("client."), [_MONITOR.fullmatch(text) for text in args.monitors]
     if not 0 < len(found) <= membership.MEMBERS_MAX or not all(found):
-        raise BadRequest(f"--monitor: 1 to {membership.MEMBERS_MAX} IP addresses such as 10.0.0.1:{MONITOR_PORT}")
+        raise BadRequest(
+            f"--monitor: expected 1 to {membership.MEMBERS_MAX} IP addresses such as 10.0.0.1:{MONITOR_PORT}"
+        )
     if not all(_NAME.fullmatch(name) for name in (user, args.pool, args.file_system or "none")):
-        raise BadRequest("--user, --pool and --file-system: at most 64 letters, digits and _ . -")
+        raise BadRequest("--user, --pool and --file-system: use at most 64 letters, digits and _ . -")
     if not re.fullmatch(rb"[A-Za-z0-9+/=]{20,200}", args.value.strip()):
         raise BadRequest(f"--key-file: it must hold only the key, as 'ceph auth get-key client.{user}' prints it")
     if args.size < membership.GIB:

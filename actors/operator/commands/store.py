@@ -70,7 +70,7 @@ async def keep_history(call: Call, args: HistoryArguments) -> History:
     if not args.revisions and not args.age_s:
         return known
     if await call.read(retention.is_of_members):
-        raise BadRequest("the members of this cluster compact as their flag --auto-compaction-retention says")
+        raise BadRequest("in this cluster, compaction is configured with each member's --auto-compaction-retention")
     revisions = args.revisions or (retention.EXTENDED.revisions if known.least_age_s else known.revisions)
     limits = retention.Limits(revisions, (args.age_s or known.age_s) * 1000)
     await call.change(commands.set_history(*limits))

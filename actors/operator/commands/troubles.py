@@ -43,7 +43,7 @@ _OF_INGRESS = (Kind.ROUTE_DOWN, Kind.CERTIFICATE)
 async def list_troubles(call: Call, args: TroublesArguments) -> Troubles:
     """The troubles as the leader sees them, which knows the scheduler's reasons; else as this host does."""
     if not 1 <= args.limit <= LIMIT_MAX:
-        raise BadRequest(f"limit: from 1 to {LIMIT_MAX} problems of each kind")
+        raise BadRequest(f"limit: expected a number from 1 to {LIMIT_MAX}, which applies to each kind of problem")
     leader = (await call.status()).leader
     if leader and leader != call.host.machine:
         try:

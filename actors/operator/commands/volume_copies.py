@@ -83,7 +83,7 @@ async def begin(call: Call, args: BeginArguments) -> dict[str, int | str]:
     target = fleet.find_machine(args.target)
     refuse_busy(running_on(fleet, volume))
     if copy.target != fleet.machine_name(target) or units_using(fleet, source, copy):
-        raise BadRequest(f"volume {volume} is not ready to be copied: 'argosy volume move' begins")
+        raise BadRequest(f"volume {volume} is not ready to be copied; start with 'argosy volume move'")
     session = call.host.ports.rng.token()
     sent = await call.on(source, volume_verbs.SEND_HERE(volume, session), STEP_S)
     receive = ReceiveArguments(volume, session, sent["identity"])

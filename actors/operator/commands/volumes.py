@@ -218,7 +218,9 @@ async def forget(call: Call, args: VolumeArguments) -> Forgotten:
     Nothing is deleted on the machine.
     """
     if is_replicated(call.fleet, args.volume):
-        raise BadRequest(f"{args.volume} is replicated, so it waits for no machine; --delete deletes it with its data")
+        raise BadRequest(
+            f"{args.volume} is replicated, so it is not tied to a machine; to delete it with its data, add --delete"
+        )
     failed = [
         one for one in inventory.volume_operations(call.fleet.items) if one.volume == args.volume and is_awaited(one)
     ]

@@ -26,7 +26,7 @@ class NameArguments(Arguments, frozen=True):
         """Raise :class:`BadRequest` if the name is invalid."""
         if not _NAME.fullmatch(self.name):
             raise BadRequest(
-                f"name {self.name[:50]!r}: 1 to 40 letters, digits, - and _, beginning with a letter or a digit"
+                f"name {self.name[:50]!r}: use 1 to 40 letters, digits, - and _, beginning with a letter or a digit"
             )
 
 

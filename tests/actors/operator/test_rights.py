@@ -175,7 +175,7 @@ def test_only_administrators_change_a_container_with_commands_on_the_machine() -
     stored = marked(CONTAINER + "[Service]\nExecStopPost=/srv/%i/backup\n")
     with pytest.raises(Forbidden, match="run as root on the machine"):
         submit(stored, unmarked(stored).replace("app:1", "app:2"))
-    with pytest.raises(Forbidden, match="only administrators change ExecStartPre="):
+    with pytest.raises(Forbidden, match="only administrators can change ExecStartPre="):
         submit(CONTAINER, CONTAINER + "[Service]\nExecStartPre=/bin/sh\n")
     run(*asked("unit.start", units=["api@1"]), stored)
     submit(CONTAINER + "ReloadCmd=reload\n", CONTAINER.replace("app:1", "app:2") + "ReloadCmd=reload\n")
@@ -185,9 +185,9 @@ def test_only_administrators_change_a_container_with_commands_on_the_machine() -
     "line", ["Privileged=yes", "PodmanArgs=--privileged", "HostNamespace=pid", "DeviceRule=a *:* rwm"]
 )
 def test_only_administrators_change_a_container_that_reaches_the_machine(line: str) -> None:
-    with pytest.raises(Forbidden, match="root in the container is root on the machine"):
+    with pytest.raises(Forbidden, match="gives root access to the machine"):
         submit(marked(f"{CONTAINER}{line}\n"), f"{CONTAINER}{line}\n".replace("app:1", "app:2"))
-    with pytest.raises(Forbidden, match="only administrators change"):
+    with pytest.raises(Forbidden, match="only administrators can change"):
         submit(CONTAINER, f"{CONTAINER}{line}\n")
 
 

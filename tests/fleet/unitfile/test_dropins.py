@@ -86,7 +86,7 @@ def test_aliases() -> None:
     ("unit", "alias", "text"),
     [
         ("a.service", "b.timer", "ends in .service"),
-        ("a@.service", "b.service", "is a template"),
+        ("a@.service", "b.service", "must be a template"),
         ("a.service", "b@@.service", "a name is"),
     ],
 )

@@ -249,7 +249,7 @@ def test_a_machine_is_added_over_ssh(founder: DebianMachine, machine: DebianMach
     allow_ssh(founder, machine, shared)
     add = ("argosy", "machine", "add", f"root@{machine.address}")
     refused = founder.run(*add)
-    assert (refused.returncode, "cannot be downloaded" in refused.stderr) == (1, True), refused.stderr
+    assert (refused.returncode, "cannot download Python" in refused.stderr) == (1, True), refused.stderr
     shutil.copytree(booted.ROOT / ".cache/argosy/downloads", shared / "argosy/downloads")
     words = ("--role", "agent", "--metadata", "rack=7")
     done = founder.run("env", f"XDG_CACHE_HOME={shared}", *add, *words, "--storage", timeout=600)

@@ -1,4 +1,4 @@
-"""Applications use the unauthenticated listeners; only administrators operate the fleet, its members and users."""
+"""Applications use the unauthenticated listeners; only administrators can operate the fleet, its members and users."""
 
 from __future__ import annotations
 

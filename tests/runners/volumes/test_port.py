@@ -249,7 +249,7 @@ def test_the_state_of_a_dynamic_user_moves(tmp_path: Path, machines) -> None:
 
 @pytest.mark.parametrize("name", ["/etc", "/var/lib", "/var/lib/../../etc", "/var/lib/shop/.", "../x", ""])
 def test_a_name_cannot_lead_out_of_the_state_directories(machines, name: str) -> None:
-    with pytest.raises(VolumeError, match="is no volume: expected a name like pgdata"):
+    with pytest.raises(VolumeError, match="is not a volume: expected a name like pgdata"):
         machines[1].prepare(name, "op", Room(0))
 
 

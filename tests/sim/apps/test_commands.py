@@ -153,7 +153,7 @@ def test_an_operator_runs_and_deploys_only_its_application(shell: Shell, shop: P
     assert "not one of your units" in refusal("unit", "stop", "shop-admin-db")
     assert "only administrators" in refusal("app", "remove", "shop", "--volumes")
     (shop / "db.service").write_text(DB.replace("User=app", "User=root"))
-    assert "only administrators change User=" in refusal("app", "deploy", shop)
+    assert "only administrators can change User=" in refusal("app", "deploy", shop)
     (shop / "db.service").write_text(DB)
     (shop / "new.service").write_text(DB)
     assert "not in a container" in refusal("app", "deploy", shop)

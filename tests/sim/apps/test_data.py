@@ -151,7 +151,7 @@ def test_only_an_administrator_adopts(shop: Author) -> None:
     shop.write(db="rows:/data")
     shop.data["a2"] |= {"shop_rows": b"rows", "bank_rows": b"money"}
     act_as(shop.shell, role="operator", applications=["shop"])
-    assert "only administrators adopt data" in shop.refusal()
+    assert "only administrators can adopt data" in shop.refusal()
     assert "only administrators" in (said := shop.refusal("--adopt-project", "bank")) and "bank_rows" not in said
     assert "starts without the data" in shop.deploy("--no-adopt")
     assert "shop.rows" not in shop.data["a2"]
@@ -268,7 +268,7 @@ def test_the_key_of_a_volume_is_no_path(shop: Author) -> None:
     search = {"project": "shop", "keys": {"shop.rows": "a/b"}}
     shop.shell.relay = lambda verb, args: shop.shell.ask(verb, args | {"search": search} if "search" in args else args)
     shop.write(db="rows:/data")
-    assert "is no volume" in shop.run(2, "plan")
+    assert "is not a volume" in shop.run(2, "plan")
 
 
 @thorough

@@ -57,7 +57,7 @@ def test_an_operator_keeps_the_protection_of_routes_and_adds_no_port_or_wildcard
     assert "remove the protection of Route=a.test/admin" in yard.run("app", "rollback", "shop").output
     assert "remove the protection" in routed("a.test")
     assert "remove the protection" in routed("a.test", "a.test/admin")
-    assert all("only administrators write Route=" in routed(*both, more) for more in ("tcp:2222", "*.a.test"))
+    assert all("only administrators can write Route=" in routed(*both, more) for more in ("tcp:2222", "*.a.test"))
     assert not routed(*both)
     assert "SecretVersion=shop.staff@" in yard.run("unit", "cat", "shop-web").output
 
@@ -96,7 +96,7 @@ def test_an_operator_changes_neither_the_tag_nor_the_volume_of_a_privileged_cont
     files = {"probe.container": CONTAINER.format("localhost/shop/probe") + "Privileged=yes\nVolume=scripts:/bin\n"}
     assert not deploy(yard, "shop", files)
     yard.act_as(role="operator", applications=["shop"])
-    assert "only administrators push" in yard.try_push("localhost/shop/probe", noise(2, 100)).output
+    assert "only administrators can push" in yard.try_push("localhost/shop/probe", noise(2, 100)).output
     yard.push("localhost/shop/web", noise(2, 100))
     for name, volume in (("web.container", "scripts"), ("web@.container", "s%i")):
         writer = {name: CONTAINER.format("localhost/shop/web") + f"Volume={volume}:/data\n"}

@@ -188,7 +188,7 @@ def test_a_full_disk_keeps_the_newest_events_in_memory_and_names_the_gap(
         later = stage.events()
         assert later["rows"] == answer["rows"] and later["notices"] == answer["notices"][1:]
         assert not stage.events(since_time=answer["rows"][-1]["time"])["notices"]
-        with pytest.raises(StoreError, match="not all kept"):
+        with pytest.raises(StoreError, match="some events .* are no longer available"):
             stage.events(since=0)
         writes = stage.archives["m1"].writes
         stage.world.run(25)

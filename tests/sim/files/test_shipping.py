@@ -91,7 +91,7 @@ def test_a_unit_is_stored_only_with_its_content(shell: Shell) -> None:
     hashes = [archive.hash_of(b"abc")]
     digest = archive.digest_of(3, hashes)
     assert shell.ask("file.offer", {"owner": "web.service", "size": 3, "hashes": hashes}) == [0]
-    with pytest.raises(BadRequest, match="not the one that was offered"):
+    with pytest.raises(BadRequest, match="does not match its announced checksum"):
         shell.ask("file.put", {"owner": "web.service", "digest": digest, "number": 0, "data": b"abd"})
     with pytest.raises(Failed, match="is not kept in the cluster"):
         submit(f"{UNIT}FileVersion=app.conf web.service/{digest}\n")
@@ -129,7 +129,7 @@ def test_an_operator_ships_content_only_for_own_units_that_are_not_root(shell: S
     assert "runs as root" in shell.run("unit", "update", "web-root.service").output
     assert "not one of your units" in shell.run("unit", "update", "db.service").output
     Path("web.service").write_text(UNIT.replace("app.conf", "app.conf,mode=0666") + ON_AGENT)
-    assert "only administrators change File=" in shell.run("unit", "update", "web.service").output
+    assert "only administrators can change File=" in shell.run("unit", "update", "web.service").output
 
     Path("app.conf").unlink()
     Path("web.service").write_text(f"{UNIT}{foreign}\n{ON_AGENT}")

@@ -134,7 +134,7 @@ def test_an_operator_gets_no_route_and_no_service_of_others(edge: Edge) -> None:
     with pytest.raises(Forbidden, match="an administrator must start it first"):
         edge.ask("unit.scale", token, unit="my-path@", count=1)
     for changed in ("Route=shop.test/admin", "Route=own.test\nService=shop"):
-        with pytest.raises(Forbidden, match="only administrators change"):
+        with pytest.raises(Forbidden, match="only administrators can change"):
             edge.ask("unit.update", token, files=[file("my-own@", changed)])
     for verb in ("ingress.enable", "ingress.disable"):
         with pytest.raises(Forbidden):

@@ -153,7 +153,7 @@ def test_operators_make_no_instance_whose_name_hides_a_command() -> None:
 
 @pytest.mark.parametrize("instance", ["..", ".", "-", "a-..-..-etc"])
 def test_operators_make_no_instance_whose_name_leads_a_mount_elsewhere(instance: str) -> None:
-    assert "names another directory" in _refusal(OPERATOR, "unit.start", units=[f"api@{instance}.service"])
+    assert "at another directory" in _refusal(OPERATOR, "unit.start", units=[f"api@{instance}.service"])
     assert not _refusal(OPERATOR, "unit.start", units=["api@a..b-1.2.service"])
 
 
@@ -223,7 +223,7 @@ def test_an_operator_gives_no_instance_a_file_of_its_own() -> None:
     hidden = "[Unit]\nDescription=90% full\n" + "".join(f"#\rDescription=\\\n{line}\n" for line in lines)
     assert instances.own_texts(PLAIN + hidden) == {"2": ROOT}
     why = _refusal(OPERATOR, "unit.submit", files=[{"name": "api@", "content": PLAIN + hidden}])
-    assert "only administrators change the drop-ins of instances" in why
+    assert "only administrators can change the drop-ins of instances" in why
 
 
 @pytest.mark.parametrize(("space", "refused"), [(" \\\n  ", False), ("\N{NO-BREAK SPACE}", True)])

@@ -80,7 +80,7 @@ OTHERS = set(
     app.check-updates app.plan-update
     """.split()
 )
-#: The handlers that change the store or the cluster in another way than ``Call.change``; only administrators reach them.
+#: The handlers that change the store or the cluster in another way than ``Call.change``; only administrators can reach them.
 DIRECT = {"identity.py", "machines.py", "members.py"}
 
 
@@ -135,8 +135,8 @@ def test_no_command_changes_anything_unless_it_is_authorized(yard, monkeypatch):
 @pytest.mark.parametrize(
     ("step", "refusal"),
     [
-        (lambda units: commands.put(b"/_argosy/new-feature/shop", b""), "only administrators write /_argosy/new"),
-        (lambda units: commands.delete_range(UNITS, b""), "only administrators make this kind of change"),
+        (lambda units: commands.put(b"/_argosy/new-feature/shop", b""), "only administrators can write /_argosy/new"),
+        (lambda units: commands.delete_range(UNITS, b""), "only administrators can make this kind of change"),
         (lambda units: commands.delete(key_of(UNITS, "blog-web.service")), "not one of your units"),
         (lambda units: commands.put(key_of(UNITS, "shop-root.service"), units["shop"]), "is new"),
         (lambda units: commands.put(key_of(UNITS, "blog-web.service"), units["shop"]), "another owner"),

@@ -211,7 +211,7 @@ def test_a_move_copies_nothing_and_only_an_unused_volume_is_deleted(site: Site) 
     other = next(one.name for one in site.fleet.machines if one.name != home)
     site.begin("start-move", machine=other)
     assert site.outcome() == ("done", "block", ROWS) and site.where("db") == other
-    assert "waits for no machine" in site.refused("forget")
+    assert "not tied to a machine" in site.refused("forget")
     assert "db.service uses it" in site.refused("delete")
     site.do("unit.destroy", "db")
     site.begin("delete")
