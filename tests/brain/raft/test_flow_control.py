@@ -93,6 +93,19 @@ def test_flow_lost_appends_are_sent_again_after_a_heartbeat() -> None:
     assert net.commands("3") == [b"%d" % number for number in range(10)]
 
 
+def test_flow_late_replies_to_heartbeats_repeat_no_entries() -> None:
+    """An overloaded leader reads replies that are older than its appends."""
+    core = established(settings=Settings(heartbeat_ticks=1, election_ticks=10, append_bytes_max=1))
+    core.propose([b"a", b"b", b"c"])
+    assert [m.index for m in appends(core, "2")] == [1, 2]
+    for _ in range(5):
+        core.tick()
+        core.step(Message(Kind.HEARTBEAT_REPLY, "2", "1", core.term, index=1))
+        assert appends(core, "2") == []
+    ack(core, "2", index=3)
+    assert [m.index for m in appends(core, "2")] == [3]
+
+
 def test_flow_a_commit_reaches_followers_without_waiting_for_a_heartbeat() -> None:
     """A client of a follower waits for the follower to apply: the news must not wait for a tick."""
     net = Network.of(3)
