@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from brain.store import Item
-from fleet.records import ALIVE, key_of, name_in
+from fleet.records import ALIVE, MACHINES, MachineRecord, key_of, name_in
 from fleet.storage.cluster import StorageCluster
 from fleet.storage.status import STATUS, Health
 from fleet.storage.volumes import CLIENTS, REPLICATED, Client, Clients, ReplicatedVolume
@@ -35,7 +35,7 @@ TRIM_S = 6 * 3600.0
 CONSOLIDATE_AFTER_S, CONSOLIDATE_S = 60.0, 600.0
 #: Seconds for which a snapshot that an earlier host process has mounted waits for its holder.
 ADOPT_S = 60.0
-#: Seconds for which the deletion of a volume is left to the first member of the storage that is alive.
+#: Seconds for which the deletion of a volume is left to the first member that is alive and reaches the storage.
 DELETE_AFTER_S = 600.0
 #: Probes in a row without an answer, while the storage serves others, after which the machine counts as cut off.
 SILENCES_MAX = 3
@@ -328,19 +328,29 @@ class Mounter(StoreClient):
                 self._tend(volume, record, found, Client(link.machine, found.client) in clients)
             if record.is_deleted:
                 self._deleted_at[stored] = deleted_at.get(stored, self.now())
-            if record.is_deleted and is_caretaker and self._may_delete(stored):
-                self._begin("delete", stored, partial(chores.delete, link, volume))
+            if record.is_deleted and is_caretaker:
+                self._begin("delete", stored, partial(self._delete, volume, self._deleted_at[stored]))
             elif any(self._is_left_over(one, stored, found, is_caretaker) for one in clients):
                 self._begin("fence", stored, partial(chores.fence_leftovers, link, stored))
         for stored, found in others.items():
             if found.problem or (stored.snapshot and not self._is_used("", stored)):
                 self._begin("unmount", stored, partial(self._settle, "", stored))
 
-    def _may_delete(self, stored: Stored) -> bool:
+    async def _delete(self, volume: str, since: float) -> None:
         """One machine deletes a volume, because concurrent removals make librbd leave parts of the image behind."""
-        members, here = self._cluster.members if self._cluster is not None else (), self._link.machine
-        alive = (one.machine for one in members if key_of(ALIVE, one.machine) in self._followed[ALIVE].items)
-        return next(alive, here) == here or self.now() >= self._deleted_at[stored] + DELETE_AFTER_S
+        if self.now() >= since + DELETE_AFTER_S or await self._is_first_able_member():
+            await chores.delete(self._link, volume)
+
+    async def _is_first_able_member(self) -> bool:
+        for member in self._cluster.members if self._cluster is not None else ():
+            if member.machine == self._link.machine:
+                break
+            if await self._link.is_alive(member.machine):
+                # An agent may not read the records of other machines, so it takes them to be able.
+                item = await self._link.store.get(key_of(MACHINES, member.machine)) if self._is_voter else None
+                if item is None or not MachineRecord.load(item.value).cannot_mount:
+                    return False
+        return True
 
     def _tend(self, volume: str, record: ReplicatedVolume, found: Attachment, is_recorded: bool) -> None:
         link, stored = self._link, record.stored

@@ -6,6 +6,7 @@ from actors.replica.messages import Propose
 from actors.storage import mounter
 from brain import commands
 from fleet.records import key_of
+from fleet.storage.cluster import CLUSTER, StorageCluster
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume, VolumeState
 from kernel.replicated import StorageError
 from kernel.sim import Faults, World
@@ -37,3 +38,17 @@ def test_the_others_step_in_only_if_the_first_member_keeps_failing(monkeypatch, 
         world.run(8)
         assert len(set(tried)) == 1 and (key in raft.view.store.live) == first_fails
         site.wait(lambda: key not in raft.view.store.live, 10)
+
+
+def test_a_member_that_cannot_use_the_storage_delays_no_deletion(monkeypatch):
+    with World(1, Faults()) as world:
+        site = Site(world)
+        site.ask("storage.enable")
+        raft, key = site.fleet.leader().host.raft, key_of(REPLICATED, "data")
+        first = StorageCluster.load(raft.view.store.live[CLUSTER].value).members[0].name
+        monkeypatch.setattr(SimReplicated, "missing", lambda self: "no client" * (self._machine.name == first))
+        world.run(2 * mounter.PROBE_S)
+        record = ReplicatedVolume("data-1", state=VolumeState.DELETING)
+        written = raft.ask(Propose(commands.put(key, record.dump()), 5.0), block=False)
+        world.run(8)
+        assert written.get(timeout=0) and key not in raft.view.store.live
