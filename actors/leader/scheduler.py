@@ -20,7 +20,7 @@ from itertools import chain
 from typing import Any, ClassVar, get_args
 
 from brain.store import Item
-from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S
+from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LARGE_FLEET, LEASE_S
 from fleet.cluster.stalls import STALLS
 from fleet.records import (
     ALIVE,
@@ -38,6 +38,7 @@ from fleet.records import (
     VOLUMES,
     MachineRecord,
     StateRecord,
+    name_in,
     names_in,
 )
 from fleet.scheduling.backlog import Backlog
@@ -78,6 +79,8 @@ RETRY_S, WRITE_RETRY_S = 1.0, 0.2
 PASS_UNITS_MAX = 500
 #: How many unconfirmed placements make the next pass wait, and for how many seconds each one counts.
 UNCONFIRMED_MAX, UNCONFIRMED_S = 2_000, LEASE_S
+#: The same time in a large fleet.  It outlasts several attempts of a claim, or overloaded voters would get ever more.
+_UNCONFIRMED_LARGE_S = 20.0
 #: Machines that a pass should reach, and those with unconfirmed placements that make the next one wait.  Each costs the
 #: voters three requests, however few units it gets: thousands at once would delay all commands.
 PASS_MACHINES, UNCONFIRMED_MACHINES_MAX = 100, 100
@@ -227,6 +230,8 @@ class Scheduler(LeaderActor):
         if is_placed and before is None:
             machine, unit = names_in(PLACES, key)
             self._unconfirmed.add(unit, machine, self.now())
+        elif item is None and key.startswith(ALIVE):
+            self._unconfirmed.remove_machine(name_in(ALIVE, key))
         if is_placed or is_own:
             self._just_placed.update(touched)
         else:
@@ -310,7 +315,8 @@ class Scheduler(LeaderActor):
 
     def _is_ahead(self) -> bool:
         """Whether the machines are behind: with more placements, their claims would time out and be repeated."""
-        self._unconfirmed.expire(self.now() - UNCONFIRMED_S)
+        is_large = len(self.items(ALIVE)) >= LARGE_FLEET
+        self._unconfirmed.expire(self.now() - (_UNCONFIRMED_LARGE_S if is_large else UNCONFIRMED_S))
         return self._unconfirmed.units >= UNCONFIRMED_MAX or self._unconfirmed.machines > UNCONFIRMED_MACHINES_MAX
 
     def _decide(self, silent: set[int]) -> Pass:

@@ -35,6 +35,12 @@ class Unconfirmed:
             if not self._machines[placed[1]]:
                 del self._machines[placed[1]]
 
+    def remove_machine(self, machine: str) -> None:
+        """A machine is lost, and will claim nothing."""
+        if machine in self._machines:
+            for unit in [unit for unit, (_, home) in self._units.items() if home == machine]:
+                self.remove(unit)
+
     def expire(self, before: float) -> None:
         """Stop waiting for the units that were placed before a time."""
         while self._units and next(iter(self._units.values()))[0] < before:

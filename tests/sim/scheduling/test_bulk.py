@@ -137,6 +137,23 @@ def test_the_scheduler_waits_a_limited_time_for_lagging_machines(monkeypatch: py
         assert len(store.range(PLACES, prefix_end(PLACES))) == 24
 
 
+def test_a_large_fleet_waits_longer_for_claims_but_not_for_a_lost_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scheduler, "LARGE_FLEET", 1, raising=False)
+    monkeypatch.setattr(scheduler, "UNCONFIRMED_MAX", 1)
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1, agents=1)
+        stage.put(slow="[X-Fleet]\nMachineID=a1", web="[X-Fleet]\nMachineID=m1")
+        agent = stage.fleet.machines[3]
+        monkeypatch.setattr(agent.host.machine.actor_inbox.actor, "_supervise", lambda unit: None)
+        stage.do("unit.start", "slow", no_block=True)
+        world.run(0.5)
+        stage.do("unit.start", "web", no_block=True)
+        world.run(2 * scheduler.UNCONFIRMED_S)
+        assert not stage.where("web")
+        agent.crash()
+        assert world.run_until(lambda: bool(stage.where("web")), 6)
+
+
 def test_few_machines_get_placements_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each costs the voters as many requests for one unit as for a series."""
     monkeypatch.setattr(scheduler, "PASS_MACHINES", 1)
