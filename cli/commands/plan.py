@@ -125,7 +125,7 @@ def unit_apply(
     """Create or update units to match files or directories.
 
     New units are started, existing ones are updated by rollouts, and templates get the number of instances
-    in their Replicas=.  Units that a timer starts are only stored.
+    in their Replicas=.  A unit with a timer waits for that timer.
 
     --prune is refused if the set's units may belong to another project. In that case, name the set with --set.
     """

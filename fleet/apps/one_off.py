@@ -130,7 +130,10 @@ def _podman_args(setting: syntax.Setting) -> str:
     findings = words.Findings()
     for word in podman_args.translated(words.of_section([setting], findings), findings):
         if _is_dropped("Container", word.key) or word.key in ("PublishPort", "LogDriver", "LogOpt"):
-            raise ProjectError(f"a one-off container cannot leave out a part of PodmanArgs=; write it as {word.key}=")
+            raise ProjectError(
+                f"a one-off container must omit a setting that is inside PodmanArgs=; "
+                f"move that setting to {word.key}= in the unit file"
+            )
     return setting.value
 
 

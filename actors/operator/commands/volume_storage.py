@@ -69,7 +69,10 @@ async def replicate(call: Call, args: ReplicateArguments) -> OperationRow:
     if why := ledger.creation_refusal([]):
         raise Failed(why)
     if record := ledger.active(volume):
-        raise Failed(f"{volume} is a replicated {record.kind} volume already; for the other kind, localize it first")
+        raise Failed(
+            f"{volume} is a replicated {record.kind} volume already; "
+            f"to change its kind, first run 'argosy volume localize {volume}'"
+        )
     if args.size:
         _check_size(args.size)
     if sum(name == volume for name, _ in all_copies(fleet)) > 1:

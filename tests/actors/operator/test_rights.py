@@ -185,7 +185,7 @@ def test_only_administrators_change_a_container_with_commands_on_the_machine() -
     "line", ["Privileged=yes", "PodmanArgs=--privileged", "HostNamespace=pid", "DeviceRule=a *:* rwm"]
 )
 def test_only_administrators_change_a_container_that_reaches_the_machine(line: str) -> None:
-    with pytest.raises(Forbidden, match="gives root access to the machine"):
+    with pytest.raises(Forbidden, match="root in the container is root on the machine"):
         submit(marked(f"{CONTAINER}{line}\n"), f"{CONTAINER}{line}\n".replace("app:1", "app:2"))
     with pytest.raises(Forbidden, match="only administrators can change"):
         submit(CONTAINER, f"{CONTAINER}{line}\n")

@@ -146,7 +146,7 @@ def test_a_stale_revision_is_not_rendered(
 
     def refused() -> None:
         keys.revision, keys.values = 3, {}
-        with pytest.raises(SourceError, match="revision 3, 10 was seen"):
+        with pytest.raises(SourceError, match="revision 3, but the newer revision 10"):
             renderer.update("", "")
 
     refused()

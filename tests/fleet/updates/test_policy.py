@@ -88,6 +88,6 @@ def test_an_invalid_policy_is_refused(wrong: dict[str, Any]) -> None:
 
 def test_a_password_in_a_url_is_not_echoed() -> None:
     """It would be in logs and listings."""
-    with pytest.raises(ValueError, match="no password") as refused:
+    with pytest.raises(ValueError, match="not contain a user name or password") as refused:
         policy.policy({"block_queries": ["http://me:hunter2@p:9090 up"]})
     assert "hunter2" not in str(refused.value)

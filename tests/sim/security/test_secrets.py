@@ -68,7 +68,7 @@ def test_secrets_are_limited_in_size_and_number() -> None:
             host.raft.ask(Propose(["put", SECRETS + b"s%d" % number, stored]), block=False)
         world.run(1)
         assert put("last", VALUE) is True
-        assert "secrets_max: 1000" in str(put("another", VALUE))
+        assert "secrets_max: the cluster already stores its limit of 1000" in str(put("another", VALUE))
         assert put("last", b"replaced") is True
 
 
