@@ -18,6 +18,7 @@ from brain.commands import Compare, Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
 from fleet.records import PLACES, STATES, EndpointRecord, StateRecord, key_of, name_in
+from kernel.mailbox import Promise
 from kernel.turns import Turns
 
 from ..store_client import is_refusal
@@ -88,6 +89,7 @@ class UnitStates:
         self._revisions: dict[bytes, int] = {}  # in which each state was written last
         self._revisions_known = False
         self._reading = False
+        self._awaiting_read: list[Promise] = []
         self._changed: dict[str, None] = {}  # units whose state is to be written, in order
         self._write_due = False
         self._in_write: frozenset[str] = frozenset()
@@ -181,7 +183,7 @@ class UnitStates:
             while self._may_claim(placement, state) and (
                 not self._revisions_known or unit in self._claiming or unit in self._in_write
             ):
-                await self._turns.sleep(pause)
+                await (self._end_of_read() if self._reading else self._turns.sleep(pause))
                 pause = min(2 * pause, CLAIM_PAUSE_S_MAX)
             if not self._may_claim(placement, state):
                 return False
@@ -249,6 +251,7 @@ class UnitStates:
                 found = None
             if found is not None and lease == self._lease.id:
                 break
+            self._wake_claims()  # those that have become obsolete give up
             await self._turns.sleep(RETRY_S)
         self._reading = False
         self._revisions = {key: item.mod for key, item in found.items()}
@@ -256,7 +259,18 @@ class UnitStates:
         for key, item in sorted(found.items()):
             self._note_stored(key, item, item.lease == lease)
         self._revisions_known = True
+        self._wake_claims()
         self._schedule_write()
+
+    def _end_of_read(self) -> Promise:
+        """Claims that wait for this cost nothing meanwhile, and continue together, so that they share a write."""
+        self._awaiting_read.append(promise := Promise())
+        return promise
+
+    def _wake_claims(self) -> None:
+        waiting, self._awaiting_read = self._awaiting_read, []
+        for promise in waiting:
+            promise.reply()
 
     def _note_stored(self, key: bytes, item: Item, is_current: bool) -> None:
         """Note a stored state and its announcements; ``is_current``: they are bound to the current lease.

@@ -118,6 +118,32 @@ def test_a_claim_that_waits_for_the_store_polls_with_backoff(monkeypatch: pytest
     assert polls[10] - polls[9] == pytest.approx(CLAIM_PAUSE_S_MAX, abs=0.05)
 
 
+def test_claims_that_wait_for_a_slow_read_share_one_write(monkeypatch: pytest.MonkeyPatch) -> None:
+    read, write, claims = StoreAccess.list, StoreAccess.write, []
+
+    async def slow(store, prefix):
+        await store._turns.sleep(2)
+        return await read(store, prefix)
+
+    async def counted(store, steps, conditions=None):
+        if any(condition[1] == "create" for condition in conditions or ()):
+            claims.append(len(steps))
+        return await write(store, steps, conditions)
+
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1)
+        stage.put(web_="[X-Fleet]\nMachineID=m2")
+        monkeypatch.setattr(StoreAccess, "list", slow)
+        monkeypatch.setattr(StoreAccess, "write", counted)
+        machine = stage.fleet.machines[1].host.machine.actor_inbox.actor
+        machine.in_turn(machine._states._read_revisions)()
+        for number in range(5):
+            stage.do("unit.start", f"web@{number}", no_block=True)
+            world.run(0.1)
+        assert world.run_until(lambda: all(stage.where(f"web@{number}") for number in range(5)), 5)
+    assert claims == [5]
+
+
 def test_the_scheduler_waits_a_limited_time_for_lagging_machines(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scheduler, "PASS_UNITS_MAX", 2)
     monkeypatch.setattr(scheduler, "UNCONFIRMED_MAX", 4)
