@@ -16,7 +16,7 @@ from brain.store import Store, StoreError
 from fleet.records import PLACES, STATES, key_of
 from kernel.mailbox import Promise
 
-from ..replica.messages import TOO_LARGE, Query, ReplicaError
+from ..replica.messages import TIMED_OUT, TOO_LARGE, Query, ReplicaError
 from ..store_client import StoreClient
 from . import rights
 from .errors import NotAllowed
@@ -25,6 +25,9 @@ from .errors import NotAllowed
 UNDER_WAY_MAX = 2
 #: Seconds that a command may take to be committed.
 WRITE_S = 5.0
+#: Seconds after which a waiting transaction is refused.  Behind a longer queue, every agent would give up before its
+#: answer and send its transaction again, so the queue would never shrink.
+_WAIT_S_MAX = 2.0
 
 
 @dataclass(slots=True, eq=False)
@@ -35,6 +38,7 @@ class _Write:
     txn: TxnView
     granted: int
     answer: Promise
+    arrived: float
 
     @property
     def keys(self) -> set[bytes]:
@@ -75,7 +79,7 @@ class SharedWrites:
 
     async def commit(self, agent: str, command: Command, granted: int) -> dict[str, Any] | None:
         """Commit a transaction that :func:`can_share`; None if nothing was written: it may still succeed alone."""
-        write = _Write(agent, TxnView(command), granted, Promise())
+        write = _Write(agent, TxnView(command), granted, Promise(), self._owner.now())
         self._waiting.append(write)
         if self._under_way < UNDER_WAY_MAX:
             self._owner.start_task(self._send())
@@ -84,8 +88,7 @@ class SharedWrites:
 
     async def _send(self) -> None:
         self._under_way += 1
-        while self._waiting:
-            batch = self._next_batch()
+        while batch := self._next_batch():
             try:
                 results = await self._commit(batch)
             except Exception as error:  # the outcome is unknown
@@ -96,8 +99,17 @@ class SharedWrites:
                 write.answer.reply(result)
         self._under_way -= 1
 
+    def _refuse_overdue(self) -> None:
+        """The code ``overloaded`` would make their agents move to other voters, which adds to the load."""
+        oldest = self._owner.now() - _WAIT_S_MAX
+        overdue = [write for write in self._waiting if write.arrived < oldest]
+        del self._waiting[: len(overdue)]
+        for write in overdue:
+            write.answer.fail(ReplicaError(TIMED_OUT, "too many writes are waiting; this one was not applied"))
+
     def _next_batch(self) -> list[_Write]:
         """As many as fit, on distinct keys: a command writes a key once, and compares with the state before it."""
+        self._refuse_overdue()
         batch: list[_Write] = []
         left: list[_Write] = []
         room = TXN_TOTAL_MAX

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from actors.agent import agent, follows, server
+from actors.agent import agent, follows, server, writes
 from actors.agent.messages import AgentFollow, AgentStatus
 from actors.replica import presence
 from actors.replica.messages import KeepAlive, Propose, Status, TransferLeadership, Unwatch
@@ -116,6 +116,23 @@ def test_agents_stay_with_a_voter_that_is_slow_at_times(stage: Stage, monkeypatc
     monkeypatch.setitem(server._SERVES, KeepAlive, renew_late)
     assert _requests(stage, "AgentFollow", 12) == 0
     assert _requests(stage, "KeepAlive", 12) == 2 * 8
+
+
+@pytest.mark.thorough
+def test_all_units_start_although_claims_arrive_faster_than_they_are_committed(stage, monkeypatch) -> None:
+    commit = writes.SharedWrites._commit
+
+    async def slowly(shared, batch):
+        await shared._owner.sleep(2)
+        return await commit(shared, batch)
+
+    monkeypatch.setattr(writes.SharedWrites, "_commit", slowly)
+    monkeypatch.setattr(writes, "TXN_OPERATIONS_MAX", 1)
+    monkeypatch.setattr(stage.machine("a1").host.machine.actor_inbox.actor._states._claims, "_writes_max", 1)
+    stage.put(web_=WEB + on("a1"))
+    stage.do("unit.start", "web@{1..40}", no_block=True)
+    stage.wait(lambda: len(stage.log()) == 40, 90)
+    assert stage.machine("a1").host.raft.view.failovers == 0
 
 
 @pytest.mark.thorough
