@@ -70,6 +70,8 @@ PROBE_S, _SILENT_S = 1.0, 2.25
 AGAIN_S, POLL_S = 0.1, 5.0
 #: Seconds after which an agent asks again who votes, unless a voter has failed meanwhile; and for an answer.
 VOTERS_S, STATUS_S = 20.0, 4.0
+#: Seconds for a read, and the first and the longest pause of reads after one that no voter has answered.
+_READ_S, _READ_PAUSE_S, _READ_PAUSE_S_MAX = 6.0, 4.0, 32.0
 #: Seconds during which every voter must say that this machine is not an agent before it stops.
 REMOVED_S = 3.0
 #: Refusals after which another voter may do better; nothing has been done.
@@ -130,6 +132,8 @@ class Agent(Actor):
         self._lease_s = LEASE_S  # longer in a large fleet, where voters get more time in proportion
         self._has_failed_over = False  # and the new voter has not answered yet
         self._is_resting = False  # the machine's lease
+        self._read_pause_s = 0.0  # 0 while reads are answered
+        self._next_read_at = 0.0
         self._probed = ""  # the voter whose kernel is asked
         self._refused_at: dict[str, float] = {}  # voters that say this machine is not an agent
 
@@ -303,7 +307,7 @@ class Agent(Actor):
         found: list[tuple[bytes, Item | None]] = []
         key, revision, more = message.key, message.revision, True
         while more and not (message.limit and len(found) >= message.limit):
-            answer = await self._ask(AgentRange(key, message.end, revision), 6.0)
+            answer = await self._read(AgentRange(key, message.end, revision))
             try:
                 revision, items, more = answer
                 found += map(unpacked, items)
@@ -311,6 +315,27 @@ class Agent(Actor):
                 raise ReplicaError(CORRUPT, f"a voter's answer cannot be read: {error}") from None
             key = found[-1][0] + b"\0" if found else key
         return revision, found[: message.limit or None]
+
+    async def _read(self, request: AgentRange) -> Any:
+        """After an unanswered read, an agent whose lease rests tries one at a time, with exponential backoff.
+
+        Voters also serve reads whose senders have given up, so the retries of a large fleet would keep them behind.
+        """
+        pause_s = self._read_pause_s
+        if pause_s and self._is_resting:
+            if (left := self._next_read_at - self.now()) > 0:
+                await self.sleep(min(left, _READ_PAUSE_S))
+                raise ReplicaError(NO_LEADER, "no voter has answered the last read of this machine; try again later")
+            self._next_read_at = self.now() + _READ_S
+        try:
+            answer = await self._ask(request, _READ_S)
+        except (ReplicaError, StoreError) as error:
+            is_refusal = error.code in {NotAllowed.code, "compacted"}
+            self._read_pause_s = 0.0 if is_refusal else min(2 * pause_s or _READ_PAUSE_S, _READ_PAUSE_S_MAX)
+            self._next_read_at = self.now() + self._read_pause_s * (50 + self._ports.rng.below(51)) / 100
+            raise
+        self._read_pause_s = 0.0
+        return answer
 
     @handles(Query)
     def _on_query(self, _: Query) -> Any:

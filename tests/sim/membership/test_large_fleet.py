@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from actors.agent import agent, follows, server, writes
-from actors.agent.messages import AgentFollow, AgentStatus
+from actors.agent.messages import AgentFollow, AgentRange, AgentStatus
 from actors.replica import presence
-from actors.replica.messages import KeepAlive, Propose, Status, TransferLeadership, Unwatch
+from actors.replica.messages import KeepAlive, Propose, ReplicaUp, Status, TransferLeadership, Unwatch
 from brain import commands
 from fleet.cluster.leases import LEASE_S
 from fleet.cluster.stalls import STALLS
@@ -133,6 +133,24 @@ def test_all_units_start_although_claims_arrive_faster_than_they_are_committed(s
     stage.do("unit.start", "web@{1..40}", no_block=True)
     stage.wait(lambda: len(stage.log()) == 40, 90)
     assert stage.machine("a1").host.raft.view.failovers == 0
+
+
+@pytest.mark.thorough
+def test_voters_catch_up_with_a_backlog_of_reads(stage, monkeypatch) -> None:
+    read, busy_until = server._SERVES[AgentRange], stage.world.now + 10
+
+    async def read_in_turn(desk, machine, message):
+        nonlocal busy_until
+        busy_until = max(busy_until, stage.world.now) + 1.5
+        await desk.sleep(busy_until - stage.world.now)
+        return await read(desk, machine, message)
+
+    monkeypatch.setitem(server._SERVES, AgentRange, read_in_turn)
+    for name in ("a1", "a2"):
+        stage.machine(name).host.system.publish(ReplicaUp())  # as when their watches have fallen behind a compaction
+    stage.put(one=WEB + on("a1"), two=WEB + on("a2"))
+    stage.do("unit.start", "one", "two", no_block=True)
+    stage.wait(lambda: sorted(stage.log()) == ["+one", "+two"] and busy_until < stage.world.now - 5, 240)
 
 
 @pytest.mark.thorough
