@@ -231,7 +231,7 @@ class Scheduler(LeaderActor):
             machine, unit = names_in(PLACES, key)
             self._unconfirmed.add(unit, machine, self.now())
         elif item is None and key.startswith(ALIVE):
-            self._unconfirmed.remove_machine(name_in(ALIVE, key))
+            self._unconfirmed.remove_machine(name_in(ALIVE, key), self.now())
         if is_placed or is_own:
             self._just_placed.update(touched)
         else:
@@ -317,6 +317,7 @@ class Scheduler(LeaderActor):
         """Whether the machines are behind: with more placements, their claims would time out and be repeated."""
         is_large = len(self.items(ALIVE)) >= LARGE_FLEET
         self._unconfirmed.expire(self.now() - (_UNCONFIRMED_LARGE_S if is_large else UNCONFIRMED_S))
+        self._unconfirmed.expire(min(self._unconfirmed.lost_at, self.now() - UNCONFIRMED_S))  # a failover is waiting
         return self._unconfirmed.units >= UNCONFIRMED_MAX or self._unconfirmed.machines > UNCONFIRMED_MACHINES_MAX
 
     def _decide(self, silent: set[int]) -> Pass:

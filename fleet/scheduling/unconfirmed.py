@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter, OrderedDict
 
 
@@ -11,6 +12,8 @@ class Unconfirmed:
     def __init__(self) -> None:
         self._units: OrderedDict[str, tuple[float, str]] = OrderedDict()  # when and where each was placed
         self._machines = Counter[str]()
+        #: when a machine was last lost
+        self.lost_at = -math.inf
 
     @property
     def units(self) -> int:
@@ -35,8 +38,9 @@ class Unconfirmed:
             if not self._machines[placed[1]]:
                 del self._machines[placed[1]]
 
-    def remove_machine(self, machine: str) -> None:
+    def remove_machine(self, machine: str, now: float) -> None:
         """A machine is lost, and will claim nothing."""
+        self.lost_at = now
         if machine in self._machines:
             for unit in [unit for unit, (_, home) in self._units.items() if home == machine]:
                 self.remove(unit)

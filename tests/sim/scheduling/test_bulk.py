@@ -163,11 +163,12 @@ def test_the_scheduler_waits_a_limited_time_for_lagging_machines(monkeypatch: py
         assert len(store.range(PLACES, prefix_end(PLACES))) == 24
 
 
-def test_a_large_fleet_waits_longer_for_claims_but_not_for_a_lost_machine(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(scheduler, "LARGE_FLEET", 1, raising=False)
+@pytest.mark.parametrize("lost", ["a1", "a2"])
+def test_a_large_fleet_waits_longer_for_claims_until_a_machine_is_lost(monkeypatch, lost) -> None:
+    monkeypatch.setattr(scheduler, "LARGE_FLEET", 1)
     monkeypatch.setattr(scheduler, "UNCONFIRMED_MAX", 1)
     with World(1, Faults()) as world:
-        stage = Stage(world, 1, agents=1)
+        stage = Stage(world, 1, agents=2)
         stage.put(slow="[X-Fleet]\nMachineID=a1", web="[X-Fleet]\nMachineID=m1")
         agent = stage.fleet.machines[3]
         monkeypatch.setattr(agent.host.machine.actor_inbox.actor, "_supervise", lambda unit: None)
@@ -176,7 +177,7 @@ def test_a_large_fleet_waits_longer_for_claims_but_not_for_a_lost_machine(monkey
         stage.do("unit.start", "web", no_block=True)
         world.run(2 * scheduler.UNCONFIRMED_S)
         assert not stage.where("web")
-        agent.crash()
+        stage.machine(lost).crash()
         assert world.run_until(lambda: bool(stage.where("web")), 6)
 
 
