@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from brain.store import Item
-from fleet.records import ALIVE, MACHINES, MachineRecord, key_of, name_in
+from fleet.records import AGENTS, ALIVE, MACHINES, MachineRecord, key_of, name_in
 from fleet.storage.cluster import StorageCluster
 from fleet.storage.status import STATUS, Health
 from fleet.storage.volumes import CLIENTS, REPLICATED, Client, Clients, ReplicatedVolume
@@ -342,14 +342,18 @@ class Mounter(StoreClient):
             await chores.delete(self._link, volume)
 
     async def _is_first_able_member(self) -> bool:
+        agents_defer = False
         for member in self._cluster.members if self._cluster is not None else ():
             if member.machine == self._link.machine:
                 break
+            if agents_defer and await self._link.store.get(key_of(AGENTS, member.machine)):
+                continue
             if await self._link.is_alive(member.machine):
                 # An agent may not read the records of other machines, so it takes them to be able.
                 item = await self._link.store.get(key_of(MACHINES, member.machine)) if self._is_voter else None
                 if item is None or not MachineRecord.load(item.value).cannot_mount:
                     return False
+                agents_defer = True
         return True
 
     def _tend(self, volume: str, record: ReplicatedVolume, found: Attachment, is_recorded: bool) -> None:

@@ -40,10 +40,11 @@ def test_the_others_step_in_only_if_the_first_member_keeps_failing(monkeypatch, 
         site.wait(lambda: key not in raft.view.store.live, 10)
 
 
-def test_a_member_that_cannot_use_the_storage_delays_no_deletion(monkeypatch):
+@pytest.mark.parametrize("members", ["m1 m2 m3", "a1 a2 m1"])
+def test_a_member_that_cannot_use_the_storage_delays_no_deletion(monkeypatch, members):
     with World(1, Faults()) as world:
-        site = Site(world)
-        site.ask("storage.enable")
+        site = Site(world, agents=2)
+        site.ask("storage.enable", machines=members.split())
         raft, key = site.fleet.leader().host.raft, key_of(REPLICATED, "data")
         first = StorageCluster.load(raft.view.store.live[CLUSTER].value).members[0].name
         monkeypatch.setattr(SimReplicated, "missing", lambda self: "no client" * (self._machine.name == first))
