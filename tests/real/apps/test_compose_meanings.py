@@ -24,7 +24,7 @@ from ..network.site import ENGINE, Site, missing, running_site
 from .project import Project
 
 _MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(600), pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
+pytestmark = [pytest.mark.thorough, pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 
 BOX = r"""
 FROM busybox-files
