@@ -106,7 +106,7 @@ def _checked(call: Call, name: str, search: Search) -> Search:
     if len(search.projects) > PROJECTS_MAX:
         raise BadRequest(f"projects_max: a deployment looks for at most {PROJECTS_MAX} Compose projects")
     for key in (key for key in search.keys.values() if "/" in key):  # it becomes part of a URL of the engine
-        raise BadRequest(f"{key[:80]!r} is no volume of a Compose file")
+        raise BadRequest(f"{key[:80]!r} is not a volume of a Compose file")
     if call.keeps_rights:
         if search.expects_project:
             raise Forbidden("only administrators can adopt data with --adopt-project")

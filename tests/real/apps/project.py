@@ -48,7 +48,11 @@ class Project:
     def run(self, status: int, verb: str, *options: str, **variables: str) -> str:
         """The output of ``argosy app VERB``, which must exit with ``status``."""
         process = self.start(verb, *options, **variables)
-        output, _ = process.communicate(timeout=RELEASE_S + PATIENCE_S)
+        with process:
+            try:
+                output, _ = process.communicate(timeout=RELEASE_S + PATIENCE_S)
+            finally:
+                process.kill()
         assert process.returncode == status, output
         return output
 

@@ -57,7 +57,7 @@ class Screen:
         self.pid, self.handle = pty.fork()
         if self.pid == 0:
             words = [argosy_command(), "--context", str(cluster.context), "unit", "exec", *command]
-            os.execve(words[0], words, environment(cluster.home))
+            os.execve(words[0], words, environment(cluster.home) | {"COLUMNS": "", "LINES": ""})
 
     def type(self, text: str) -> None:
         os.write(self.handle, text.encode())

@@ -387,7 +387,7 @@ def test_a_changed_manifest_reaches_nothing_outside_its_application(case: Case) 
     give_engine(case.shell, case.shell.fleet.machines[1])
     case.back_up(FILES)
     changes: dict[str, dict[str, Any]] = {
-        "are called shop-NAME": _release("other.service", service()),
+        "must be named shop-NAME": _release("other.service", service()),
         "on the machine itself.*--trust": _release("shop-web.service", service("2")),
         "the path /etc.*--trust": _release("shop-x.service", container("1", "[Container]\nVolume=/etc:/a\n")),
         "the secret bank.key.*--trust": _release("shop-x.service", container("1", "[Container]\nSecret=bank.key\n")),
