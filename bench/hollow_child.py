@@ -19,10 +19,12 @@ import math
 import os
 import random
 import signal
+import socket
 import ssl
 import sys
 import time
 from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -61,7 +63,7 @@ from runners.sim.processes import SimProcesses, Workloads
 from runners.sim.volumes import SimVolumes
 from transport import ca, tls
 from transport.handshake import AGENT
-from transport.tcp import TcpNet
+from transport.tcp import BACKLOG_MAX, TcpNet
 
 from .bare_units import BareMachine
 from .pacing import PacedMachine, Pacer
@@ -292,6 +294,7 @@ class Machines:
         self._books = Journal(RealTime(self._loop), self._loop, journal)
         self._dispatcher, self._pool = slow_dispatcher(self._loop), PoolDispatcher("hollow")
         self._running: dict[int, tuple[TcpNet, Any, Workloads]] = {}
+        self._listeners: dict[int, socket.socket] = {}
         PacedMachine.pacer, BareMachine.books = Pacer(self._loop, self._dispatcher), self._books
         actors.host_actors.Machine = BareMachine if IS_BARE else PacedMachine  # boot_agent has no other way in
         # A real machine also wakes between its messages, at no cost to the voters.
@@ -324,10 +327,23 @@ class Machines:
         ports = Ports(SlowClock(), rng, place_machine.disk, net, processes, volumes=volumes, meter=meter)
         ports, metadata = self.equip(number, ports)
         environment = Environment(self._cluster, ports, self._dispatcher, self._pool, None, self._fatal)
-        identity = Identity(machine, name, "127.0.0.1:1", "", "127.0.0.1", metadata, AGENT, "hollow")
+        identity = Identity(machine, name, self._listen(number), "", "127.0.0.1", metadata, AGENT, "hollow")
         host_actors = boot_agent(environment, identity, self._seeds)
         net.on_link(host_actors.router.link_changed)
         self._running[number] = net, host_actors, place
+
+    def _listen(self, number: int) -> str:
+        """Open a port for the leader's knocks, on an address whose ports the links do not use up."""
+        listener = self._listeners[number] = socket.create_server(("127.0.0.2", 0), backlog=BACKLOG_MAX)
+        listener.setblocking(False)
+
+        def accept() -> None:
+            with suppress(OSError):
+                while True:
+                    listener.accept()[0].close()
+
+        self._loop.add_reader(listener.fileno(), accept)
+        return "{}:{}".format(*listener.getsockname())
 
     def _units_of(self, number: int) -> Collection[str]:
         machine = self._running[number][1].machine.actor_inbox.actor if number in self._running else None
@@ -351,6 +367,8 @@ class Machines:
     def power_off(self, number: int) -> None:
         """The machine loses power."""
         net, host_actors, place = self._running.pop(number)
+        with self._listeners.pop(number) as listener:
+            self._loop.remove_reader(listener.fileno())
         if IS_BARE:
             host_actors.machine.actor_inbox.actor.power_off()
         host_actors.system.crash()
