@@ -13,6 +13,7 @@ from contextlib import AbstractContextManager, ExitStack, closing, contextmanage
 from datetime import datetime
 from functools import partial
 from http.client import HTTPException
+from statistics import median
 from typing import NamedTuple
 
 from docker.errors import NotFound
@@ -166,6 +167,14 @@ class _Site(NamedTuple):
         return Row(work, result, goal=goal, met=is_met, note="".join(readers.failures[:1]))
 
     def cut_power(self, unit: str, is_leader: bool) -> Row:
+        work = f"WordPress: {'the leader' if is_leader else 'a follower'} loses power -> its {unit} runs elsewhere"
+        if unit == _DATABASE:
+            return Row(work, f"{self._cut_once(unit, is_leader):.1f} s", note="the row storage-power has the goal")
+        taken = sorted(self._cut_once(unit, is_leader) for _ in range(self.lab.effort.losses))
+        result = f"{median(taken):.1f} s; {taken[0]:.1f} to {taken[-1]:.1f} s in {len(taken)} cuts"
+        return Row(work, result, goal=f"all <= {FAILOVER_S:g} s", met=taken[-1] <= FAILOVER_S)
+
+    def _cut_once(self, unit: str, is_leader: bool) -> float:
         until("a healthy site", self._is_whole, RECOVERY_S, 1.0)
         victim = self.home_of(unit)
         leader = next(one.name for one in self.machines if (one is victim) == is_leader)
@@ -174,11 +183,8 @@ class _Site(NamedTuple):
             time.sleep(LEASE_S)  # a new leader has given all leases their full time
         seconds = self._failover_s(victim, f"argosy.unit={unit}")
         self.cluster.restore_power(victim.name)
-        work = f"WordPress: {'the leader' if is_leader else 'a follower'} loses power -> its {unit} runs elsewhere"
-        self.lab.say(f"{work}: {seconds:.1f} s")
-        if unit == _DATABASE:
-            return Row(work, f"{seconds:.1f} s", note="the row storage-power has the goal")
-        return Row(work, f"{seconds:.1f} s", goal=f"<= {FAILOVER_S:g} s", met=seconds <= FAILOVER_S)
+        self.lab.say(f"{unit} has left {victim.name} after {seconds:.1f} s; {leader} was the leader")
+        return seconds
 
     def _failover_s(self, victim: Machine, label: str) -> float:
         """By the engine's own record, so that polling adds nothing."""
