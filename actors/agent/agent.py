@@ -76,6 +76,8 @@ _READ_S, _READ_PAUSE_S, _READ_PAUSE_S_MAX = 6.0, 4.0, 32.0
 REMOVED_S = 3.0
 #: Refusals after which another voter may do better; nothing has been done.
 _ELSEWHERE = frozenset({NO_LEADER, CORRUPT, OVERLOADED, UnknownAgent.code, "not_found", "dead", "asks_max"})
+#: Failures of a read that are caused by slow voters, and not by what is read.
+_LATE = frozenset({NO_LEADER, TIMED_OUT, "AskTimeout", "MailboxFullError"})
 #: Refusals of the voter's Raft peer; other codes are the store's.
 _OF_PEER = frozenset({TIMED_OUT, TOO_LARGE, NO_SPACE, NotAllowed.code})
 
@@ -277,7 +279,11 @@ class Agent(Actor):
         if message.term:
             raise ReplicaError(NO_LEADER, "this machine is not a voter, so it cannot be the leader")
         command = AgentPropose(message.command, int(message.timeout * 1000))
-        return await self._ask(command, message.timeout, may_repeat=False)
+        sent = self.now()
+        result = await self._ask(command, message.timeout, may_repeat=False)
+        if self.now() - sent < VOTER_S:  # the voters have recovered, and a claimed unit may need its secrets now
+            self._read_pause_s = 0.0
+        return result
 
     @handles(LeaseRests)
     def _on_lease_rests(self, message: LeaseRests) -> None:
@@ -321,17 +327,18 @@ class Agent(Actor):
 
         Voters also serve reads whose senders have given up, so the retries of a large fleet would keep them behind.
         """
-        pause_s = self._read_pause_s
-        if pause_s and self._is_resting:
-            if (left := self._next_read_at - self.now()) > 0:
-                await self.sleep(min(left, _READ_PAUSE_S))
+        until = self.now() + _READ_S
+        while self._read_pause_s and self._is_resting and self.now() < self._next_read_at:
+            if self.now() >= until:
                 raise ReplicaError(NO_LEADER, "no voter has answered the last read of this machine; try again later")
+            await self.sleep(VOTER_S)
+        if pause_s := self._read_pause_s:
             self._next_read_at = self.now() + _READ_S
         try:
             answer = await self._ask(request, _READ_S)
         except (ReplicaError, StoreError) as error:
-            is_refusal = error.code in {NotAllowed.code, "compacted"}
-            self._read_pause_s = 0.0 if is_refusal else min(2 * pause_s or _READ_PAUSE_S, _READ_PAUSE_S_MAX)
+            is_late = error.code in _LATE
+            self._read_pause_s = min(2 * pause_s or _READ_PAUSE_S, _READ_PAUSE_S_MAX) if is_late else 0.0
             self._next_read_at = self.now() + self._read_pause_s * (50 + self._ports.rng.below(51)) / 100
             raise
         self._read_pause_s = 0.0

@@ -232,6 +232,9 @@ class Scheduler(LeaderActor):
             self._unconfirmed.add(unit, machine, self.now())
         elif item is None and key.startswith(ALIVE):
             self._unconfirmed.remove_machine(name_in(ALIVE, key), self.now())
+            self._due.add_urgent(touched)
+        elif item is None and key.startswith(PLACES):
+            self._unconfirmed.remove_placement(*names_in(PLACES, key))
         if is_placed or is_own:
             self._just_placed.update(touched)
         else:

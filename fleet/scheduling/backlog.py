@@ -15,7 +15,8 @@ class Backlog:
     def __init__(self) -> None:
         self._idle: Iterator[str] | None = None
         self._new: dict[str, None] = {}
-        self._ranked: dict[int, dict[str, None]] = {}  # by priority
+        self._urgent: set[str] = set()  # of the new ones
+        self._ranked: dict[int, dict[str, None]] = {}  # by twice the priority, plus one if urgent
 
     def __bool__(self) -> bool:
         return self.has_queued or self._idle is not None
@@ -32,6 +33,11 @@ class Backlog:
         """Queue units.  One that is queued already keeps its position, and is also queued at a changed priority."""
         self._new.update(dict.fromkeys(units))
 
+    def add_urgent(self, units: set[str]) -> None:
+        """Queue units ahead of the others of their priority."""
+        self.add(units)
+        self._urgent |= units
+
     def set_idle(self, units: Iterable[str]) -> None:
         """Set the units that are taken only when no others are queued; they are read only then."""
         self._idle = iter(units)
@@ -39,8 +45,8 @@ class Backlog:
     def take(self, most: int, priority: Callable[[str], int]) -> list[str]:
         """Remove the units with the highest priorities; of equal ones, those that were added first."""
         for unit in self._new:
-            self._ranked.setdefault(priority(unit), {})[unit] = None
-        self._new = {}
+            self._ranked.setdefault(2 * priority(unit) + (unit in self._urgent), {})[unit] = None
+        self._new, self._urgent = {}, set()
         taken: list[str] = []
         for rank, units in sorted(self._ranked.items(), reverse=True):
             for unit in list(islice(units, most - len(taken))):

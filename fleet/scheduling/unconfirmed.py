@@ -38,6 +38,11 @@ class Unconfirmed:
             if not self._machines[placed[1]]:
                 del self._machines[placed[1]]
 
+    def remove_placement(self, machine: str, unit: str) -> None:
+        """A placement was deleted, and can no longer be claimed."""
+        if unit in self._units and self._units[unit][1] == machine:
+            self.remove(unit)
+
     def remove_machine(self, machine: str, now: float) -> None:
         """A machine is lost, and will claim nothing."""
         self.lost_at = now

@@ -11,8 +11,18 @@ import pytest
 from actors.agent import agent, follows, server, writes
 from actors.agent.messages import AgentFollow, AgentRange, AgentStatus
 from actors.replica import presence
-from actors.replica.messages import KeepAlive, Propose, ReplicaUp, Status, TransferLeadership, Unwatch
+from actors.replica.messages import (
+    KeepAlive,
+    Propose,
+    Range,
+    ReplicaError,
+    ReplicaUp,
+    Status,
+    TransferLeadership,
+    Unwatch,
+)
 from brain import commands
+from brain.store import StoreError
 from fleet.cluster.leases import LEASE_S
 from fleet.cluster.stalls import STALLS
 from fleet.records import ALIVE, key_of
@@ -151,6 +161,37 @@ def test_voters_catch_up_with_a_backlog_of_reads(stage, monkeypatch) -> None:
     stage.put(one=WEB + on("a1"), two=WEB + on("a2"))
     stage.do("unit.start", "one", "two", no_block=True)
     stage.wait(lambda: sorted(stage.log()) == ["+one", "+two"] and busy_until < stage.world.now - 5, 240)
+
+
+def _read(stage, seconds):
+    answer = stage.machine("a1").host.raft.ask(Range(key_of(ALIVE, "a1")), block=False)
+    stage.world.run(seconds)
+    return answer
+
+
+def test_a_read_that_is_refused_delays_no_other(stage, monkeypatch) -> None:
+    async def refuse(*_):
+        raise StoreError("damaged_secret", "the secret cannot be decrypted")
+
+    with monkeypatch.context() as patch:
+        patch.setitem(server._SERVES, AgentRange, refuse)
+        with pytest.raises(StoreError):
+            _read(stage, 0.2).get(timeout=0)
+    assert _read(stage, 0.2).get(timeout=0)[1]
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("sign", ["read", "write"])
+def test_waiting_reads_succeed_once_the_voters_have_recovered(stage, monkeypatch, sign) -> None:
+    with monkeypatch.context() as patch:
+        patch.setitem(server._SERVES, AgentRange, lambda *_: Promise())
+        with pytest.raises(ReplicaError):
+            _read(stage, 6.1).get(timeout=0)
+    waiting = [_read(stage, 0.01) for _ in range(3)]
+    if sign == "write":
+        run(stage, web=WEB + on("a1"))
+    stage.world.run(1 if sign == "write" else 5)
+    assert all(answer.get(timeout=0)[1] for answer in waiting)
 
 
 @pytest.mark.thorough

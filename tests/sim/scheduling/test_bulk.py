@@ -181,6 +181,32 @@ def test_a_large_fleet_waits_longer_for_claims_until_a_machine_is_lost(monkeypat
         assert world.run_until(lambda: bool(stage.where("web")), 6)
 
 
+def test_lost_units_overtake_a_large_deployment(monkeypatch) -> None:
+    monkeypatch.setattr(scheduler, "PASS_UNITS_MAX", 1)
+    monkeypatch.setattr(scheduler, "UNCONFIRMED_MAX", 1)
+    with World(1, Faults()) as world:
+        about = {"metadata": {"role": "web"}}
+        stage = Stage(world, 1, agents=2, a1=about, a2=about)
+        stage.put(slow_="[X-Fleet]\nMachineID=m1", web="[X-Fleet]\nMachineMetadata=role=web")
+        stage.do("unit.start", "web")
+        monkeypatch.setattr(stage.machine("m1").host.machine.actor_inbox.actor, "_supervise", lambda unit: None)
+        stage.do("unit.start", "slow@{1..20}", no_block=True)
+        stage.machine(stage.where("web")).crash()
+        stage.wait(lambda: stage.log().count("+web") == 2, 10)
+
+
+def test_the_scheduler_does_not_wait_for_the_claim_of_a_destroyed_unit(monkeypatch) -> None:
+    monkeypatch.setattr(scheduler, "UNCONFIRMED_MAX", 2)
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1)
+        stage.put(slow_="[X-Fleet]\nMachineID=m1", web="[X-Fleet]\nMachineID=m2")
+        monkeypatch.setattr(stage.machine("m1").host.machine.actor_inbox.actor, "_supervise", lambda unit: None)
+        for verb, unit in (("start", "slow@1"), ("destroy", "slow@1"), ("start", "slow@2"), ("start", "web")):
+            stage.do(f"unit.{verb}", unit, no_block=True)
+            world.run(0.3)
+        assert stage.where("web") == "m2"
+
+
 def test_few_machines_get_placements_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each costs the voters as many requests for one unit as for a series."""
     monkeypatch.setattr(scheduler, "PASS_MACHINES", 1)
