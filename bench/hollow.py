@@ -117,6 +117,8 @@ def measure(
         result.notes.append("interrupted")
     finally:
         fleet.stop()
+    fleet.journals.read()
+    result.lapses = len(fleet.journals.expired.keys() - fleet.lost)
     result.doubled = fleet.journals.doubled()
     return result
 
@@ -322,7 +324,6 @@ def _lose(fleet: HollowFleet, result: Result, patience_s: float) -> None:
     until("all units again", again, patience_s, LOOK_S)
     ended = min(at for number in victims if (at := journals.expired.get(machine_id(number), 0.0)) > begun)
     result.lease_s, result.again_s = ended - begun, journals.last_run - ended
-    result.lapses = len(journals.expired.keys() - set(map(machine_id, [_FIRST_LOST, *victims])))
 
 
 def _pause_leader(fleet: HollowFleet, result: Result, leader: int) -> None:

@@ -144,6 +144,7 @@ class HollowFleet(ArgosyCluster):
         #: operators send no further commands
         self.is_interrupted = False
         self.journals = Journals()
+        self.lost: set[str] = set()  # the ids of the machines whose power was cut
         self.voters: list[subprocess.Popen[bytes]] = []
         self.shares: list[tuple[range, subprocess.Popen[bytes]]] = []
 
@@ -258,6 +259,7 @@ class HollowFleet(ArgosyCluster):
 
     def lose(self, numbers: range) -> None:
         """Cut the power of some machines."""
+        self.lost.update(map(machine_id, numbers))
         for share, process in self.shares:
             assert process.stdin is not None
             process.stdin.write("".join(f"{number}\n" for number in numbers if number in share).encode())

@@ -208,7 +208,7 @@ class Router:
 
     def _enveloped(self, sender: str, message: Any, is_agent: bool) -> Any:
         if is_agent:
-            return FromAgent(sender, message)
+            return FromAgent(sender, message, self._dispatcher.clock())
         if sender.startswith((GUEST, "client")):
             return FromClient(sender, message, self.client_of(sender))
         return message
@@ -274,10 +274,11 @@ class FromClient:
 class FromAgent:
     """A request of an agent, with the id in its certificate."""
 
-    __slots__ = ("agent", "message")
+    __slots__ = ("agent", "arrived", "message")
 
-    def __init__(self, agent: str, message: Any) -> None:
+    def __init__(self, agent: str, message: Any, arrived: float | None = None) -> None:
         self.agent = agent
+        self.arrived = arrived  # on this host's monotonic clock
         self.message = message
 
 

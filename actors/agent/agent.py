@@ -76,7 +76,7 @@ _READ_S, _READ_PAUSE_S, _READ_PAUSE_S_MAX = 6.0, 4.0, 32.0
 REMOVED_S = 3.0
 #: Refusals after which another voter may do better; nothing has been done.
 _ELSEWHERE = frozenset({NO_LEADER, CORRUPT, OVERLOADED, UnknownAgent.code, "not_found", "dead", "asks_max"})
-#: Failures of a read that are caused by slow voters, and not by what is read.
+#: Failures that are caused by slow voters, and not by what is read or watched.
 _LATE = frozenset({NO_LEADER, TIMED_OUT, "AskTimeout", "MailboxFullError"})
 #: Refusals of the voter's Raft peer; other codes are the store's.
 _OF_PEER = frozenset({TIMED_OUT, TOO_LARGE, NO_SPACE, NotAllowed.code})
@@ -130,6 +130,7 @@ class Agent(Actor):
         self._follows: dict[int, _Follower] = {}
         self._number = self.actor_inbox.incarnation << 32
         self._status_due = 0.0
+        self._status_paused_until = 0.0  # by a failure; applies while the lease rests, even after a change of voters
         self._voter_s = VOTER_S
         self._lease_s = LEASE_S  # longer in a large fleet, where voters get more time in proportion
         self._has_failed_over = False  # and the new voter has not answered yet
@@ -173,6 +174,7 @@ class Agent(Actor):
             self._probed = voter
             self._ports.net.stop_probing()
         if self._ports.net.silent_s(voter) >= _SILENT_S and voter == before:  # the first call begins the probes
+            self._status_paused_until = 0.0
             self._fail_over()
             self.start_task(self._poll())
         self.after(PROBE_S, self._probe)
@@ -192,7 +194,7 @@ class Agent(Actor):
 
         Voters that are slow get more time for each answer: retries of thousands of agents would keep them slow.
         """
-        until = self.now() + patience
+        until, pause_s = self.now() + patience, AGAIN_S
         while True:
             asked = self.now()
             left = until - asked
@@ -210,9 +212,14 @@ class Agent(Actor):
                     raise ReplicaError(
                         TIMED_OUT, f"the voter did not answer, so the request may or may not have been applied: {error}"
                     ) from None
-                if until - self.now() <= AGAIN_S:
+                if until - self.now() <= pause_s:
                     raise ReplicaError(NO_LEADER, f"no voter could answer: {error}") from None
-            await self.sleep(AGAIN_S)
+            await self.sleep(pause_s)
+            pause_s = self._next_pause_s(pause_s)
+
+    def _next_pause_s(self, pause_s: float) -> float:
+        """Without a fence to beat, retries back off."""
+        return min(4 * pause_s, _RESTING_S) if self._is_resting else AGAIN_S
 
     async def _ask_voter(self, message: Any, seconds: float) -> Any:
         """Ask the chosen voter, and choose another if it fails.
@@ -247,7 +254,7 @@ class Agent(Actor):
 
     async def _poll(self) -> None:
         """Learn who votes now, and where, and how far the watches have got."""
-        if self.now() < self._status_due:
+        if self.now() < self._status_due or (self._is_resting and self.now() < self._status_paused_until):
             return
         sent, patience = self.now(), max(STATUS_S, self._voter_s)
         self._status_due = sent + patience
@@ -255,6 +262,7 @@ class Agent(Actor):
             status = convert(await self._ask(AgentStatus(), patience), VoterStatus)
         except (ReplicaError, StoreError, ValidationError) as error:
             logger.debug("no voter reported the members: %s", error)
+            self._status_paused_until = sent + VOTERS_S
             return
         self._voters.status, self._voters.is_large = status, status.is_large
         if status.is_large and not self._probed:
@@ -325,7 +333,7 @@ class Agent(Actor):
     async def _read(self, request: AgentRange) -> Any:
         """After an unanswered read, an agent whose lease rests tries one at a time, with exponential backoff.
 
-        Voters also serve reads whose senders have given up, so the retries of a large fleet would keep them behind.
+        Even a refusal costs a voter time, so the retries of a large fleet would keep it behind.
         """
         until = self.now() + _READ_S
         while self._read_pause_s and self._is_resting and self.now() < self._next_read_at:
@@ -392,7 +400,7 @@ class Agent(Actor):
             self.start_task(self._follow_on(watch, follower, follower.round))
 
     async def _follow_on(self, watch: int, follower: _Follower, now: int) -> None:
-        wanted = follower.message
+        wanted, pause_s = follower.message, AGAIN_S
         while self._follows.get(watch) is follower and follower.round == now:
             follower.asked, follower.voter = self.now(), self._voters.asked
             request = AgentFollow(watch, wanted.key, wanted.end, follower.next, int(FOLLOW_S * 1000))
@@ -400,8 +408,8 @@ class Agent(Actor):
             is_gone = False
             try:
                 events = [_event(fields) for fields in await self._ask_voter(request, FOLLOW_S + FOLLOW_GRACE_S)]
-            except StoreError:
-                is_gone = True
+            except StoreError as error:
+                is_gone = error.code not in _LATE
             except (TypeError, ValueError) as error:
                 logger.warning("voter %s: its events cannot be read: %s", self._voters.asked, error)
             except (ReplicaError, _NoAnswer) as error:
@@ -413,8 +421,10 @@ class Agent(Actor):
                     self._drop(other)
                 self.system.publish(ReplicaUp())
             elif events is None:
-                await self.sleep(AGAIN_S)
+                await self.sleep(pause_s)
+                pause_s = self._next_pause_s(pause_s)
             elif events:
+                pause_s = AGAIN_S
                 follower.next = events[-1].revision + 1
                 events = [event for event in events if event.changes]  # the others only report progress
                 if events and not wanted.subscriber.offer(Watched(watch, events)):

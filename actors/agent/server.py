@@ -5,6 +5,7 @@ Every voter has one.  An agent may see and change only what is its own: see ``ri
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable, Iterator
 from functools import lru_cache, partial
 from typing import Any
@@ -24,7 +25,17 @@ from kernel.mailbox import Promise
 from metrics.sample import Sample
 from transport.router import FromAgent
 
-from ..replica.messages import KeepAlive, Query, Range, ReplicaStatus, ReplicaUp, Status, TimeToLive
+from ..replica.messages import (
+    TIMED_OUT,
+    KeepAlive,
+    Query,
+    Range,
+    ReplicaError,
+    ReplicaStatus,
+    ReplicaUp,
+    Status,
+    TimeToLive,
+)
 from ..replica.state import Replica
 from ..secret_keys import Decrypt, readable_piece
 from ..store_client import StoreClient
@@ -44,6 +55,8 @@ LEASE_MS_PER_AGENT, LEASE_MS_LONGEST = 4, 16_000
 AGENTS_MAX = 16_384
 #: Keys in one answer.
 ANSWER_KEYS_MAX = 10_000
+#: Seconds in the mailbox after which reads and requests for the status are refused in a large fleet.
+_QUEUED_S_MAX = 2.0
 
 
 def is_known(raft_ref: Any, agent: str) -> bool:
@@ -75,6 +88,7 @@ class AgentServer(StoreClient):
         self._shared = SharedWrites(self)
         self._renewals = Renewals(self, self._lease_ms, self._renew_alone)
         self._granted: dict[str, int] = {}  # the last lease of each agent
+        self._behind_at = -math.inf  # when a request was last refused for its age
         self.asked: dict[str, int] = {}
 
     def metrics(self) -> Iterator[Sample]:
@@ -85,7 +99,18 @@ class AgentServer(StoreClient):
     def on_start(self) -> None:
         """Mirror the records of the agents."""
         self._known = self.mirror(AGENTS)
-        self.every(UNUSED_S / 4, self._follows.end_unused)
+        self.every(UNUSED_S / 4, self._end_unused)
+
+    def _end_unused(self) -> None:
+        """Agents keep their watches by asking for the status, which they cannot while this voter is behind."""
+        if self.now() - self._behind_at > UNUSED_S:
+            self._follows.end_unused()
+
+    def _refuse_if_overdue(self, arrived: float) -> None:
+        """Make room for renewals.  The code ``overloaded`` would send the agent, with its watches, to another voter."""
+        if self.now() - arrived > _QUEUED_S_MAX and len(self._known.items) >= LARGE_FLEET:
+            self._behind_at = self.now()
+            raise ReplicaError(TIMED_OUT, "too many requests are waiting at this voter; try again later")
 
     @handles(ReplicaUp)
     def _on_replica_up(self, message: ReplicaUp) -> None:
@@ -101,6 +126,8 @@ class AgentServer(StoreClient):
         if serve is None:
             raise NotAllowed(f"agents may not ask for {kind}")
         self.asked[kind] = self.asked.get(kind, 0) + 1
+        if envelope.arrived is not None and isinstance(message, AgentRange | AgentStatus):
+            self._refuse_if_overdue(envelope.arrived)
         if AGENTS + agent.encode() in self._known.items:
             return serve(self, agent, message)
         return self._from_newcomer(agent, message)

@@ -50,6 +50,7 @@ class Monitor(Actor):
         self._raft_ref = raft_ref
         self._router = router
         self._last: tuple[float, Measurement] | None = None
+        self._interval_s = 0.0  # between reports, as a voter has last asked
         self._due: dict[str, float] = {}  # when each voter wants the next report
         self._full: set[str] = set()  # mount points
         self._failure = ""
@@ -116,4 +117,6 @@ class Monitor(Actor):
         if isinstance(error, RemoteError) and error.code == "not_found":
             self._due[member] = self.now() + OLD_VOTER_S
         elif isinstance(interval, float):
-            self._due[member] = self.now() + interval
+            self._due[member], self._interval_s = self.now() + interval, interval
+        else:  # the voter may be overloaded, so it gets no more reports than usual
+            self._due[member] = self.now() + self._interval_s - ANSWER_S

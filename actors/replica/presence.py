@@ -43,6 +43,8 @@ _MISSED_S: Final = 2.0
 _DELAY_S: Final = 10.0
 #: The same when more than so many machines are late at once, for which the voters are the likely cause.
 _CROWD_DELAY_S, _LATE_MAX = 60.0, 10
+#: Placements after which no more are read until the next look, in such a crowd.
+_PLACES_MAX: Final = 100
 
 
 @dataclass(slots=True)
@@ -78,6 +80,7 @@ class Presence:
         self._late: list[_Machine] = []  # whose leases are about to run out, or have
         self._indexed_at = self._looked_at = self._records_read_at = -math.inf
         self._indexed_revision = 0
+        self._places_read = 0  # since the last look
         self._is_on = self._is_large = False
         self._addresses: dict[str, str] = {}
 
@@ -86,7 +89,7 @@ class Presence:
         self._now = now
         if now - self._looked_at < _LOOK_S:
             return False
-        self._looked_at = now
+        self._looked_at, self._places_read = now, 0
         self._index()
         outcomes, since = self._net.knocks(), now - _SUSPECT_S
         for machine in self._suspects if outcomes else ():
@@ -141,9 +144,9 @@ class Presence:
 
     def _knock(self, machine: _Machine) -> None:
         if machine.suspected_at == math.inf:
-            self._read_records()
-            machine.suspected_at, machine.address = self._now, self._addresses.get(machine.id, "")
-        machine.knocked_at = self._now
+            self._read_records(_KNOWN_S if machine.id in self._addresses else _INDEX_S)  # it may have just joined
+            machine.suspected_at = self._now
+        machine.knocked_at, machine.address = self._now, self._addresses.get(machine.id, "")
         if machine.address:
             self._net.knock(machine.address)
 
@@ -190,15 +193,24 @@ class Presence:
         if not self._is_member(machine):
             return False
         if self._now - machine.units_read_at >= _KNOWN_S:
-            machine.units_read_at, machine.may_stall = self._now, not stalls.awaits_replacement(self._places(machine))
+            if self._defers_reading(machine):
+                return machine.may_stall or machine.units_read_at < machine.renewed_at
+            places = self._places(machine)
+            self._places_read += len(places)
+            machine.units_read_at, machine.may_stall = self._now, not stalls.awaits_replacement(places)
         return machine.may_stall
+
+    def _defers_reading(self, machine: _Machine) -> bool:
+        """Overloaded voters make all machines late.  Their units are then read a few at a time, and once per stall."""
+        is_crowd = self._is_large and len(self._late) > _LATE_MAX
+        return is_crowd and (self._places_read >= _PLACES_MAX or machine.units_read_at > machine.renewed_at)
 
     def _is_enabled(self) -> bool:
         self._read_records()
         return self._is_on
 
-    def _read_records(self) -> None:
-        if self._now - self._records_read_at >= _KNOWN_S:
+    def _read_records(self, age_s: float = _KNOWN_S) -> None:
+        if self._now - self._records_read_at >= age_s:
             self._records_read_at, records = self._now, stored_machines(self._replica.store)
             self._is_on = not lacking(OUTLASTS_STALLS, records)
             self._addresses = stalls.knock_addresses(records, self._replica.machine)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import math
 from collections.abc import Iterator
 from typing import Any
 
@@ -10,8 +11,10 @@ import pytest
 
 from actors.agent import agent, follows, server, writes
 from actors.agent.messages import AgentFollow, AgentRange, AgentStatus
+from actors.figures import collector
 from actors.replica import presence
 from actors.replica.messages import (
+    NO_LEADER,
     KeepAlive,
     Propose,
     Range,
@@ -26,6 +29,7 @@ from brain.store import StoreError
 from fleet.cluster.leases import LEASE_S
 from fleet.cluster.stalls import STALLS
 from fleet.records import ALIVE, key_of
+from kernel.actor import AskTimeout
 from kernel.mailbox import Promise
 from kernel.sim import Faults, World
 
@@ -163,6 +167,81 @@ def test_voters_catch_up_with_a_backlog_of_reads(stage, monkeypatch) -> None:
     stage.wait(lambda: sorted(stage.log()) == ["+one", "+two"] and busy_until < stage.world.now - 5, 240)
 
 
+def _failing(error):
+    async def fail(*_):
+        raise error
+
+    return fail
+
+
+@pytest.mark.thorough
+def test_a_voter_that_is_behind_refuses_reads_but_keeps_leases_and_watches(stage, monkeypatch) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(server, "_QUEUED_S_MAX", -1, raising=False)
+        with pytest.raises(ReplicaError, match="too many requests"):
+            _read(stage, 0.2).get(timeout=0)
+        assert _requests(stage, "AgentStatus", 2 * agent.VOTERS_S) <= 2 * 2
+        assert _requests(stage, "AgentFollow", follows.UNUSED_S) == 0
+    run(stage, web=WEB + on("a1"))
+    assert stage.machine("a1").host.raft.view.failovers == 0
+
+
+@pytest.mark.thorough
+def test_refused_renewals_are_retried_with_backoff(stage, monkeypatch) -> None:
+    with monkeypatch.context() as patch:
+        patch.setitem(server._SERVES, KeepAlive, _failing(ReplicaError(NO_LEADER, "no leader")))
+        assert _requests(stage, "KeepAlive", 8) < 60
+    run(stage, web=WEB + on("a1"))
+
+
+@pytest.mark.thorough
+def test_a_watch_that_times_out_at_the_voter_causes_no_reads(stage, monkeypatch) -> None:
+    with monkeypatch.context() as patch:
+        patch.setitem(server._SERVES, AgentFollow, _failing(AskTimeout("the Raft peer is busy")))
+        run(stage, first=WEB + on("a1"))
+        assert _requests(stage, "AgentRange", 3) == 0
+    run(stage, second=WEB + on("a1"))
+
+
+@pytest.mark.thorough
+def test_the_units_of_a_late_crowd_are_read_once(stage, monkeypatch) -> None:
+    run(stage, web=WEB + on("a1"), solo=STRICT + on("a2"))
+    places, read = presence.Presence._places, []
+    monkeypatch.setattr(presence, "_LATE_MAX", 0)
+    monkeypatch.setattr(presence.Presence, "_places", lambda one, late: read.append(late.id) or places(one, late))
+    monkeypatch.setitem(server._SERVES, KeepAlive, lambda *_: Promise())
+    stage.machine("a2").pause(30)
+    stage.world.run(20)
+    assert sorted(read) == ["a1", "a2"]
+    assert stored(stage, ALIVE + b"a") == [key_of(ALIVE, "a1")]
+
+
+@pytest.mark.thorough
+def test_unanswered_usage_reports_are_sent_no_more_often(stage, monkeypatch) -> None:
+    senders = []
+
+    def refuse(_, machine):
+        senders.append(machine)
+        raise AskTimeout("the voter is busy")
+
+    monkeypatch.setattr(collector, "interval_s", lambda _: 30.0)
+    stage.world.run(5)
+    monkeypatch.setattr(collector, "is_known", refuse)
+    stage.world.run(45)
+    assert senders.count("a1") == 3
+
+
+@pytest.mark.thorough
+def test_the_leader_knocks_at_a_machine_that_has_just_joined(stage, monkeypatch) -> None:
+    leader = stage.fleet.leader().host.raft.actor_inbox.actor.expiry.presence
+    monkeypatch.setattr(leader._net, "silent_s", lambda _: math.inf)  # there is no link yet
+    stage.wait(lambda: not leader._suspects)
+    leader._addresses, leader._records_read_at = {}, leader._now - 1
+    stage.machine("a1").pause(15)
+    stage.world.run(10)
+    assert key_of(ALIVE, "a1") in stored(stage, ALIVE)
+
+
 def _read(stage, seconds):
     answer = stage.machine("a1").host.raft.ask(Range(key_of(ALIVE, "a1")), block=False)
     stage.world.run(seconds)
@@ -170,11 +249,8 @@ def _read(stage, seconds):
 
 
 def test_a_read_that_is_refused_delays_no_other(stage, monkeypatch) -> None:
-    async def refuse(*_):
-        raise StoreError("damaged_secret", "the secret cannot be decrypted")
-
     with monkeypatch.context() as patch:
-        patch.setitem(server._SERVES, AgentRange, refuse)
+        patch.setitem(server._SERVES, AgentRange, _failing(StoreError("damaged_secret", "it cannot be decrypted")))
         with pytest.raises(StoreError):
             _read(stage, 0.2).get(timeout=0)
     assert _read(stage, 0.2).get(timeout=0)[1]
