@@ -11,7 +11,6 @@ import pytest
 
 from actors.agent import agent, follows, server, writes
 from actors.agent.messages import AgentFollow, AgentRange, AgentStatus
-from actors.figures import collector
 from actors.replica import presence
 from actors.replica.messages import (
     NO_LEADER,
@@ -214,21 +213,6 @@ def test_the_units_of_a_late_crowd_are_read_once(stage, monkeypatch) -> None:
     stage.world.run(20)
     assert sorted(read) == ["a1", "a2"]
     assert stored(stage, ALIVE + b"a") == [key_of(ALIVE, "a1")]
-
-
-@pytest.mark.thorough
-def test_unanswered_usage_reports_are_sent_no_more_often(stage, monkeypatch) -> None:
-    senders = []
-
-    def refuse(_, machine):
-        senders.append(machine)
-        raise AskTimeout("the voter is busy")
-
-    monkeypatch.setattr(collector, "interval_s", lambda _: 30.0)
-    stage.world.run(5)
-    monkeypatch.setattr(collector, "is_known", refuse)
-    stage.world.run(45)
-    assert senders.count("a1") == 3
 
 
 @pytest.mark.thorough

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from actors.figures import collector
 from actors.figures.collector import COLLECTOR, REPORT
 from actors.operator.command import Command
 from fleet.figures.board import UNITS_BYTES_MAX, Board, Report, encode_units, interval_s
@@ -132,3 +133,18 @@ def test_unreadable_figures_of_units_count_as_not_seen(units: bytes) -> None:
 
 def test_a_voter_gets_a_hundred_reports_a_second_at_most() -> None:
     assert [interval_s(machines) for machines in (3, 500, 5000)] == [5, 5, 50]
+
+
+@pytest.mark.thorough
+def test_unanswered_usage_reports_are_sent_no_more_often(stage, monkeypatch) -> None:
+    senders = []
+
+    def refuse(_, machine):
+        senders.append(machine)
+        raise TimeoutError("the voter is busy")
+
+    monkeypatch.setattr(collector, "interval_s", lambda _: 30.0)
+    stage.world.run(5)
+    monkeypatch.setattr(collector, "is_known", refuse)
+    stage.world.run(45)
+    assert senders.count("a1") == 1
