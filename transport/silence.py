@@ -13,6 +13,8 @@ import struct
 #: ``tcpi_last_ack_recv`` (milliseconds) in ``struct tcp_info``, after the state.
 _LAST_ACK = struct.Struct("@B55xI")
 _ESTABLISHED = 1
+#: ``tcpi_unacked``, which for a listening socket is the length of its queue.
+_QUEUED = struct.Struct("@24xI")
 
 
 def limit_unacknowledged(connection: socket.socket, seconds: int) -> None:
@@ -37,6 +39,11 @@ def unacknowledged_s(connection: socket.socket) -> float:
     except (OSError, struct.error):
         return math.inf
     return float(milliseconds / 1000) if state == _ESTABLISHED else math.inf
+
+
+def unaccepted(listener: socket.socket) -> int:
+    """The number of connections that wait to be accepted."""
+    return int(_QUEUED.unpack(listener.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _QUEUED.size))[0])
 
 
 def _set(connection: socket.socket, option: str, value: int) -> None:

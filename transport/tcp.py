@@ -32,7 +32,7 @@ from .handshake import AGENT, CLIENT, GUEST, HANDSHAKE_S_MAX, HELLO_BYTES_MAX, M
 from .knocks import Knocker
 from .peer_tls import PeerTls
 from .router import ClientIdentity, agent_sender
-from .silence import limit_unacknowledged, probe_when_idle, unacknowledged_s
+from .silence import limit_unacknowledged, probe_when_idle, unaccepted, unacknowledged_s
 from .stream import Stream, accept, connect
 from .subjects import Subject, subject_of
 from .tls import identity_of
@@ -59,6 +59,8 @@ GUEST_FRAME_BYTES_MAX, GUEST_FRAMES_MAX, GUEST_S_MAX = 16 * 1024, 100, 60.0
 #: Connections that wait to be accepted, and seconds to wait when there are no free file descriptors.  The queue
 #: must hold the leader's knocks, and the attempts of other voters, for as long as a host may stall.
 BACKLOG_MAX, ACCEPT_AGAIN_S = 512, 0.1
+#: While more connections than this wait to be accepted, those that have waited for so many seconds are closed.
+_CONGESTED, _STALE_S = 32, 2.0
 #: Longest reason for refusing a link, in characters: the peer may have chosen some of them.
 REASON_CHARS_MAX = 300
 #: Seconds between attempts to open a link: doubling from the first to the last, with jitter.
@@ -543,7 +545,7 @@ class TcpNet:
         while True:
             await self.tls_thread.take_turn()  # links that were accepted faster would only push each other out
             try:
-                connection = await accept(self.loop, listener)
+                connection = await self._accept_fresh(listener)
             except OSError as error:
                 logger.warning("no link can be accepted: %s", error.strerror)
                 await asyncio.sleep(ACCEPT_AGAIN_S)
@@ -555,6 +557,15 @@ class TcpNet:
                 oldest, meeting = self._strangers.popitem(last=False)
                 meeting.cancel()
                 self.refuse(oldest, f"strangers_max: more than {STRANGERS_MAX} links before their hello")
+
+    async def _accept_fresh(self, listener: socket.socket) -> socket.socket:
+        """If a long queue were served in order, every handshake would end after its peer has given up."""
+        for _ in range(unaccepted(listener) - _CONGESTED):
+            connection = await accept(self.loop, listener)
+            if unacknowledged_s(connection) < _STALE_S:
+                return connection
+            connection.close()
+        return await accept(self.loop, listener)
 
     async def _meet(self, link: _Link, connection: socket.socket) -> None:
         """Accept TLS; the hello has a deadline of its own."""

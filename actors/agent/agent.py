@@ -164,6 +164,8 @@ class Agent(Actor):
             self._voters.asked = others[self._ports.rng.below(len(others))]
 
     def _fail_over(self) -> None:
+        if self._is_resting and self._ports.net.silent_s(self._voters.asked) >= _RESTING_S:  # dead rather than slow
+            self._status_paused_until = 0.0
         self._voters.failovers += 1
         self._choose()
 
@@ -174,7 +176,6 @@ class Agent(Actor):
             self._probed = voter
             self._ports.net.stop_probing()
         if self._ports.net.silent_s(voter) >= _SILENT_S and voter == before:  # the first call begins the probes
-            self._status_paused_until = 0.0
             self._fail_over()
             self.start_task(self._poll())
         self.after(PROBE_S, self._probe)
@@ -219,7 +220,7 @@ class Agent(Actor):
 
     def _next_pause_s(self, pause_s: float) -> float:
         """Without a fence to beat, retries back off."""
-        return min(4 * pause_s, _RESTING_S) if self._is_resting else AGAIN_S
+        return min(2 * pause_s, _RESTING_S) if self._is_resting else AGAIN_S
 
     async def _ask_voter(self, message: Any, seconds: float) -> Any:
         """Ask the chosen voter, and choose another if it fails.
@@ -421,6 +422,8 @@ class Agent(Actor):
                     self._drop(other)
                 self.system.publish(ReplicaUp())
             elif events is None:
+                if self.now() - follower.asked > VOTERS_S:  # unrelated to earlier failures
+                    pause_s = AGAIN_S
                 await self.sleep(pause_s)
                 pause_s = self._next_pause_s(pause_s)
             elif events:

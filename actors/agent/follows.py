@@ -180,6 +180,12 @@ class Follows:
             asker, follow.asker = follow.asker, None
             asker.fail(error or ReplicaError(OVERLOADED, "too many events in the meantime; ask again"))
 
+    def keep(self, agent: str) -> None:
+        """An agent is still here, although it has not got the status: its waiting requests stay open."""
+        for number in self._numbers.get(agent, set()):
+            if (follow := self._follows[agent, number]).asker is not None:
+                follow.used = self._owner.now()
+
     def end_unused(self) -> None:
         """Drop ranges that nobody has asked about lately: the agent is gone, or has changed to another voter."""
         for key, follow in list(self._follows.items()):

@@ -5,7 +5,6 @@ Every voter has one.  An agent may see and change only what is its own: see ``ri
 
 from __future__ import annotations
 
-import math
 from collections.abc import Awaitable, Callable, Iterator
 from functools import lru_cache, partial
 from typing import Any
@@ -88,7 +87,6 @@ class AgentServer(StoreClient):
         self._shared = SharedWrites(self)
         self._renewals = Renewals(self, self._lease_ms, self._renew_alone)
         self._granted: dict[str, int] = {}  # the last lease of each agent
-        self._behind_at = -math.inf  # when a request was last refused for its age
         self.asked: dict[str, int] = {}
 
     def metrics(self) -> Iterator[Sample]:
@@ -99,17 +97,12 @@ class AgentServer(StoreClient):
     def on_start(self) -> None:
         """Mirror the records of the agents."""
         self._known = self.mirror(AGENTS)
-        self.every(UNUSED_S / 4, self._end_unused)
+        self.every(UNUSED_S / 4, self._follows.end_unused)
 
-    def _end_unused(self) -> None:
-        """Agents keep their watches by asking for the status, which they cannot while this voter is behind."""
-        if self.now() - self._behind_at > UNUSED_S:
-            self._follows.end_unused()
-
-    def _refuse_if_overdue(self, arrived: float) -> None:
+    def _refuse_if_overdue(self, agent: str, arrived: float) -> None:
         """Make room for renewals.  The code ``overloaded`` would send the agent, with its watches, to another voter."""
         if self.now() - arrived > _QUEUED_S_MAX and len(self._known.items) >= LARGE_FLEET:
-            self._behind_at = self.now()
+            self._follows.keep(agent)
             raise ReplicaError(TIMED_OUT, "too many requests are waiting at this voter; try again later")
 
     @handles(ReplicaUp)
@@ -127,7 +120,7 @@ class AgentServer(StoreClient):
             raise NotAllowed(f"agents may not ask for {kind}")
         self.asked[kind] = self.asked.get(kind, 0) + 1
         if envelope.arrived is not None and isinstance(message, AgentRange | AgentStatus):
-            self._refuse_if_overdue(envelope.arrived)
+            self._refuse_if_overdue(agent, envelope.arrived)
         if AGENTS + agent.encode() in self._known.items:
             return serve(self, agent, message)
         return self._from_newcomer(agent, message)

@@ -6,6 +6,7 @@ import asyncio
 import socket
 import ssl
 import threading
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -46,6 +47,25 @@ def test_a_slow_handshake_holds_neither_the_loop_nor_pushes_out_those_behind_it(
         for peer in asyncio.as_completed(peers, timeout=PATIENCE_S):
             (await peer)[1].transport.abort()
         await one.close()
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize(("stale_s", "met"), [(0, 32), (600, 40)])
+def test_only_stale_connections_in_a_long_queue_get_no_handshake(tmp_path, monkeypatch, stale_s, met) -> None:
+    monkeypatch.setattr(tcp, "_STALE_S", stale_s, raising=False)
+    meet, peers = tcp.TcpNet._meet, []
+    monkeypatch.setattr(tcp.TcpNet, "_meet", lambda *given: peers.append(given[-1].getpeername()) or meet(*given))
+
+    async def run() -> None:
+        one = Net("m1", Cluster(tmp_path).identity("m1"))
+        await one.net.serve(LOOPBACK, 0)
+        with ExitStack() as stack:
+            address = LOOPBACK, one.net.port
+            clients = [stack.enter_context(socket.create_connection(address)).getsockname() for _ in range(40)]
+            await until(lambda: clients[-1] in peers, "the last handshake")
+        await one.close()
+        assert peers == clients[-met:]
 
     asyncio.run(run())
 

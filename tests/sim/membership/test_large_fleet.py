@@ -180,7 +180,9 @@ def test_a_voter_that_is_behind_refuses_reads_but_keeps_leases_and_watches(stage
         with pytest.raises(ReplicaError, match="too many requests"):
             _read(stage, 0.2).get(timeout=0)
         assert _requests(stage, "AgentStatus", 2 * agent.VOTERS_S) <= 2 * 2
-        assert _requests(stage, "AgentFollow", follows.UNUSED_S) == 0
+        stage.machine("a2").crash()
+        assert _requests(stage, "AgentFollow", 1.5 * follows.UNUSED_S) == 0
+        assert _follows(stage) == len(stage.machine("a1").host.raft.actor_inbox.actor._follows)
     run(stage, web=WEB + on("a1"))
     assert stage.machine("a1").host.raft.view.failovers == 0
 
@@ -189,7 +191,7 @@ def test_a_voter_that_is_behind_refuses_reads_but_keeps_leases_and_watches(stage
 def test_refused_renewals_are_retried_with_backoff(stage, monkeypatch) -> None:
     with monkeypatch.context() as patch:
         patch.setitem(server._SERVES, KeepAlive, _failing(ReplicaError(NO_LEADER, "no leader")))
-        assert _requests(stage, "KeepAlive", 8) < 60
+        assert _requests(stage, "KeepAlive", 8) < 80
     run(stage, web=WEB + on("a1"))
 
 
