@@ -57,7 +57,7 @@ def test_requests_are_held_when_its_machine_returns(edge: Edge) -> None:
     edge.world.run(HOLD_S + 3)
     assert servers(edge) == ["lost"] and not edge.proxies["m1"].wanted.held
     edge.machine("a1").start()
-    assert edge.world.run_until(lambda: bool(servers(edge)) != ["lost"], 10)
+    assert edge.world.run_until(lambda: servers(edge) != ["lost"], 10)
     assert edge.proxies["m1"].wanted.held == {ROUTE}
 
 
