@@ -49,9 +49,10 @@ def hang_in_pause(hosts: Hosts, volume: str, pid: int) -> int:
     def catch() -> int:
         if backup := backup_that_pauses(pid):
             os.kill(backup, signal.SIGSTOP)
-            if not is_paused(pid):
-                os.kill(backup, signal.SIGCONT)
-        return backup if is_paused(pid) else 0
+            if is_paused(pid):
+                return backup
+            os.kill(backup, signal.SIGCONT)
+        return 0
 
     with ThreadPoolExecutor(1) as threads:
         for _ in range(20):
