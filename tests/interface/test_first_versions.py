@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import json
-import subprocess
-import sys
-
 import pytest
 
 from fleet.container import keys as container_keys
@@ -21,22 +17,12 @@ from ..test_tidy import ROOT
 from . import tables
 
 pytestmark = pytest.mark.xdist_group("interface")
-#: The inventory of 0.4.0 has no lines for options, so its code is asked.
-OPTIONS = """
-import json
-from fleet.container import podman_args
-from fleet.ingress import route_options
-routes = [f"route-option {name}" for name in ("port", "tls", *route_options.KEYS)]
-print(json.dumps(routes + [f"podman-option {flag}" for flag in (*podman_args._WITH_VALUE, *podman_args._SWITCHES)]))
-"""
 
 
 @pytest.fixture(scope="module")
 def released(tmp_path_factory):
-    source = unpack_previous(tmp_path_factory.mktemp("previous"), PREVIOUS, "fleet", "kernel", "tests/interface")
+    source = unpack_previous(tmp_path_factory.mktemp("previous"), PREVIOUS, "tests/interface")
     lines = set((source / "tests/interface/inventory.txt").read_text().splitlines())
-    if "route-option port" not in lines:
-        lines.update(json.loads(subprocess.check_output([sys.executable, "-c", OPTIONS], cwd=source)))
     assert source != ROOT and {"unit-key container [Container] Image", "route-option rate"} <= lines
     return lines
 

@@ -13,7 +13,17 @@ import pytest
 from cli.session import ClientSession
 from fleet.version import VERSION
 
-from ...previous import FORMAT_0_1, FORMAT_0_2, FORMAT_0_3, LAST_OF_0_1, PREVIOUS, UNTYPED, install_previous, version_of
+from ...previous import (
+    FORMAT_0_1,
+    FORMAT_0_2,
+    FORMAT_0_3,
+    FORMAT_0_4,
+    LAST_OF_0_1,
+    PREVIOUS,
+    UNTYPED,
+    install_previous,
+    version_of,
+)
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, alive, port_offset, run_argosy, signal_process
 
@@ -200,7 +210,10 @@ def operate(cluster: MixedCluster, name: str, machine: str) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    "mixed", [PREVIOUS, FORMAT_0_3, FORMAT_0_2, LAST_OF_0_1], ids=["previous", "0.3.0", "0.2.0", "0.1.0"], indirect=True
+    "mixed",
+    [PREVIOUS, FORMAT_0_4, FORMAT_0_3, FORMAT_0_2, LAST_OF_0_1],
+    ids=["previous", "0.4.0", "0.3.0", "0.2.0", "0.1.0"],
+    indirect=True,
 )
 def test_a_cluster_of_an_earlier_version_is_upgraded_machine_by_machine(mixed: MixedCluster) -> None:
     """No unit is restarted, no acknowledged write lost; an old leader works with new hosts, and the reverse."""
