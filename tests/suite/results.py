@@ -14,7 +14,7 @@ import pytest
 from transport.client import ClientTimeout
 
 from ..waiting import Timeout
-from .cpu import CpuClock
+from .cpu import CpuClock, Speedometer
 
 #: The name in the last line of a run that has reached all of its tests.
 COMPLETE = "(complete)"
@@ -33,6 +33,8 @@ class Result(msgspec.Struct, omit_defaults=True):
     failure: str = ""
     #: What was tested, as ``git describe`` names it.
     commit: str = ""
+    #: How much slower than the reference processor this one was at the time.
+    slowness: float = 1.0
 
 
 def read(path: Path) -> dict[str, Result]:
@@ -87,6 +89,7 @@ class Meter:
     def __init__(self, passed: set[str]) -> None:
         self._passed = passed
         self._clock = CpuClock()
+        self._speedometer = Speedometer()
         self._began = self._shared_s = 0.0
 
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
@@ -109,6 +112,7 @@ class Meter:
     def pytest_runtest_makereport(self, call: pytest.CallInfo[None]) -> Generator[None, Any, pytest.TestReport]:
         report = yield
         report.cpu_s = round(self._clock.seconds() - self._began, 3), round(self._shared_s, 3)
+        report.slowness = round(self._speedometer.slowness(), 2)
         report.is_timeout = call.excinfo is not None and is_timeout(call.excinfo.value)
         return report
 
@@ -140,6 +144,7 @@ class Recorder:
         result.outcome = max(result.outcome, outcome, key=_OUTCOMES.index)
         result.wall_s = round(result.wall_s + report.duration, 3)
         result.cpu_s, result.shared_cpu_s = getattr(report, "cpu_s", (0.0, 0.0))  # a crashed worker reports none
+        result.slowness = getattr(report, "slowness", 1.0)
         if report.failed:
             text = "\n".join([report.longreprtext, *map("\n".join, report.sections), ""])
             result.failure += text.encode(errors="replace").decode()
