@@ -15,6 +15,7 @@ from typing import Protocol
 import msgspec
 from msgspec.structs import replace
 
+from fleet.apps.choices import Changes
 from fleet.apps.deployed import Deployed
 from fleet.apps.project import Project, ProjectError, check_name
 from fleet.compose.context import slug
@@ -90,6 +91,7 @@ def read_compose(
     origin: Path | None = None,
     is_upgraded: bool = True,
     adopt_routes: bool | None = None,
+    changes: Changes = Changes(),
 ) -> Project:
     """The project of a Compose file, or of a folder with one; raises :class:`ProjectError`.
 
@@ -97,7 +99,9 @@ def read_compose(
     only if no file is named.  ``origin``: the folder that the unit files are meant for.
     ``is_upgraded``: as in :class:`Source`.
     """
-    return read_translator(path, name, profiles, files, env_files, origin, adopt_routes)(is_upgraded=is_upgraded)
+    return read_translator(path, name, profiles, files, env_files, origin, adopt_routes, changes)(
+        is_upgraded=is_upgraded
+    )
 
 
 class Translator(Protocol):
@@ -117,6 +121,7 @@ def read_translator(
     env_files: Sequence[Path] = (),
     origin: Path | None = None,
     adopt_routes: bool | None = None,
+    changes: Changes = Changes(),
 ) -> Translator:
     """As :func:`read_compose`, for a caller who translates the project in several ways; Compose runs only here."""
     named = [*files] if path.is_dir() else [path, *files]
@@ -165,7 +170,10 @@ def read_translator(
     other_name, own_digest = usual.result(), digest([one.read_bytes() for one in named or [file] if one.is_file()])
 
     def translated(*, is_upgraded: bool = True, version: str = VERSION, deployed: Deployed | None = None) -> Project:
-        given = dataclasses.replace(source, is_upgraded=is_upgraded, version=version, deployed=deployed)
+        choices = changes.applied_to(deployed.choices if deployed is not None else ())
+        given = dataclasses.replace(
+            source, is_upgraded=is_upgraded, version=version, deployed=deployed, choices=choices
+        )
         project = translate(given, name, _text(origin.resolve()) if origin else "")
         return replace(
             project,

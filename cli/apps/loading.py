@@ -10,6 +10,7 @@ import msgspec
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import ingress as ingress_verbs
 from actors.operator.verbs.app import DeployArguments
+from fleet.apps.choices import Changes
 from fleet.apps.deployed import FIRST_TRANSLATION, SECOND_TRANSLATION
 from fleet.apps.project import Note, Project, ProjectError, check_name, scoped
 from fleet.apps.records import Reading
@@ -42,13 +43,17 @@ def load(
     env_files: Sequence[Path] = (),
     session: ClientSession | None = None,
     adopt_routes: bool | None = None,
+    changes: Changes = Changes(),
 ) -> tuple[Project, Units]:
     """The project at a path, and its units; exits if it cannot be deployed.
 
     With a session, a Compose file becomes units that all machines of that cluster can read.
     """
     try:
-        project = _project(path, check_name(name) if name else "", profiles, files, env_files, session, adopt_routes)
+        name = check_name(name) if name else ""
+        project = _project(path, name, profiles, files, env_files, session, adopt_routes, changes)
+        if session is not None and changes.removed:
+            project = _without_choices(session, project, changes)
         if session is not None and adopt_routes is None and project.offered_routes:
             _keep_adopted_routes(session, project)
         return project, units_of(project)
@@ -64,9 +69,10 @@ def _project(
     env_files: Sequence[Path],
     session: ClientSession | None,
     adopt_routes: bool | None,
+    changes: Changes,
 ) -> Project:
     if files or compose_file(path) is not None:
-        translate = read_translator(path, name, profiles, files, env_files, adopt_routes=adopt_routes)
+        translate = read_translator(path, name, profiles, files, env_files, adopt_routes=adopt_routes, changes=changes)
         project = translate()  # its errors need no cluster
         if session is not None:
             project = _for_cluster(session, translate, project)
@@ -77,6 +83,9 @@ def _project(
         raise ProjectError(
             f"{path}: {'--profile' if profiles else '--env-file'} is for Compose files, and this folder has none"
         )
+    if changes.added:
+        kind = changes.added[0].kind
+        raise ProjectError(f"{path}: an option can choose a {kind} only for a Compose file; write it in the unit file")
     project = read_folder(path, name)
     if session is not None and not machines_lacking(session, app_verbs.DEPLOYED_SINCE):
         deployed = read_deployed(session, project.name)
@@ -118,6 +127,17 @@ def _as_before(project: Project, version: str) -> Project:
         "administrators may change in other ways; an administrator's next deployment brings it up to date"
     )
     return msgspec.structs.replace(project, notes=[*project.notes, Note("", text, is_warning=True)])
+
+
+def _without_choices(session: ClientSession, project: Project, changes: Changes) -> Project:
+    """Tell the cluster which choices are removed on purpose; raises :class:`ProjectError` for one that it lacks."""
+    deployed = read_deployed(session, project.name)
+    stored = [choice.key for choice in deployed.choices] if deployed is not None else []
+    for kind, subject in changes.removed:
+        if (kind, subject) not in stored:
+            known = ", ".join(name for other_kind, name in stored if other_kind == kind) or "none"
+            raise ProjectError(f"{project.name} has no stored {kind} {subject[:200]!r}; it has {known}")
+    return msgspec.structs.replace(project, dropped_choices=(*project.dropped_choices, *changes.removed))
 
 
 def _keep_adopted_routes(session: ClientSession, project: Project) -> None:
@@ -190,7 +210,14 @@ def prepare(
             shipment.send(session)
         pinned = pin_secrets(session, files, project.name, is_plan, values)
         return DeployArguments(
-            pinned, project.name, units.replicas, is_named, search, checkout, reading=project.reading
+            pinned,
+            project.name,
+            units.replicas,
+            is_named,
+            search,
+            checkout,
+            reading=project.reading,
+            dropped_choices=project.dropped_choices,
         )
 
     if not dry_run and not values and not imports and not search.project:

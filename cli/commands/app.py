@@ -25,6 +25,8 @@ from .lazy import LazyGroup
 from .options import answers, as_json_option, lists, no_block_option, no_keep_option, pass_session, tests_option
 
 if TYPE_CHECKING:
+    from fleet.apps.choices import Changes
+
     from ..apps.data import AdoptOptions
 
 _APP_COLUMNS: show.Columns = [
@@ -153,6 +155,15 @@ def _adopt_choice(choices: dict[str, Any]) -> AdoptOptions:
     return chosen
 
 
+def _changes(choices: dict[str, Any]) -> Changes:
+    """Take the options whose effect is stored with the application out of a command's arguments."""
+    from fleet.apps.choices import Changes, Choice, ChoiceKey
+
+    added: list[Choice] = []
+    removed: list[ChoiceKey] = []
+    return Changes(tuple(added), tuple(removed))
+
+
 @app.command("convert")
 @project_options
 @click.option(
@@ -173,7 +184,7 @@ def app_convert(path: Path, name: str, out: Path, **choices: Any) -> None:
 
     try:
         conversion.check_target(out)
-        project = compose.read_compose(path, name, origin=out, **choices)
+        project = compose.read_compose(path, name, origin=out, changes=_changes(choices), **choices)
         conversion.write_folder(project, out)
     except ProjectError as error:
         die(str(error), USAGE)
@@ -197,7 +208,7 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
 
     adopt, pushes = _adopt_choice(choices), choices.pop("push", False)
     try:
-        project, units = loading.load(path, name, session=session, **choices)
+        project, units = loading.load(path, name, session=session, changes=_changes(choices), **choices)
         release, imported = loading.prepare(
             session, project, units, bool(name), dry_run=True, pull=pull, adopt=adopt, pushes=pushes
         )
@@ -242,7 +253,7 @@ def app_deploy(
     rehearses, tests = choices.pop("rehearse", False), choices.pop("tests", ())
     if tests and not rehearses:
         die("--test needs --rehearse", USAGE)
-    project, units = loading.load(path, name, session=session, **choices)
+    project, units = loading.load(path, name, session=session, changes=_changes(choices), **choices)
     if rehearses:
         from ..apps import rehearsals
 

@@ -57,7 +57,7 @@ _OPEN = {
 _KEPT = {
     "Container": written_by(Writer.KEPT),
     "X-Fleet": frozenset(("MachineID", "MachineMetadata", "Conflicts", "Global")),
-    "X-Argosy": frozenset(("Route", "HealthCheck", "Announce", "Keys", "Priority", "Affinity", "External")),
+    "X-Argosy": frozenset(("Route", "HealthCheck", "Announce", "Keys", "Priority", "Affinity", "External", "Choice")),
 }
 #: The lines with which the scheduler and the kernel serve a unit last; anybody may write them.
 YIELDING = (("Service", "OOMScoreAdjust", "1000"), ("Service", "CPUWeight", "10"), ("X-Argosy", "Priority", "0"))

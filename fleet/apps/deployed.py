@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from ..unitfile import first_versions
-from . import confinement
+from . import choices, confinement
 from .records import Reading
 
 #: The releases whose translations differ from those before them.
@@ -33,6 +33,11 @@ class Deployed(Struct, frozen=True):
             return self.reading.version
         is_later = not self.is_of_first or any("\nOnPartition=" in text for text in self.texts.values())
         return SECOND_TRANSLATION if is_later else FIRST_TRANSLATION
+
+    @property
+    def choices(self) -> list[choices.Choice]:
+        """What the options of earlier commands have chosen."""
+        return choices.read(self.texts.values())
 
     @property
     def is_of_first(self) -> bool:

@@ -8,10 +8,10 @@ import re
 from collections.abc import Collection, Iterable, Iterator
 from itertools import groupby
 
-from ..compose.text import quoted
 from ..container import podman_args, words
 from ..sessions import RunOptions
 from ..unitfile import dialect, instances, names, parser, syntax
+from ..unitfile.quoting import quoted
 from ..unitfile.spec import UnitSpec
 from ..volumes import databases
 from .project import ProjectError, scoped
@@ -35,7 +35,7 @@ _DROPPED = {
         "X-Argosy": """
             Service Route Announce Reachable WithdrawDelay Health.* Replicas Update MaxPerMachine MaxUnavailable Spread
             Reschedule LostAfter OnPartition Cpu Memory Priority StartAfter StartRequires RestartWith Dump.*
-            MovableVolumes OnVolumeLoss""",
+            MovableVolumes OnVolumeLoss Choice""",
     }.items()
 }
 

@@ -9,6 +9,7 @@ import re
 
 from msgspec import Struct
 
+from .choices import ChoiceKey
 from .data_search import Search
 from .records import Reading
 
@@ -57,6 +58,8 @@ class Project(Struct, frozen=True):
     offered_routes: list[str] = []
     #: how its Compose file was read
     reading: Reading | None = None
+    #: the choices of the live release that it lacks on purpose
+    dropped_choices: tuple[ChoiceKey, ...] = ()
 
 
 def check_name(name: str) -> str:

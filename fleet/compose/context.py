@@ -6,6 +6,7 @@ import posixpath
 import re
 from dataclasses import dataclass, field
 
+from ..apps.choices import Choice, ChoiceKey
 from ..apps.project import Import
 from .model import Model, Service
 from .report import Place, Report
@@ -81,6 +82,11 @@ class Unit:
         """The name of its file."""
         return f"{self.stem}.container" if self.replicas is None else f"{self.stem}@.container"
 
+    def record(self, choice: Choice) -> None:
+        """Store a choice with the application, once it has been applied to this unit."""
+        key, _, value = choice.line.partition("=")
+        self.text.add_verbatim("", f"X-Argosy.{key}", value)
+
     def instances(self) -> list[str]:
         """The names by which other units depend on it."""
         if self.replicas is None:
@@ -104,6 +110,8 @@ class Context:
     secret_names: Names = field(default_factory=Names)
     imports: list[Import] = field(default_factory=list)
     _shippable: dict[str, bool] = field(default_factory=dict)
+    #: the stored choices that no longer apply, and that the next release lacks
+    dropped_choices: list[ChoiceKey] = field(default_factory=list)
 
     def add_companion(self, file: str, section: str, place: Place) -> UnitText:
         """Begin a file such as ``data.volume``."""

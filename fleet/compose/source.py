@@ -9,6 +9,7 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
+from ..apps.choices import Choice
 from ..apps.deployed import Deployed
 from ..apps.project import ProjectError
 from ..apps.records import PARTS_MAX
@@ -87,6 +88,8 @@ class Source:
     deployed: Deployed | None = None
     #: the project with all its extensions
     written: object = None
+    #: what options have chosen, now or for earlier releases
+    choices: Sequence[Choice] = ()
 
     def is_since(self, version: str) -> bool:
         """Whether the translation has the changes that this release has made to it."""

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterable
 
+from ..unitfile.quoting import quoted
 from .report import Place, Report
 
 _SECTIONS = (
@@ -23,19 +23,6 @@ _SECTIONS = (
 )
 #: The sections in which ``${NAME}`` is replaced.
 _WITH_VARIABLES = ("Container", "Pod", "Volume", "Network", "Image")
-_PLAIN_WORD = re.compile(r"[\w@%$+=:,./{}*-]+", re.ASCII)
-_ESCAPES = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\t": "\\t", "\r": "\\r"}
-
-
-def quoted(word: str) -> str:
-    """A word for a key that has quotes and C escapes."""
-    return word if _PLAIN_WORD.fullmatch(word) else '"' + "".join(map(_escaped, word)) + '"'
-
-
-def _escaped(char: str) -> str:
-    if char in _ESCAPES or char.isprintable():
-        return _ESCAPES.get(char, char)
-    return f"\\u{ord(char):04x}" if ord(char) <= 0xFFFF else f"\\U{ord(char):08x}"
 
 
 class UnitText:

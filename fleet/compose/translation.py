@@ -79,6 +79,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         storage.search(),
         offered_routes=offered,
         reading=reading,
+        dropped_choices=tuple(context.dropped_choices),
     )
 
 

@@ -137,6 +137,13 @@ def _stream(attribute: str) -> Handler:
 # -- handlers for single keys --------------------------------------------------------------------
 
 
+def _recorded_choice(draft: Draft[UnitSpec], value: str) -> None:
+    """The line has no effect on the unit; ``fleet/apps/choices.py`` reads it."""
+    words = draft.words(value)
+    if value and not (2 <= len(words) <= 4 and all(words[:2])):
+        raise ValueError("expected KIND SUBJECT [SERVICE [VALUE]], as 'argosy app deploy' writes it")
+
+
 def _alias(draft: Draft[UnitSpec], value: str) -> None:
     """Add aliases: those of a template are templates, and those of an instance follow from them (systemd.unit(5))."""
     if not value.strip():
@@ -541,5 +548,6 @@ KEYS: dict[str, dict[str, Handler]] = {
             "volume_storage", lambda draft, value: [volume_storage.parse(draft.words(value))]
         ),
         "WithVolumes": _words("with_volumes"),
+        since("0.6.0", "Choice"): _recorded_choice,
     },
 }

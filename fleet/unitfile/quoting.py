@@ -12,6 +12,8 @@ WHITESPACE = " \t\n\r"
 
 _LETTERS = dict(zip("abfnrtv\\\"'s", "\a\b\f\n\r\t\v\\\"' ", strict=True))
 _C_ESCAPE = r"\\(?:x[0-9a-fA-F]{2}|[0-3][0-7]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|.?)"
+_PLAIN_WORD = re.compile(r"[\w@%$+=:,./{}*-]+", re.ASCII)
+_ESCAPES = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\t": "\\t", "\r": "\\r"}
 
 
 class Backslash(Enum):
@@ -40,6 +42,17 @@ class Word:
     source: str
     #: the first backslash sequence in it that is not a C escape; such sequences stay as they are
     unknown_escape: str = ""
+
+
+def quoted(word: str) -> str:
+    """A word for a key that has quotes and C escapes."""
+    return word if _PLAIN_WORD.fullmatch(word) else '"' + "".join(map(_escaped, word)) + '"'
+
+
+def _escaped(char: str) -> str:
+    if char in _ESCAPES or char.isprintable():
+        return _ESCAPES.get(char, char)
+    return f"\\u{ord(char):04x}" if ord(char) <= 0xFFFF else f"\\U{ord(char):08x}"
 
 
 def split(value: str, backslash: Backslash = Backslash.ESCAPE, *, lenient: bool = False) -> list[str]:

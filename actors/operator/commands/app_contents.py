@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from fleet.apps import identity, parts
+from fleet.apps import choices, identity, parts
 from fleet.apps.project import ProjectError
 from fleet.apps.records import APPS, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX, AppRecord, Contents, Part
 from fleet.apps.restart_with import stamped
@@ -34,7 +34,9 @@ async def read_deployed(call: Call, args: DeployArguments, is_plan: bool = False
     """Check the files of a release; those for a clone are sealed first."""
     await catch_up(call, args.name)
     if (clone := sealing.target_of(call, args)) is None:
-        return await read_files(call, args, is_plan)
+        files, new = await read_files(call, args, is_plan)
+        _refuse_forgotten_choices(call, args, new)
+        return files, new
     _refuse_many_files(len(args.files), args.size)
     args, notes = await sealing.sealed(call, args, clone.source, args.name)
     files, new = await read_files(call, args, is_plan)
@@ -95,6 +97,19 @@ async def files_of(call: Call, old: Contents) -> CheckedFiles:
             files.services[unit] = parser.load_shared(unit, text)
         await pace.spend(len(text))
     return files
+
+
+def _refuse_forgotten_choices(call: Call, args: DeployArguments, new: Contents) -> None:
+    """Older clients and other programs know nothing of choices.  A rehearsed release was checked when it was sent."""
+    record = call.fleet.find(AppRecord, APPS, args.name)
+    if record is None or args.rehearsal:
+        return
+    live = contents(call.fleet, args.name, record.current)
+    for choice in choices.forgotten(live.texts(), new.texts(), args.dropped_choices):
+        raise BadRequest(
+            f"'{choice.kind} {choice.subject}' is stored with {args.name}, and this release would lose it. Deploy the "
+            f"Compose file with Argosy 0.6.0 or later, which keeps it; a folder of unit files needs {choice.line}"
+        )
 
 
 def _refuse_many_files(count: int, size: int) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from fleet.apps.choices import ChoiceKey
 from fleet.apps.data_search import Search
 from fleet.apps.records import Checkout, Reading
 
@@ -21,7 +22,14 @@ class AppArguments(Arguments, frozen=True):
         return self.name
 
 
-class DeployArguments(FilesArguments, frozen=True):
+class _DeployKeywords(FilesArguments, frozen=True, kw_only=True):
+    """Keyword-only arguments, which leave the positions of the fields of subclasses as they were released."""
+
+    #: A release that lacks any other choice of the live one is refused.
+    dropped_choices: tuple[ChoiceKey, ...] = ()
+
+
+class DeployArguments(_DeployKeywords, frozen=True):
     """``files`` are in the application's namespace; ``replicas``: the number of instances of templates.
 
     ``is_named``: the operator has chosen the name; one that comes from a folder may be another project's too.

@@ -1,0 +1,81 @@
+"""Choices that options of a command have made for an application, and that its Compose file does not have.  Pure.
+
+A choice is a ``Choice=`` line in the unit files of a release, so it goes wherever those files go: into rollbacks,
+clones and backups.  The line only records the choice, so that the next translation can make it again.  Its effect is
+written in ordinary keys, such as ``Route=``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from enum import StrEnum
+
+from msgspec import Struct
+
+from ..unitfile import quoting, syntax
+
+#: The key in [X-Argosy].
+KEY = "Choice"
+#: What identifies a choice in its application: its kind and its subject.
+ChoiceKey = tuple[str, str]
+
+
+class Kind(StrEnum):
+    """What a choice is about."""
+
+    ROUTE = "route"
+    PATH = "path"
+    LEFT_OUT = "left-out"
+
+
+class Choice(Struct, frozen=True, order=True):
+    """One choice, in the names of the Compose file.  Its kind may be one that only a later version knows."""
+
+    kind: str
+    subject: str  # the name of a route, a path, or a service that is left out
+    service: str = ""
+    value: str = ""
+
+    @property
+    def key(self) -> ChoiceKey:
+        """A later choice with the same key replaces this one."""
+        return str(self.kind), self.subject
+
+    @property
+    def line(self) -> str:
+        """Its assignment in [X-Argosy]."""
+        words = [self.kind, self.subject, self.service, self.value]
+        while not words[-1]:
+            words.pop()
+        return f"{KEY}={' '.join(map(quoting.quoted, words))}".replace("%", "%%")
+
+
+class Changes(Struct, frozen=True):
+    """What the options of one command ask for."""
+
+    added: tuple[Choice, ...] = ()
+    removed: tuple[ChoiceKey, ...] = ()
+
+    def applied_to(self, stored: Iterable[Choice]) -> tuple[Choice, ...]:
+        """The choices of the next release."""
+        kept = {choice.key: choice for choice in stored if choice.key not in self.removed}
+        return tuple(sorted((kept | {choice.key: choice for choice in self.added}).values()))
+
+
+def read(texts: Iterable[str]) -> list[Choice]:
+    """The choices in valid unit files."""
+    found = set[Choice]()
+    for text in texts:
+        settings = syntax.read("", text).settings if KEY in text else []
+        for setting in settings:
+            if (setting.section, setting.key) == ("X-Argosy", KEY) and setting.value:
+                found.add(Choice(*quoting.split(setting.value.replace("%%", "%"), lenient=True)[:4]))
+    return sorted(found)
+
+
+def forgotten(live: Iterable[str], new: Iterable[str], dropped: Collection[ChoiceKey]) -> list[Choice]:
+    """The choices that the ``live`` files have and the ``new`` ones lack, although nobody has ``dropped`` them."""
+    if not (stored := read(live)):
+        return []
+    accounted_for = {choice.key for choice in read(new)}.union(dropped)
+    return [choice for choice in stored if choice.key not in accounted_for]
