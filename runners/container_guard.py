@@ -18,6 +18,7 @@ import json
 import os
 import select
 import signal
+import subprocess
 import sys
 import threading
 import time
@@ -55,7 +56,7 @@ _DOUBT_S = 2.6
 _DISK_S_MAX = 0.05
 LOCK_FILE, ENDED_FILE = "guard.lock", "guard.ended"
 #: The lock that only a guard of this version holds.  Guards of all versions hold :data:`LOCK_FILE`.
-CURRENT_LOCK_FILE = "guard.2.lock"
+CURRENT_LOCK_FILE = "guard.3.lock"
 #: A guard holds this lock while it has signalled containers that are not recorded yet.
 RECORDING_LOCK_FILE = "guard.recording"
 RECORD_FILE = "container.json"  # in units/*
@@ -123,6 +124,10 @@ class Guard:
 
     def pin(self) -> None:
         """Wait for no disk from now on."""
+        # Python before 3.11.5 holds the interpreter's lock from vfork(2) until the child has read its program.
+        subprocess._USE_VFORK = False  # type: ignore[misc]
+        folder, name = os.path.split(self._engine_path)  # /var/run is a link on the disk
+        self._engine_path = os.path.join(os.path.realpath(folder), name)
         self._reading.run()
         self._lease.pin()
 

@@ -55,7 +55,9 @@ class LeaseFile:
         """From now on, read the file without its disk, and keep this process in memory.
 
         The file's page is mapped and locked.  That also keeps its path in the kernel's cache, where ``stat`` finds it.
+        Symbolic links are not kept there, so they are resolved now.
         """
+        self._path = os.path.realpath(self._path)
         self._is_pinned = True
         self._deadlines()
 

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 
+from . import vacancy
 from .address import Address
 from .floating import Share
 from .listeners import ALIVE_PATH
@@ -23,8 +24,8 @@ COMMAND, OUTPUT = "command.sh", "command.log"
 COMMAND_S_MAX, RETRY_S = 30, 5
 #: Files with the machine's uptime when the host process last ran, in seconds, and with the priority that follows.
 HEARTBEAT, PRIORITY = "heartbeat", "priority"
-#: The file with the uptime when the container guard last refused traffic for lack of both the lease and the storage.
-CUT_OFF = "cut-off"
+#: See :data:`.vacancy.CUT_OFF`.
+CUT_OFF = vacancy.CUT_OFF
 #: Seconds after which a silent host process counts as dead.  Not less than the lease of a planned restart.
 SILENT_S_MAX = 60
 _HEAD = "# Written by Argosy; changes are overwritten."
@@ -63,7 +64,7 @@ def files(share: Share, place: Place) -> dict[str, str]:
     variables = {"ARGOSY_FLOATING_ADDRESS": " ".join(share.floating.addresses), "ARGOSY_MACHINE_NAME": share.name}
     exports = "".join(f"export {name}={shlex.quote(value)}\n" for name, value in variables.items())
     return {
-        "check.sh": _HEAD + _set_priority(share) + _check(share, place.http),
+        "check.sh": _HEAD + _set_priority(share, place) + _check(share, place.http),
         "follow.sh": _FOLLOW,
         COMMAND: f"{exports}{share.floating.command}\n",
         CONFIG: _configuration(share, place),
@@ -122,7 +123,7 @@ vrrp_instance ingress {{
 """
 
 
-def _set_priority(share: Share) -> str:
+def _set_priority(share: Share, place: Place) -> str:
     """A machine with a live host process outranks all others, whose routes become outdated.
 
     Within each group the holder comes first, because every move breaks connections.  A machine that is cut
@@ -136,7 +137,7 @@ cd "${{0%/*}}" || exit 1
 read -r now _ </proc/uptime; read -r seen <{HEARTBEAT}; read -r state <{STATE}; read -r before <{PRIORITY}
 [ "$state" = MASTER ] && priority=125 || priority={standby}
 [ -n "$seen" ] && ((${{now%.*}} - seen <= {SILENT_S_MAX})) && ((priority += 125))
-[ -e {CUT_OFF} ] && read -r cut <{CUT_OFF} && ((${{now%.*}} - cut <= 1)) && priority=-254
+{vacancy.check_vacancy(place.devices, place.http.port, is_routed=bool(share.floating.command))}
 [ "$priority" = "$before" ] || echo "$priority" >{PRIORITY}"""
 
 

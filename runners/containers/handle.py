@@ -352,6 +352,7 @@ class ContainerHandle(Handle):
         return current
 
     def _note_end(self, container: ContainerState | RunningContainer, end: Exit) -> Ended:
+        self._context.fence.unwatch(self.unit)
         event = self._record.note_end(container, end, self._context.fence.has_ended(container.id))
         self._record.save(self._folder)
         return event
@@ -387,6 +388,10 @@ class ContainerHandle(Handle):
         self._watching = self._spawn(self._until_end(seen, self._watch))
         if self.is_fenced:
             self._spawn(self._ensure_guard())
+            kill = partial(self._calls.loop.call_soon_threadsafe, weakly(self._kill_for_fence), seen)
+            self._context.fence.watch(self.unit, seen.id, recorded.process, kill)
+        else:
+            self._context.fence.unwatch(self.unit)
         if self._anchor.may_exist:
             self._spawn(self._remove_anchor(seen))
         if seen.labels.get(SEAL):
@@ -407,6 +412,10 @@ class ContainerHandle(Handle):
             async with self._calls.lock(self.unit):
                 if self._is_current(seen):
                     await self._call(self._anchor.remove)
+
+    def _kill_for_fence(self, seen: ContainerState) -> None:
+        if self._is_current(seen) and not self.is_closed:
+            self._spawn(self._signal(int(signal.SIGKILL)))
 
     async def _ensure_guard(self) -> None:
         with suppress(OSError):  # it is checked regularly; no fenced container starts without it

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import time
 from collections.abc import Callable
 from functools import partial
@@ -35,8 +36,10 @@ from .secrets import ContainerSecrets
 
 logger = logging.getLogger("argosy.containers")
 
-#: Seconds between two checks whether the guard runs.
+#: Seconds between two checks whether the guard holds its lock.
 GUARD_CHECK_S = 5.0
+#: Seconds between two looks at the guard's process.
+_GUARD_LOOK_S = 0.25
 #: Seconds that an unknown container is left alone before a sweep removes it.
 SWEEP_GRACE_S = 60.0
 
@@ -95,7 +98,10 @@ class Containers(workloads.Containers):
     async def _keep_guard(self) -> None:
         """Keep the guard running for as long as there are fenced units."""
         while any(handle.is_fenced for handle in self._open_handles().values()):
-            await asyncio.sleep(GUARD_CHECK_S)
+            for _ in range(math.ceil(GUARD_CHECK_S / _GUARD_LOOK_S)):
+                await asyncio.sleep(_GUARD_LOOK_S)
+                if self._context.fence.revive_guard():
+                    break
             if any(handle.needs_guard for handle in self._open_handles().values()):
                 try:
                     await self._calls.stream(self._context.fence.ensure_guard)
@@ -110,6 +116,7 @@ class Containers(workloads.Containers):
 
     def forget(self, unit: str) -> None:
         self._context.secrets.drop(unit)
+        self._context.fence.unwatch(unit)
         remove_unit_folder(self._loop, self._context.base, self.folder(unit))
         if unit not in self._open_handles():
             self._handles.pop(unit, None)
@@ -121,6 +128,7 @@ class Containers(workloads.Containers):
             handle.close()
         for task in (*self._tasks.values(), *self._fetches.values()):
             task.cancel()
+        self._context.fence.close()
         self.images.close()
         self.engine.close()
 

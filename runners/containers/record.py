@@ -17,7 +17,7 @@ from ..container_guard import RECORD_FILE, FirstProcess, stop_signal_number
 from ..images.port import HostImages
 from ..machine.memory_kills import KERNEL_LOG
 from ..machine.processes import is_same_process
-from ..storage_watch import STORAGE_LABEL
+from ..storage_watch import STORAGE_LABEL, followed
 from ..units.labels import DIRECTORY_VARIABLE, folder_name
 from .bridge import MachineBridge
 from .engine import ADDRESS, INVOCATION, STEP, ContainerState
@@ -100,9 +100,14 @@ class RunningContainer(msgspec.Struct, frozen=True):
         """Whether the process is known to have ended."""
         return bool(self.start) and not self.is_alive
 
+    @property
+    def process(self) -> FirstProcess:
+        """Its first process, as the fence sees it."""
+        return FirstProcess(self.pid, self.start, stop_signal_number(self.stop_signal), followed(self.follows))
+
     def kill(self, number: int) -> bool:
         """Signal the process itself, as the engine would; returns whether that was possible."""
-        process = FirstProcess(self.pid, self.start, stop_signal_number(self.stop_signal))
+        process = self.process
         return process.kill(process.stop_signal if number == signal.SIGTERM else number)
 
 

@@ -15,6 +15,7 @@ from fleet.ingress.proxy import Done, ProxyError
 from fleet.network.port import NetworkError
 from kernel.atomic_file import write_atomically
 
+from ..fence import LeaseFile
 from ..units.credentials import Credentials
 from .floating_place import find_place
 
@@ -30,6 +31,7 @@ class KeepalivedPort(Announcer):
     def __init__(self, base: Path, http: Address, https: Address) -> None:
         self._credentials = Credentials(base)
         self._folder = self._credentials.folder(NAME)
+        self._lease = LeaseFile(base / "lease")
         self._addresses = http, https
         self._thread = ThreadPoolExecutor(1, "floating-address")
         self._rendered: tuple[Share, dict[str, str]] | None = None
@@ -88,6 +90,9 @@ class KeepalivedPort(Announcer):
         pid, state = self._pid(), self._read(keepalived.STATE).strip()
         if pid and share is not None:  # a host that has not read the store updates no routes either
             self._write({keepalived.HEARTBEAT: Path("/proc/uptime").read_text().partition(".")[0]})
+        cut_off = self._folder / keepalived.CUT_OFF
+        if cut_off.exists() and not self._lease.is_over():
+            cut_off.unlink(missing_ok=True)
         if not (pid and state):
             return Holding("starting")
         if share is not None and (files := self._files(share)) != self._loaded:

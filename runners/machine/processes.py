@@ -40,6 +40,12 @@ def has_ended(pid: int, start: str) -> bool:
     return fields[_STATE] == b"Z" and fields[_THREADS] == b"1"
 
 
+def is_stopped(pid: int) -> bool:
+    """Whether a process is stopped by a signal or by a debugger."""
+    fields = stat_fields(pid)
+    return bool(fields) and fields[_STATE] in (b"T", b"t")
+
+
 def is_in_container(pid: int, container: str) -> bool:
     """Whether a process belongs to the container with this id.  A remote engine reports ids of another machine."""
     try:

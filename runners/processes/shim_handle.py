@@ -17,9 +17,10 @@ import msgspec
 
 from fleet.container.arguments import ContainerRun
 from fleet.unitfile.native import needs_systemd
-from fleet.workloads import Event, Handle, Inside, Lost, Process, ShimEvent
+from fleet.workloads import Empty, Ended, Event, Handle, Hello, Inside, Lost, Process, ShimEvent, Started
 
 from ..machine import descriptors
+from ..machine.processes import descendants, has_ended, is_same_process, send_signal, start_time
 from ..units.labels import DIRECTORY_VARIABLE, UNIT_VARIABLE
 from .session import ProcessSession
 from .shims import Connection, NotStarted, Shims
@@ -37,6 +38,25 @@ def read_event(line: bytes) -> ShimEvent:
     return msgspec.convert(json.loads(line), ShimEvent, str_keys=True)  # type: ignore[no-any-return]
 
 
+class _ShimChildren:
+    """The processes below a shim, which the host process kills too when the lease is over."""
+
+    def __init__(self, shim: int) -> None:
+        self.were_killed = False
+        self._shim = shim
+        self._start = start_time(shim)
+
+    def kill(self) -> bool:
+        """Send SIGKILL, and return whether there was any process.  A shim that is stopped leaves zombies."""
+        if not is_same_process(self._shim, self._start):
+            return False
+        running = [pid for pid in descendants(self._shim) if not has_ended(pid, start_time(pid))]
+        if running:
+            self.were_killed = True
+            send_signal(running, signal.SIGKILL)
+        return bool(running)
+
+
 class ShimHandle(Handle):
     """Connects to the shim of a unit, starting one if necessary, and reconnects until the shim is gone."""
 
@@ -47,6 +67,7 @@ class ShimHandle(Handle):
         self._on_event = on_event
         self._writer: asyncio.StreamWriter | None = None
         self._closed = False
+        self._children: _ShimChildren | None = None  # of a shim that enforces the fence
         self._task: asyncio.Task[None] | None = shims.loop.create_task(self._serve())
 
     def run(self, step: str, command: Process | Inside | ContainerRun) -> None:
@@ -107,6 +128,7 @@ class ShimHandle(Handle):
 
     def close(self) -> None:
         self._closed = True
+        self._shims.backstop.unwatch(self)
         if self._task is not None:
             self._task.cancel()
             self._task = None  # its exception will refer to this handle
@@ -126,7 +148,24 @@ class ShimHandle(Handle):
 
     def _report(self, event: Event) -> None:
         if not self._closed:
-            self._on_event(event)
+            self._on_event(self._follow_fence(event))
+
+    def _follow_fence(self, event: Event) -> Event:
+        """Keep running processes under the backstop, and attribute the exits that it has caused to the fence."""
+        if isinstance(event, Hello):
+            is_fenced = self._fenced if event.fenced is None else event.fenced
+            self._children = _ShimChildren(event.keeper.pid) if is_fenced else None
+        children = self._children
+        if children is None:
+            return event
+        if isinstance(event, Started) or (isinstance(event, Hello) and not event.empty):
+            self._shims.backstop.watch(self, children.kill)
+        elif isinstance(event, Empty | Lost):
+            self._shims.backstop.unwatch(self)
+        if children.were_killed and isinstance(event, Ended | Empty):
+            children.were_killed = isinstance(event, Ended)
+            return msgspec.structs.replace(event, fenced=True)
+        return event
 
     async def _serve(self) -> None:
         """Report the shim's events, over as many connections as it takes; ``Lost`` once it is gone."""

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from ..backstop import Backstop
 from ..machine import priority
 from ..shim.link import BUSY
 from ..units.credentials import Credentials
@@ -38,6 +39,7 @@ class Shims:
     def __init__(self, loop: asyncio.AbstractEventLoop, base: Path, credentials: Credentials) -> None:
         self.loop = loop
         self.base = base
+        self.backstop = Backstop(base / "lease")
         self._credentials = credentials
         self._units = base / "units"
         self._units.mkdir(parents=True, exist_ok=True)

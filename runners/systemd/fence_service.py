@@ -4,12 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import signal
 import sys
+import time
+from collections import deque
+from contextlib import suppress
 from pathlib import Path
 
 from fleet.version import VERSION
 
+from ..backstop import Backstop
 from ..fence import FENCE_S_MAX, LeaseFile
+from ..machine.processes import members, send_signal
 from . import paths
 from .bus import Systemd, SystemdError
 from .record import Properties
@@ -18,6 +24,8 @@ logger = logging.getLogger("argosy.units")
 
 #: Seconds until the next attempt after a start has failed, and after another job has interfered with it.
 _RETRY_S, _RECHECK_S = 1.0, 0.2
+#: Signals of the host process that are remembered, to explain the exits of units.
+_KILLS_MAX = 256
 _PROGRAM = Path(__file__).parent
 
 
@@ -31,10 +39,23 @@ class FenceService:
         self._is_disturbed = False  # somebody has queued a job for it since its last start began
         self._task = systemd.loop.create_task(self._ensure_running())
         systemd.watch_jobs(paths.FENCE, self._restore)
+        self._killed: deque[int] = deque(maxlen=_KILLS_MAX)  # when; in microseconds of the monotonic clock
+        self._backstop = Backstop(lease_path)
+        self._backstop.watch(paths.FENCE, self._kill_units)
 
     def close(self) -> None:
         """Stop supervising the service; it keeps running."""
         self._task.cancel()
+        self._backstop.close()
+
+    def _kill_units(self) -> bool:
+        """Do the service's work too, in case it is stopped; return whether any process was left."""
+        paths.LEASE.unlink(missing_ok=True)
+        pids = members(paths.slice_group(True))
+        if pids:
+            self._killed.append(time.monotonic_ns() // 1000)
+            send_signal(pids, signal.SIGKILL)
+        return bool(pids)
 
     async def wait_until_running(self) -> None:
         """Wait until the service runs; no fenced unit may start before."""
@@ -114,9 +135,9 @@ PassCredentials=yes
 
     def was_fenced(self, found: Properties) -> bool:
         """Whether the fence stopped the service with these properties."""
-        try:
+        spans = [(moment, moment) for moment in self._killed.copy()]
+        with suppress(OSError, ValueError):
             first, last = map(int, (paths.RUN / "fenced").read_text().split())
-        except (OSError, ValueError):
-            return False
+            spans.append((first, last))
         began, ended = found["ExecMainStartTimestampMonotonic"], found["ExecMainExitTimestampMonotonic"]
-        return bool(began <= last and first <= ended <= last + FENCE_S_MAX * 1e6)
+        return any(began <= last and first <= ended <= last + FENCE_S_MAX * 1e6 for first, last in spans)

@@ -25,7 +25,7 @@ from fleet.ingress.unit import DIRECTORY_VARIABLE
 from fleet.unitfile import parser
 from fleet.unitfile.execution import SEARCH_PATH
 from kernel.atomic_file import write_atomically
-from runners.fence import boottime
+from runners.fence import LeaseFile, boottime
 from runners.ingress.announcer import KeepalivedPort
 from runners.ingress.control import Control
 
@@ -47,6 +47,7 @@ class Member:
         self.name, self.share, self.network = share.name, share, network
         (folder / "ns").mkdir(parents=True)
         (folder / "ns/net").symlink_to(f"/run/netns/{network.space(self.name)}")
+        self.lease = LeaseFile(folder / "lease")
         self.ip("address", "replace", "127.0.0.1/8", "dev", "lo")
         with in_network(folder):
             self.ingress = Ingress(folder, stack)
@@ -133,6 +134,44 @@ def test_a_machine_that_is_cut_off_from_its_storage_gives_up_the_address(tmp_pat
 
         wait_until("the address to go", has_given_up, 30)
         holder.becomes("holding")
+
+
+@pytest.mark.parametrize(
+    ("subnet", "address", "command"),
+    [("10.77.0", "10.77.0.100", ""), ("fd77::", "fd77::100", ""), ("10.77.0", "10.77.0.100", "true")],
+    ids=["ARP", "NDP", "at a provider"],
+)
+def test_a_machine_that_was_cut_off_takes_only_a_vacant_address(
+    tmp_path: Path, subnet: str, address: str, command: str
+) -> None:
+    """The guard has killed its container, and refreshes the file no longer."""
+    with pair(tmp_path, subnet, addresses=(address,), command=command) as (holder, other):
+        if command:  # in a cluster, HAProxy has the same port on all machines
+            redirect = f"tcp dport {other.ingress.http} redirect to :{holder.ingress.http}"
+            rules = f"table ip ports {{ chain in {{ type nat hook prerouting priority -100; {redirect}; }}; }}"
+            subprocess.run(holder.network.command("b", "nft", rules), check=True)
+        cut_off = Path(other.port.directory, keepalived.CUT_OFF)
+        write_atomically(cut_off, f"{int(boottime())}\n".encode())
+        firewall = "ip6tables" if ":" in address else "iptables"
+        for chain in ("INPUT", "OUTPUT"):
+            subprocess.run(other.network.command("a", firewall, "-A", chain, "-p", "112", "-j", "DROP"), check=True)
+        other.becomes("unready")
+        silences = cut_off.with_name("silences")
+
+        def has_checked() -> bool:
+            assert address not in other.ip("address")
+            return silences.exists() and bool(silences.read_text())
+
+        for _ in range(10):  # more checks than a takeover needs
+            before = wait_until("a check", lambda: has_checked() and silences.stat().st_mtime_ns, 30)
+            wait_until("the next", lambda before=before: has_checked() and silences.stat().st_mtime_ns != before, 30)
+        other.lease.renew(1000, 1000)
+        wait_until("the lease ends the doubt", lambda: other.holding() and not cut_off.exists())
+        other.lease.renew(0, 0)
+        write_atomically(cut_off, f"{int(boottime())}\n".encode())
+        holder.network.unplug("b")
+        other.becomes("holding")
+        assert address in other.ip("address")
 
 
 @pytest.mark.parametrize("subnet", ["10.77.0", "fd77::"])
