@@ -15,6 +15,7 @@ PIP := $(BIN)/python -m pip install -q --no-input --constraint constraints.txt
 LANES ?= 5
 PYTEST := PYTHONHASHSEED=0 $(BIN)/python -m pytest
 MERGE_CHECK := promise or not thorough
+QUICK := ($(MERGE_CHECK)) and not slow
 # Each test's result is written to build/TARGET.jsonl at once.  RESUME=1 leaves out those that have passed there.
 RESUME ?=
 SUITE = -n $(LANES) --dist loadgroup --results=$(CURDIR)/build/$@.jsonl $(if $(RESUME),--resume)
@@ -44,7 +45,7 @@ export PIP_DISABLE_PIP_VERSION_CHECK := 1
 # Compiled modules are kept, whatever the environment says: a host would compile itself at every start.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: demo demo-update check test test-fast test-all test-compiled test-os fuzz soak bench bench-fleet wheel deb compiled \
+.PHONY: demo demo-update check test test-fast test-slow test-all test-compiled test-os fuzz soak bench bench-fleet wheel deb compiled \
 	test-area test-thorough durations container image lock reference pictures clean test-images test-setup debian-demo debian-test debian-qemu app-tools
 
 $(BIN)/python:
@@ -151,7 +152,11 @@ test-setup:
 	@$(MAKE) --no-print-directory --silent -j2 debian-test $(COLLECTED)
 
 test: test-setup
-	$(PYTEST) $(SUITE) -m '$(MERGE_CHECK)'
+	$(PYTEST) $(SUITE) -m '$(QUICK)'
+
+# The rest of the merge check: the real tests that need an expensive cluster, and the longer simulations.
+test-slow: test-setup
+	$(PYTEST) $(SUITE) -m slow
 
 test-area: test-setup
 	@test -n "$(AREA)" || { echo "name a folder of tests, such as: make test-area AREA=ingress" >&2; exit 2; }
@@ -160,9 +165,9 @@ test-area: test-setup
 # The part of `make test` that starts no cluster.  These tests seldom wait, so three lanes fill two cores.
 test-fast: LANES = 3
 test-fast: $(COLLECTED)
-	$(PYTEST) $(SUITE) -m '$(MERGE_CHECK)' --ignore=tests/real --ignore=tests/conformance --ignore=tests/deploy
+	$(PYTEST) $(SUITE) -m '$(QUICK)' --ignore=tests/real --ignore=tests/conformance --ignore=tests/deploy
 
-# Every test once.  Those of `make test` have run uncompiled before each merge, so here they run compiled.
+# Every test once.  Those of the merge check have run uncompiled before each merge, so here they run compiled.
 test-all:
 	$(if $(RESUME),,rm -f build/test-thorough.jsonl build/test-compiled.jsonl)
 	$(MAKE) --keep-going -j1 test-thorough test-compiled
@@ -177,7 +182,7 @@ test-compiled: debian-test compiled
 # Take over the durations of the last runs: they order the tests, make the slow ones `thorough`, and count
 # against the budgets.
 durations: $(INSTALLED_TEST)
-	$(BIN)/python -m tests.suite.durations build/test-thorough.jsonl build/test.jsonl
+	$(BIN)/python -m tests.suite.durations build/test-thorough.jsonl build/test-slow.jsonl build/test.jsonl
 	$(BIN)/python -m tests.suite.budgets
 
 # The system image is built, and machines in QEMU boot it: three update it, and two connect their containers.

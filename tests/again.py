@@ -1,4 +1,4 @@
-"""Rerun the tests of ``make test`` that timed out, one at a time: ``python -m tests.again``.
+"""Rerun the tests of a target that timed out, one at a time: ``python -m tests.again [RECORD]``.
 
 This is for continuous integration: a busy machine must not block a change.  Any other failure is final, because a
 violated invariant may show only once.  The records of both runs stay in ``build/``.
@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 
 from .suite.results import COMPLETE, Result, read
-from .suite.selection import REAL
+from .suite.targets import REAL
 
 #: Directories whose tests may be repeated: real processes, threads and sockets.
 REPEATED = (*REAL, "tests/kernel/", "tests/transport/")
@@ -54,4 +54,4 @@ def main(record: Path = ROOT / "build/test.jsonl", root: Path = ROOT) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(*map(Path, sys.argv[1:2])))

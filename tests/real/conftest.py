@@ -11,6 +11,7 @@ import pytest
 
 from cli.demo.lab.network import in_network
 
+from ..suite.selection import SHARERS
 from .cluster import Cluster, running
 from .members import Machines, running_machines
 from .namespaces import missing
@@ -33,10 +34,45 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Three machines, shared by the tests of a module; each test leaves them healthy."""
-    with running(tmp_path_factory.mktemp("cluster")) as made:
-        yield made
+def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Three machines, shared by the tests of a module or of several; each test leaves them healthy."""
+    sharers = request.config.stash.get(SHARERS, [])
+    if request.node.nodeid not in sharers:
+        with running(tmp_path_factory.mktemp("cluster")) as made:
+            yield made
+        return
+    shared = request.getfixturevalue("_shared_cluster")
+    failures = request.session.testsfailed
+    yield shared.get()
+    if request.node.nodeid == sharers[-1] or request.session.testsfailed > failures:
+        shared.stop()
+    else:
+        shared.get().destroy_all()
+
+
+class _SharedCluster:
+    """A cluster that serves several modules.  It is stopped after the last one, because an idle cluster costs CPU time."""
+
+    def __init__(self, folders: pytest.TempPathFactory) -> None:
+        self._folders = folders
+        self._stack = ExitStack()
+        self._cluster: Cluster | None = None
+
+    def get(self) -> Cluster:
+        if self._cluster is None:
+            self._cluster = self._stack.enter_context(running(self._folders.mktemp("shared")))
+        return self._cluster
+
+    def stop(self) -> None:
+        self._cluster = None
+        self._stack.close()
+
+
+@pytest.fixture(scope="session")
+def _shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[_SharedCluster]:
+    shared = _SharedCluster(tmp_path_factory)
+    yield shared
+    shared.stop()
 
 
 @pytest.fixture

@@ -2,33 +2,36 @@
 
 from __future__ import annotations
 
-from . import durations
-from .durations import MERGE, THOROUGH, Duration, rest_of
-from .promises import PROOFS
-from .selection import REAL, is_slow, names_of
+from pathlib import Path
 
-#: Seconds of CPU time.  On two cores, the first two fit into 3 and 8 minutes, with time for the start of the workers,
-#: for idle cores, and in the second case for the setup of a fresh machine.  The third has yet to come down to 7200,
-#: which is the goal of 60 minutes.
-BUDGETS_S = {"test-fast": 280, "test": 780, "test-all": 8200}
+from . import durations
+from .durations import Duration
+from .targets import REAL, Target
+
+#: Seconds of the reference processor.  On two cores, `make test` then fits into 10 minutes with the setup of a fresh
+#: machine, and `.ci/run` into 25 minutes.  `make test-all` has yet to come down to 7200, which is the goal of 60 minutes.
+BUDGETS_S = {"make test": 780, ".ci/run": 1700, "make test-all": 8200}
 
 
 def recorded_s(measured: dict[str, Duration]) -> dict[str, float]:
-    """The CPU time of each target."""
-    merged = {test: one.cpu_s for test, one in measured.items() if _is_in_merge_check(test, measured)}
+    """Add up the CPU time of each command that has a budget."""
+    sums = dict.fromkeys(Target, 0.0)
+    for duration in measured.values():
+        sums[duration.target] += duration.cpu_s
     return {
-        "test-fast": sum(cpu_s for test, cpu_s in merged.items() if not test.startswith(REAL)),
-        "test": sum(merged.values()),
-        "test-all": sum(one.cpu_s for one in measured.values()),
+        "make test": sums[Target.QUICK],
+        ".ci/run": sums[Target.QUICK] + sums[Target.SLOW],
+        "make test-all": sum(sums.values()),
     }
 
 
-def _is_in_merge_check(test: str, measured: dict[str, Duration]) -> bool:
-    if test.endswith((rest_of(MERGE), rest_of(THOROUGH))):
-        return test.endswith(rest_of(MERGE))
-    return bool(PROOFS & names_of(test)) or not is_slow(test, measured)
+def unrecorded_files(measured: dict[str, Duration], root: Path) -> list[str]:
+    """List the files of real tests that no budget accounts for."""
+    recorded = {test.partition("::")[0] for test in measured}
+    files = {str(file.relative_to(root)) for folder in REAL for file in (root / folder).rglob("test_*.py")}
+    return sorted(files - recorded)
 
 
 if __name__ == "__main__":
-    for target, cpu_s in recorded_s(durations.read()).items():
-        print(f"make {target:10}{cpu_s:6.0f} of {BUDGETS_S[target]:5} s of CPU time")
+    for command, cpu_s in recorded_s(durations.read()).items():
+        print(f"{command:14}{cpu_s:6.0f} of {BUDGETS_S[command]:5} s of CPU time")

@@ -1,6 +1,7 @@
 """The measured durations of the tests; ``python -m tests.suite.durations RECORD...`` updates them.
 
-A slow test has a row of its own.  The quick tests and the shared fixtures of a folder have one row for each target.
+CPU times are those of the reference processor (`cpu.py`).  A slow test has a row of its own.  The quick tests and the
+shared fixtures have one row for each target: a row for each file of real tests, and for each folder of the others.
 """
 
 from __future__ import annotations
@@ -11,66 +12,76 @@ from pathlib import Path, PurePath
 from typing import NamedTuple
 
 from . import results
+from .targets import REAL, REAL_CPU_S, Target, target_of
 
 TABLE = Path(__file__).with_suffix(".tsv")
-#: A test that stays below both has no row of its own.
-LISTED_WALL_S, LISTED_CPU_S = 10.0, 0.3
-#: The targets that together run every test once.  Their records are named after them.
-MERGE, THOROUGH = TARGETS = "test", "test-thorough"
+#: A test that stays below this wall time and `LISTED_CPU_S` has no row of its own.
+LISTED_WALL_S = 10.0
+LISTED_CPU_S = REAL_CPU_S
 
 
 class Duration(NamedTuple):
     wall_s: float = 0.0
     #: Without the setup of shared fixtures.
     cpu_s: float = 0.0
+    #: The target whose budget it counts against.
+    target: Target = Target.QUICK
 
 
 def read(table: Path = TABLE) -> dict[str, Duration]:
     rows = (line.split("\t") for line in table.read_text().splitlines()[1:])
-    return {test: Duration(float(wall_s), float(cpu_s)) for wall_s, cpu_s, test in rows}
+    return {test: Duration(float(wall_s), float(cpu_s), Target(target)) for wall_s, cpu_s, target, test in rows}
 
 
-def rest_of(target: str) -> str:
-    """How the name of a folder's row for a target ends."""
+def rest_of(target: Target) -> str:
+    """Return the end of the name of a folder's or file's row for a target."""
     return f"::(the rest in make {target})"
 
 
 def update(records: list[Path], table: Path = TABLE) -> None:
     """Take over the durations of the tests that passed, and forget those of tests that are gone.
 
-    Only the record of a whole target replaces the rows of folders, and only those of both show which tests exist.
+    Only the record of a whole target, which is named after it, replaces the rows of folders and files.  Other records
+    add the rows that are missing, so that a new file of real tests can be recorded by running it alone.
     """
-    known, found = read(table), {record: results.read(record) for record in records}
-    whole = {path.stem: ran for path, ran in found.items() if path.stem in TARGETS and results.COMPLETE in ran}
-    if len(whole) == len(TARGETS):
-        known = {test: one for test, one in known.items() if any(test in ran for ran in whole.values())}
-    for ran in found.values():
-        known |= {one.test: _own(one) for one in ran.values() if one.outcome == "passed"}
+    known = read(table)
+    found = {record: results.read(record) for record in records}
+    whole = {path.stem: ran for path, ran in found.items() if path.stem in tuple(Target) and results.COMPLETE in ran}
     for target, ran in whole.items():
-        known = {test: one for test, one in known.items() if not test.endswith(rest_of(target))}
-        known |= {f"{folder}/{rest_of(target)}": Duration(cpu_s=cpu_s) for folder, cpu_s in _rests(ran).items()}
+        known = {test: duration for test, duration in known.items() if duration.target != target or test in ran}
+    for ran in found.values():
+        tests = [result for result in ran.values() if result.test != results.COMPLETE]
+        known |= {result.test: _own(result) for result in tests if result.outcome == "passed"}
+        known = _rests([result for result in tests if result.outcome in ("passed", "skipped")]) | known
     rows = (
-        f"{one.wall_s:.0f}\t{one.cpu_s:.1f}\t{test}\n"
-        for test, one in sorted(known.items())
-        if _is_listed(one) and (TABLE.parents[2] / test.partition("::")[0]).exists()
+        f"{duration.wall_s:.0f}\t{duration.cpu_s:.1f}\t{duration.target}\t{test}\n"
+        for test, duration in sorted(known.items())
+        if _is_listed(duration) or test.endswith(rest_of(duration.target))
+        if (TABLE.parents[2] / test.partition("::")[0]).exists()
     )
-    table.write_text("".join(["wall_s\tcpu_s\ttest\n", *rows]))
+    table.write_text("".join(["wall_s\tcpu_s\ttarget\ttest\n", *rows]))
 
 
 def _own(result: results.Result) -> Duration:
-    return Duration(result.wall_s, result.cpu_s - result.shared_cpu_s)
+    """Return a test's own cost.  A new test first runs in `make test`, and that cost may then move it."""
+    cpu_s = round((result.cpu_s - result.shared_cpu_s) / result.slowness, 1)
+    target = target_of(result.test, cpu_s, is_marked_thorough=result.target is Target.THOROUGH)
+    return Duration(result.wall_s, cpu_s, target)
 
 
 def _is_listed(duration: Duration) -> bool:
     return duration.wall_s >= LISTED_WALL_S or duration.cpu_s >= LISTED_CPU_S
 
 
-def _rests(ran: dict[str, results.Result]) -> Counter[PurePath]:
-    """The CPU time of each folder that is in no test's row."""
-    rests: Counter[PurePath] = Counter()
-    for one in ran.values():
-        rests[PurePath(one.test.partition("::")[0]).parent] += one.shared_cpu_s if _is_listed(_own(one)) else one.cpu_s
-    return rests
+def _rests(tests: list[results.Result]) -> dict[str, Duration]:
+    """Add up the CPU time that is in no test's row."""
+    sums: Counter[tuple[str, Target]] = Counter()
+    for result in tests:
+        file = result.test.partition("::")[0]
+        place = file if file.startswith(REAL) else f"{PurePath(file).parent}/"
+        cpu_s = result.shared_cpu_s if _is_listed(_own(result)) else result.cpu_s
+        sums[place, result.target] += cpu_s / result.slowness
+    return {place + rest_of(target): Duration(0.0, cpu_s, target) for (place, target), cpu_s in sums.items()}
 
 
 if __name__ == "__main__":

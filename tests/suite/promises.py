@@ -1,4 +1,4 @@
-"""The tests that ``make test`` runs whatever they cost, and whatever their marks say.
+"""The tests that run before each merge, whatever they cost, and whatever their marks say.
 
 Tests are named from ``tests/``.  A name without parameters stands for all of them.
 """

@@ -15,6 +15,7 @@ from transport.client import ClientTimeout
 
 from ..waiting import Timeout
 from .cpu import CpuClock, Speedometer
+from .targets import Target
 
 #: The name in the last line of a run that has reached all of its tests.
 COMPLETE = "(complete)"
@@ -35,6 +36,8 @@ class Result(msgspec.Struct, omit_defaults=True):
     commit: str = ""
     #: How much slower than the reference processor this one was at the time.
     slowness: float = 1.0
+    #: The make target that the test belongs to, whichever command ran it.
+    target: Target = Target.QUICK
 
 
 def read(path: Path) -> dict[str, Result]:
@@ -55,6 +58,14 @@ def is_timeout(error: BaseException) -> bool:
             return False
         earlier = earlier.__context__
     return isinstance(error, _TIMEOUTS)
+
+
+def _target(item: pytest.Item) -> Target:
+    """Read the test's target from the marks that `selection.py` has added."""
+    if item.get_closest_marker("slow"):
+        return Target.SLOW
+    is_thorough = item.get_closest_marker("thorough") and not item.get_closest_marker("promise")
+    return Target.THOROUGH if is_thorough else Target.QUICK
 
 
 def _commit() -> str:
@@ -109,10 +120,13 @@ class Meter:
             self._shared_s = self._clock.seconds() - began
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_makereport(self, call: pytest.CallInfo[None]) -> Generator[None, Any, pytest.TestReport]:
+    def pytest_runtest_makereport(
+        self, item: pytest.Item, call: pytest.CallInfo[None]
+    ) -> Generator[None, Any, pytest.TestReport]:
         report = yield
         report.cpu_s = round(self._clock.seconds() - self._began, 3), round(self._shared_s, 3)
         report.slowness = round(self._speedometer.slowness(), 2)
+        report.target = _target(item).value
         report.is_timeout = call.excinfo is not None and is_timeout(call.excinfo.value)
         return report
 
@@ -145,6 +159,7 @@ class Recorder:
         result.wall_s = round(result.wall_s + report.duration, 3)
         result.cpu_s, result.shared_cpu_s = getattr(report, "cpu_s", (0.0, 0.0))  # a crashed worker reports none
         result.slowness = getattr(report, "slowness", 1.0)
+        result.target = Target(getattr(report, "target", Target.QUICK))
         if report.failed:
             text = "\n".join([report.longreprtext, *map("\n".join, report.sections), ""])
             result.failure += text.encode(errors="replace").decode()

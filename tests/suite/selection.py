@@ -10,12 +10,8 @@ import pytest
 
 from . import durations
 from .durations import Duration
-from .promises import PROOFS
+from .targets import REAL, Target, is_promise, target_of
 
-#: Directories whose tests start real processes.
-REAL = ("tests/real/", "tests/conformance/", "tests/deploy/")
-#: A test that was measured at this much CPU time or more is ``thorough``.
-THOROUGH_CPU_S = durations.LISTED_CPU_S
 #: Too few of the tests that share a cluster there are quick to be worth its start: all of them are ``thorough``.
 THOROUGH_CLUSTERS = (
     "tests/deploy/test_prometheus.py",
@@ -25,21 +21,22 @@ THOROUGH_CLUSTERS = (
     "tests/real/units/lifecycle/",
     "tests/real/units/test_sessions.py",
 )
-#: Tests that hold the whole source to a rule: every change must pass them, whatever they cost.
-RULES = (
-    "tests/interface/",
-    "tests/sim/security/test_authorized_writes.py",
-    "tests/suite/",
-    "tests/test_tidy.py",
-    "tests/test_manual.py",
-    "tests/test_compiled_modules.py",
-    "tests/test_wheel.py",
-    "tests/test_skips.py",
-    "tests/test_fuzz.py",
-    "tests/brain/test_command_literals.py",
-    "tests/brain/test_previous_version.py",
-    "tests/metrics/test_catalogue.py",
+#: Files whose tests before a merge take turns on one cluster, in this order.  Their `thorough` tests may change a cluster
+#: for good, so a file gets its own when one of those is selected.
+SHARING_FILES = (
+    "tests/real/api/test_fleet_api.py",
+    "tests/real/api/test_grpc.py",
+    "tests/real/api/test_v2.py",
+    "tests/real/security/test_access.py",
+    "tests/real/security/test_input.py",
+    "tests/real/units/test_service_settings.py",
+    "tests/real/faults/test_kill.py",
+    "tests/real/faults/test_power.py",
+    "tests/real/faults/test_actor_kill.py",
+    "tests/real/security/test_administrators.py",
 )
+#: The files that share the cluster in this run, in their order.
+SHARERS = pytest.StashKey[list[str]]()
 
 
 def add_options(parser: pytest.Parser) -> None:
@@ -47,7 +44,10 @@ def add_options(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "promise: listed in tests/suite/promises.py; always in `make test`")
+    config.addinivalue_line("markers", "promise: listed in tests/suite/promises.py; runs before each merge")
+    config.addinivalue_line(
+        "markers", "slow: runs before each merge, but in `make test-slow`; see tests/suite/targets.py"
+    )
     config.addinivalue_line("markers", "soak: `make soak` runs it with new seeds, or with more repetitions")
     config.option.loadscopereorder = False  # xdist would start with the groups that have the most tests
 
@@ -57,9 +57,15 @@ def pytest_mark_items(items: list[pytest.Item]) -> None:
     """Add the marks before ``-m`` reads them."""
     measured = durations.read()
     for item in items:
-        if PROOFS & names_of(item.nodeid):
+        is_marked = item.get_closest_marker("thorough") is not None
+        has_thorough_cluster = item.nodeid.startswith(THOROUGH_CLUSTERS) and bool(_group(item))
+        cpu_s = measured.get(item.nodeid, Duration()).cpu_s
+        target = target_of(item.nodeid, cpu_s, is_marked or has_thorough_cluster)
+        if is_promise(item.nodeid):
             item.add_marker("promise")
-        elif is_slow(item.nodeid, measured) or (item.nodeid.startswith(THOROUGH_CLUSTERS) and _group(item)):
+        if target is Target.SLOW:
+            item.add_marker("slow")
+        elif target is Target.THOROUGH:
             item.add_marker("thorough")
 
 
@@ -71,22 +77,16 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if config.option.area is not None:
         items[:] = [item for item in items if is_in_area(item.nodeid, config.option.area)]
     groups: dict[str, list[pytest.Item]] = defaultdict(list)
+    sharers = config.stash[SHARERS] = _sharers(items)
+    items.sort(key=lambda item: sharers.index(_file(item)) if _file(item) in sharers else -1)
     for item in items:
-        if group := _group(item):
+        group = "the shared cluster" if _file(item) in sharers and _uses_cluster(item) else _group(item)
+        if group:
             item.add_marker(pytest.mark.xdist_group(group))
         groups[group or item.nodeid].append(item)
     measured = durations.read()
     ordered = sorted(groups.values(), key=lambda group: -expected_s((item.nodeid for item in group), measured))
     items[:] = [item for group in ordered for item in group]
-
-
-def names_of(test: str) -> set[str]:
-    """The name of a test with its parameters, and without."""
-    return {test, test.partition("[")[0]}
-
-
-def is_slow(test: str, measured: dict[str, Duration]) -> bool:
-    return test in measured and measured[test].cpu_s >= THOROUGH_CPU_S and not test.startswith(RULES)
 
 
 def is_in_area(test: str, area: str) -> bool:
@@ -110,9 +110,24 @@ def _group(item: pytest.Item) -> str:
     known = getattr(item, "_fixtureinfo", None)
     found = known.name2fixturedefs.values() if known is not None else ()
     scopes = {definitions[-1].scope for definitions in found}
-    file = PurePath(item.nodeid.partition("::")[0])
+    file = PurePath(_file(item))
     if "package" in scopes:
         return str(file.parent)
     if mark := item.get_closest_marker("xdist_group"):
         return str(mark.args[0])
     return str(file) if "module" in scopes else ""
+
+
+def _sharers(items: list[pytest.Item]) -> list[str]:
+    users = [item for item in items if _uses_cluster(item)]
+    thorough = [item for item in users if item.get_closest_marker("thorough") and not is_promise(item.nodeid)]
+    files = {_file(item) for item in users} - {_file(item) for item in thorough}
+    return [file for file in SHARING_FILES if file in files]
+
+
+def _uses_cluster(item: pytest.Item) -> bool:
+    return "cluster" in getattr(item, "fixturenames", ())
+
+
+def _file(item: pytest.Item) -> str:
+    return item.nodeid.partition("::")[0]

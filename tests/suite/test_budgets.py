@@ -7,17 +7,20 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from ..again import ROOT
 from . import durations
-from .budgets import BUDGETS_S, recorded_s
+from .budgets import BUDGETS_S, recorded_s, unrecorded_files
 from .promises import CLAIMS
 from .results import COMPLETE, Result
+from .targets import Target
 
 PROOF = f"tests/{CLAIMS['keeps it running']}"
 MERGED = [
     Result(PROOF, "passed", 60, 20, shared_cpu_s=4),
     *(Result(f"tests/test_again.py::quick[{n}]", "passed", 0.1, 0.1) for n in range(30)),
 ]
-THOROUGH = [Result("tests/test_again.py::slow", "passed", 100, 100, shared_cpu_s=10)]
+THOROUGH = [Result("tests/test_again.py::slow", "passed", 100, 100, shared_cpu_s=10, target=Target.THOROUGH)]
+SLOW = [Result("tests/test_again.py::cheap", "passed", 2, 2, slowness=4, target=Target.SLOW)]
 END = Result(COMPLETE, "passed")
 
 
@@ -25,6 +28,18 @@ END = Result(COMPLETE, "passed")
 def test_a_target_stays_within_its_budget(target: str) -> None:
     advice = "share a cluster, extend an existing test instead of adding one, or move repetition to `make soak`"
     assert recorded_s(durations.read())[target] <= BUDGETS_S[target], advice
+
+
+def test_every_file_of_real_tests_has_a_recorded_duration() -> None:
+    advice = "run `pytest FILE --results build/new.jsonl`, then `python -m tests.suite.durations build/new.jsonl`"
+    assert unrecorded_files(durations.read(), ROOT) == [], advice
+
+
+def test_a_file_of_quick_real_tests_is_recorded_by_running_it_alone(tmp_path: Path) -> None:
+    file = PROOF.partition("::")[0]
+    assert file in unrecorded_files({}, ROOT)
+    after(tmp_path, {"new": [Result(f"{file}::test_quick", "passed", 0.01, 0.01), END]})
+    assert file not in unrecorded_files(durations.read(tmp_path / "table"), ROOT)
 
 
 def after(folder: Path, records: dict[str, list[Result]]) -> dict[str, float]:
@@ -37,12 +52,15 @@ def after(folder: Path, records: dict[str, list[Result]]) -> dict[str, float]:
 
 
 def test_quick_tests_and_shared_fixtures_count_and_a_partial_run_does_not_lower_them(tmp_path: Path) -> None:
-    wanted = {"test-fast": 3, "test": 23, "test-all": 123}
-    assert after(tmp_path, {"test": [*MERGED, END], "test-thorough": [*THOROUGH, END]}) == wanted
+    wanted = {"make test": 23, ".ci/run": 23.5, "make test-all": 123.5}
+    assert (
+        after(tmp_path, {"test": [*MERGED, END], "test-slow": [*SLOW, END], "test-thorough": [*THOROUGH, END]})
+        == wanted
+    )
     assert after(tmp_path, {"test": MERGED[:9], "test-area": [*MERGED[:9], END]}) == wanted
 
 
-def test_a_test_that_is_gone_counts_until_both_targets_have_run_without_it(tmp_path: Path) -> None:
+def test_a_test_that_is_gone_counts_until_its_target_has_run_without_it(tmp_path: Path) -> None:
     after(tmp_path, {"test-area": THOROUGH})
-    assert after(tmp_path, {"test": [*MERGED, END]})["test-all"] == 23 + 90
-    assert after(tmp_path, {"test": [*MERGED, END], "test-thorough": [END]})["test-all"] == 23
+    assert after(tmp_path, {"test": [*MERGED, END]})["make test-all"] == 23 + 100
+    assert after(tmp_path, {"test": [*MERGED, END], "test-thorough": [END]})["make test-all"] == 23

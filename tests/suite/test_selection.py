@@ -1,4 +1,4 @@
-"""``make test`` proves the README, and measurements decide what else it runs."""
+"""The merge check proves the README, and measurements decide what else it runs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from ..sim.seeds import few_of
 from . import durations
 from .promises import CLAIMS, PROOFS
 from .results import Result
-from .selection import REAL, is_in_area, is_slow, names_of
+from .selection import is_in_area
+from .targets import REAL, Target, names_of, target_of
 
 
 def test_every_clause_of_the_introduction_has_a_real_test() -> None:
@@ -27,12 +28,31 @@ def test_every_clause_of_the_introduction_has_a_real_test() -> None:
     assert [name for name in CLAIMS.values() if not f"tests/{name}".startswith(REAL)] == []
 
 
-def test_make_test_runs_the_proof_of_every_promise() -> None:
+def test_the_merge_check_runs_the_proof_of_every_promise() -> None:
     (marks,) = re.findall(r"^MERGE_CHECK := (.*)", (ROOT / "Makefile").read_text(), re.MULTILINE)
     files = {name.partition("::")[0] for name in PROOFS}
     command = [sys.executable, "-m", "pytest", "--collect-only", "-m", marks, *sorted(files)]
     chosen = subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
     assert PROOFS.difference(*map(names_of, chosen)) == set()
+    assert f"for target in {Target.QUICK} {Target.SLOW};" in (ROOT / ".ci/run").read_text()
+
+
+@pytest.mark.parametrize(
+    ("test", "cpu_s", "is_marked", "expected"),
+    [
+        ("tests/sim/test_a.py::test_quick", 0.4, False, Target.QUICK),
+        ("tests/sim/test_a.py::test_cheap", 0.9, False, Target.SLOW),
+        ("tests/sim/test_a.py::test_long", 1.0, False, Target.THOROUGH),
+        ("tests/sim/test_a.py::test_marked", 0.0, True, Target.THOROUGH),
+        ("tests/sim/rehearsals/test_a.py::test_long", 5.0, False, Target.QUICK),
+        ("tests/real/api/test_a.py::test_long", 0.3, False, Target.THOROUGH),
+        ("tests/real/apps/test_a.py::test_quick", 0.1, False, Target.SLOW),
+        (f"tests/{CLAIMS['keeps it running']}", 50.0, True, Target.QUICK),
+        (f"tests/{CLAIMS['You deploy a Compose file']}", 50.0, True, Target.SLOW),
+    ],
+)
+def test_cost_marks_and_promises_choose_the_target(test, cpu_s, is_marked, expected) -> None:
+    assert target_of(test, cpu_s, is_marked) is expected
 
 
 def test_a_test_is_slow_by_its_own_cpu_time_in_a_run_that_it_passed(tmp_path: Path) -> None:
@@ -40,6 +60,7 @@ def test_a_test_is_slow_by_its_own_cpu_time_in_a_run_that_it_passed(tmp_path: Pa
         Result("tests/test_again.py::computes", "passed", 9, 9),
         Result("tests/test_again.py::waits", "passed", 60, 0.2),
         Result("tests/test_again.py::starts_the_cluster", "passed", 9, 9, shared_cpu_s=8.8),
+        Result("tests/test_again.py::has_a_slow_processor", "passed", 2, 1.6, slowness=4),
         Result("tests/test_again.py::hangs", "timeout", 150, 9),
         Result("tests/test_tidy.py::reads_all_files", "passed", 9, 9),
     ]
@@ -47,7 +68,8 @@ def test_a_test_is_slow_by_its_own_cpu_time_in_a_run_that_it_passed(tmp_path: Pa
     record.write_bytes(msgspec.json.Encoder().encode_lines(found) + b'{"test": "cut sh')
     table.touch()
     durations.update([record], table)
-    assert [one for one in found if is_slow(one.test, durations.read(table))] == found[:1]
+    moved = [test for test, duration in durations.read(table).items() if duration.target is not Target.QUICK]
+    assert moved == [found[0].test]
 
 
 def test_an_area_is_a_folder_or_a_word_in_the_name_of_a_file() -> None:

@@ -21,6 +21,8 @@ from transport.router import Router
 
 NAMES = "abcd"
 INFO = tuple((name, (name, name, "")) for name in NAMES)
+#: Allocating segments of the default size would take most of the time of a short test.
+SMALL_SEGMENTS = PeerSettings(segment_bytes=256 * 1024)
 
 
 class Host:
@@ -42,6 +44,7 @@ class Cluster:
 
     def __init__(self, voters: str, seed: int = 1, settings: PeerSettings | None = None) -> None:
         self.world = World(seed)
+        settings = settings or SMALL_SEGMENTS
         self.machines = {name: SimMachine(self.world, name, lambda machine: Host(machine, settings)) for name in NAMES}
         config = Config(frozenset(voters), info=INFO)
         first = snapshot.dump(Meta(0, 0, config), Store())

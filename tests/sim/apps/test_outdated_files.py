@@ -13,8 +13,6 @@ from ..images.yard import Yard
 from ..security.test_secrets import _answer
 from .test_rights import CONTAINER, deploy, yard  # noqa: F401
 
-pytestmark = pytest.mark.thorough
-
 
 @pytest.mark.parametrize("machine", ["m1", "a1"])
 def test_an_old_unit_brings_no_files_while_a_release_goes_forward(yard: Yard, machine: str) -> None:  # noqa: F811

@@ -11,7 +11,6 @@ from ..notify.test_notifier import scene
 from . import shop as shops
 from .shop import Shop
 
-pytestmark = pytest.mark.thorough
 JOB = "[Service]\nType=oneshot\nExecStart=/bin/migrate {}\n[X-Argosy]\nApplication=shop\n"
 TIMER = "[Timer]\nOnCalendar=*:*:0/20\nPersistent=yes\n"
 

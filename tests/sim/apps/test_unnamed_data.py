@@ -9,7 +9,6 @@ from actors.operator.verbs.image import Declared
 from .test_data import Author, shop
 
 __all__ = ["shop"]
-pytestmark = pytest.mark.thorough
 
 
 def declare(monkeypatch: pytest.MonkeyPatch, *paths: str) -> None:

@@ -19,7 +19,6 @@ from ..shell import SERVICE
 from .theatre import TEST, URL, WEB, container, theatre
 
 __all__ = ["theatre"]
-pytestmark = pytest.mark.thorough
 VERIFY = ("backup", "--verify", "now", *TEST)
 
 

@@ -15,7 +15,6 @@ from ..seeds import few_of
 from .theatre import JOB, TEST, container, open_theatre, theatre
 
 __all__ = ["theatre"]
-pytestmark = pytest.mark.thorough
 REHEARSE = ("deploy", "--pull", "--rehearse")
 
 

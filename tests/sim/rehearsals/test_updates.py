@@ -18,7 +18,6 @@ from ..files.site import stored
 from .theatre import DB, TEST, URL, WEB, container, theatre
 
 __all__ = ["theatre"]
-pytestmark = pytest.mark.thorough
 OFTEN = ("--every", "*:*:0/10")
 
 

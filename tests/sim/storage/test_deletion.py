@@ -14,8 +14,6 @@ from runners.sim.replicated import SimReplicated
 
 from .test_servers import Site
 
-pytestmark = pytest.mark.thorough
-
 
 @pytest.mark.parametrize("first_fails", [False, True])
 def test_the_others_step_in_only_if_the_first_member_keeps_failing(monkeypatch, first_fails):

@@ -1,0 +1,83 @@
+"""Which make target runs a test.  Together, the three targets run every test once.
+
+``.ci/run`` runs the first two before each merge; ``docs/decisions/58-merge-check.md`` has the reasons.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from .promises import PROOFS
+
+
+class Target(StrEnum):
+    QUICK = "test"
+    SLOW = "test-slow"
+    THOROUGH = "test-thorough"
+
+
+#: Directories whose tests start real processes.
+REAL = ("tests/real/", "tests/conformance/", "tests/deploy/")
+#: A real test that costs this much CPU time runs before a merge only if it proves a promise.
+REAL_CPU_S = 0.3
+#: Any other test runs in `make test` if it costs less than this.
+QUICK_CPU_S = 0.5
+#: It runs before a merge if it costs less than this.
+CHEAP_CPU_S = 1.0
+
+#: Tests that hold the whole source to a rule, or that guard production from a release: `make test` runs them whatever
+#: they cost.
+RULES = (
+    "tests/interface/",
+    "tests/sim/rehearsals/",
+    "tests/sim/security/test_authorized_writes.py",
+    "tests/suite/",
+    "tests/test_tidy.py",
+    "tests/test_manual.py",
+    "tests/test_compiled_modules.py",
+    "tests/test_wheel.py",
+    "tests/test_skips.py",
+    "tests/test_fuzz.py",
+    "tests/brain/test_command_literals.py",
+    "tests/brain/test_previous_version.py",
+    "tests/metrics/test_catalogue.py",
+)
+#: Real tests that need an expensive cluster of their own.  Those that run before a merge do so in `make test-slow`.
+SLOW_CLUSTERS = (
+    "tests/real/apps/",
+    "tests/real/console/",
+    "tests/real/containers/test_container_units.py",
+    "tests/real/external_store/test_external_store.py",
+    "tests/real/faults/test_faults.py",
+    "tests/real/faults/test_partitions.py",
+    "tests/real/faults/test_quorum.py",
+    "tests/real/install/",
+    "tests/real/membership/",
+    "tests/real/security/test_auth.py",
+    "tests/real/security/test_unit_identity.py",
+    "tests/real/systemd/",
+    "tests/real/units/test_volumes.py",
+    "tests/real/updates/test_upgrade.py",
+)
+
+
+def names_of(test: str) -> set[str]:
+    """Return the name of a test with its parameters, and without."""
+    return {test, test.partition("[")[0]}
+
+
+def is_promise(test: str) -> bool:
+    return bool(PROOFS & names_of(test))
+
+
+def target_of(test: str, cpu_s: float, is_marked_thorough: bool = False) -> Target:
+    """Choose the target of a test from its recorded CPU time, which is zero for a new one."""
+    if not is_promise(test):
+        limit_s = REAL_CPU_S if test.startswith(REAL) else CHEAP_CPU_S
+        if is_marked_thorough or (cpu_s >= limit_s and not test.startswith(RULES)):
+            return Target.THOROUGH
+    if test.startswith(REAL):
+        return Target.SLOW if test.startswith(SLOW_CLUSTERS) else Target.QUICK
+    if cpu_s < QUICK_CPU_S or is_promise(test) or test.startswith(RULES):
+        return Target.QUICK
+    return Target.SLOW
