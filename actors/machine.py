@@ -23,6 +23,7 @@ from fleet.cluster.leases import LEASE_S
 from fleet.files.records import piece_key
 from fleet.network.attachments import readiness
 from fleet.network.port import NetworkState
+from fleet.problem_codes import ProblemCode
 from fleet.records import PLACES, SECRETS, STATES, DistributionState, MachineRecord, PlaceRecord, key_of, name_in
 from fleet.unitfile.draft import MachineSpecifiers
 from fleet.workloads import Containers
@@ -74,7 +75,8 @@ logger = logging.getLogger("argosy.machine")
 #: Seconds between two checks of the container engine's version.
 ENGINE_LOOK_S = 5.0
 ENGINE_DOWN = (
-    "engine down: the container engine does not answer; start it, or restart this host if it was removed on purpose"
+    f"{ProblemCode.ENGINE_DOWN}: the container engine does not answer; start it, or "
+    "restart this host if it was removed on purpose"
 )
 #: Seconds between two searches for containers that belong to no unit.
 SWEEP_S = 30.0
@@ -194,7 +196,7 @@ class Machine(StoreClient):
 
     def _on_disk_error(self, error: OSError) -> None:
         """End the host, after it has left the cause in its record."""
-        text = f"disk fault: {error.filename or 'the lease file'} cannot be written ({error.strerror})"
+        text = f"{ProblemCode.DISK_FAULT}: {error.filename or 'the lease file'} cannot be written ({error.strerror})"
         self.system.problems.report("lease", text, cannot_write=True)
 
         async def end() -> None:

@@ -15,6 +15,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from fleet import withdrawal, workloads
+from fleet.causes import Cause
 from fleet.figures.port import Target
 from fleet.records import StateRecord
 from fleet.recovery import CONTENT_CHARS_MAX, Notes
@@ -238,7 +239,7 @@ class UnitManager(Actor):
         elif service.active != "failed" or service.spec.type == "oneshot":
             return True
         executor.was_fenced = True
-        self._status.problem = f"the mount of its volume {message.volume} broke: {message.problem}"
+        self._status.set_problem(f"the mount of its volume {message.volume} broke: {message.problem}", Cause.STORAGE)
         self._retry_after_fence()
         return True
 
@@ -519,7 +520,7 @@ class UnitManager(Actor):
             runner.forget(self.unit)
             self._owner.offer(Gone(self.unit))
             return
-        self._status.problem = event.error
+        self._status.set_problem(event.error, Cause.MACHINE)
         if event.gone and self.service is not None:
             self._executor.act(self.service.lost())
         self._executor.report()

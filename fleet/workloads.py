@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, Protocol
 
 import msgspec
 
+from .causes import Cause
 from .container.arguments import ContainerRun, ImageSource
 from .service import Exit
 from .sessions import Channel, Execute
@@ -54,6 +55,7 @@ class Failed(Event, frozen=True, tag="failed"):
     main: bool
     error: str
     code: int = NOT_CREATED
+    cause: Cause = Cause.APPLICATION
 
 
 class Ended(Event, frozen=True, tag="ended"):

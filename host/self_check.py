@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from brain.wal import SEGMENT_BYTES
+from fleet.problem_codes import ProblemCode
 from kernel.problems import Problems
 from metrics.sample import Sample
 from runners.machine.disk_check import MIB, DiskCheck
@@ -27,9 +28,7 @@ def certificate_problem(end: float, now: float) -> str:
     if not end or end - now > CERTIFICATE_S:
         return ""
     day = time.strftime("%Y-%m-%d", time.gmtime(end))
-    return (
-        f"certificate not renewed: it expires on {day}, and the machine must then join again; its host's log says why"
-    )
+    return f"{ProblemCode.CERTIFICATE_NOT_RENEWED}: it expires on {day}, and the machine must then join again; its host's log says why"
 
 
 class SelfCheck:
@@ -56,7 +55,7 @@ class SelfCheck:
         check = asyncio.get_running_loop().run_in_executor(None, disk.run)
         await asyncio.wait([check], timeout=STALL_S)
         if not check.done():
-            text = f"disk stalled: {disk.folder} has not answered for {STALL_S:g} s; see the kernel's log"
+            text = f"{ProblemCode.DISK_STALLED}: {disk.folder} has not answered for {STALL_S:g} s; see the kernel's log"
             self._problems.report("disk", text, cannot_write=True)
         return await check
 

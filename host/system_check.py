@@ -6,6 +6,7 @@ import asyncio
 import logging
 import subprocess
 
+from fleet.problem_codes import ProblemCode
 from kernel.problems import Problems
 from runners.slots import verity
 
@@ -29,5 +30,5 @@ class SystemCheck:
                 self.is_damaged = await asyncio.to_thread(verity.is_damaged)
             except (OSError, subprocess.SubprocessError) as error:
                 logger.warning("the state of the system partition is unknown: %s", error)
-        text = "system damaged: its partition does not match its hash; install a release, or reinstall this machine"
+        text = f"{ProblemCode.SYSTEM_DAMAGED}: its partition does not match its hash; install a release, or reinstall this machine"
         problems.report("system", text)

@@ -13,3 +13,7 @@ class LinkLostError(ArgosyError):
     """The link went down before the answer; whether the request was handled is unknown."""
 
     code = "link_lost"
+
+
+class NoLinkError(LinkLostError):
+    """There was no link, so the request was not sent."""

@@ -25,7 +25,7 @@ from kernel.system import System
 from metrics.sample import Sample
 
 from .codec import FrameError, decode, encode, pack, unpack
-from .errors import LinkLostError, RemoteError
+from .errors import LinkLostError, NoLinkError, RemoteError
 from .frames import FRAME_BYTES_MAX
 from .handshake import AGENT, GUEST
 
@@ -133,7 +133,7 @@ class Router:
         )
         self._asks[number] = (future, machine, timer)
         if not self._net.send(machine, lane, frame):
-            self._finish(number, None, LinkLostError(f"no link to machine {machine}"))
+            self._finish(number, None, NoLinkError(f"no link to machine {machine}"))
         return future
 
     def _finish(self, number: int, value: Any, error: BaseException | None) -> None:

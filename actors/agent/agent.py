@@ -21,7 +21,7 @@ from fleet.cluster.leases import LEASE_S, RENEW_SHARE
 from kernel._aliases import keep_old_names
 from kernel.actor import Actor, handles
 from metrics.sample import Sample
-from transport.errors import LinkLostError, RemoteError
+from transport.errors import NoLinkError, RemoteError
 from transport.router import Router
 
 from ..ports import Ports
@@ -238,8 +238,7 @@ class Agent(Actor):
                 self._note_refusal(voter)
             if voter == self._voters.asked:
                 self._fail_over()
-            was_not_sent = isinstance(error, LinkLostError) and str(error).startswith("no link")
-            raise _NoAnswer(error, bool(code) or was_not_sent) from None
+            raise _NoAnswer(error, bool(code) or isinstance(error, NoLinkError)) from None
         self._refused_at.clear()
         if self._has_failed_over and voter == self._voters.asked:
             if type(message) is KeepAlive:  # the stand-in of an overloaded voter answers these, too

@@ -12,6 +12,7 @@ from brain.store import Item
 from fleet.apps.parts import Seen
 from fleet.apps.records import owner_of, set_of
 from fleet.apps.release_edits import Delete, Edit, Halt, Put, Revert, Roll
+from fleet.causes import Cause
 from fleet.deploy import health, rollout
 from fleet.deploy.health import Run
 from fleet.records import (
@@ -27,6 +28,7 @@ from fleet.records import (
     dump_list,
     key_of,
 )
+from fleet.records.rollouts import RolloutFailure
 from fleet.unitfile import names
 from fleet.volumes.writes import written_by
 
@@ -106,7 +108,8 @@ def transaction(application: str, number: int, edits: Iterable[Edit], known: Sto
                 active = known.active(unit)
                 assert active is not None
                 guards.append(known.guard(ROLLOUTS, unit))
-                steps.append(commands.put(key_of(ROLLOUTS, unit), rollout.back(active, "its release failed").dump()))
+                failure = RolloutFailure(Cause.COMMAND, "its release failed")
+                steps.append(commands.put(key_of(ROLLOUTS, unit), rollout.back(active, failure.reason, failure).dump()))
     return guards, steps
 
 

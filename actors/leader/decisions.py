@@ -116,7 +116,7 @@ class Pass:
     def leave(self, unit: str, machine: str, why: str, reason: Reason) -> None:
         """Take a unit off a live machine; it is placed elsewhere once it has ended there."""
         logger.info("%s leaves %s: %s", unit, self.view.placements.machines[machine].name, why)
-        self.remove(unit, machine, *self.view.moved(unit, machine, "", why))
+        self.remove(unit, machine, *self.view.moved(unit, machine, "", why, reason))
         self.moved[reason] += 1
 
     def remove(self, unit: str, machine: str, *more: Operation) -> None:
@@ -144,7 +144,7 @@ class Pass:
             old = key_of(PLACES, lost, unit)
             conditions.append(commands.modified_at(old, view.places[lost, unit].mod))
             conditions.append(commands.absent(key_of(STATES, lost, unit)))
-            changes += [commands.delete(old), *view.moved(unit, lost, machine, LOST)]
+            changes += [commands.delete(old), *view.moved(unit, lost, machine, LOST, "machine-lost")]
         self.steps.add(conditions, changes, is_independent=unit not in view.followers and unit not in view.involved)
         view.assume(unit, machine)
         self.placed += 1

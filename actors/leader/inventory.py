@@ -78,11 +78,11 @@ class Setbacks:
             self._losses[loss] -= 1
             if not self._losses[loss]:
                 del self._losses[loss]
-        if lost := tuple([(intern(move.source), move.time) for move in moves if move.why == LOST]):
+        if lost := tuple([(intern(move.source), move.time) for move in moves if move.is_loss]):
             self._lost[unit] = lost
             for loss in lost:
                 self._losses[loss] += 1
-        if failures := [move for move in moves if move.why.startswith(FAILED_THERE)]:
+        if failures := [move for move in moves if move.is_failure]:
             self._failures[unit] = failures
 
     def flapping(self, now: float) -> set[str]:

@@ -127,10 +127,9 @@ def rebalance(turn: Pass, item: Item | None) -> None:
     while left:
         unit, machine = left[0].unit, left[0].source
         if (machine, unit) in view.places and machine in view.alive and view.specs.get(unit) is not None:
-            why = must_stay(view, unit, machine)
-            if why.startswith("MaxUnavailable"):
+            if too_many_down(view, unit):
                 return
-            if not why:
+            if not must_stay(view, unit, machine):
                 turn.leave(unit, machine, "rebalanced", "rebalance")
             del left[0]
             break

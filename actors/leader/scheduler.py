@@ -42,6 +42,7 @@ from fleet.records import (
     names_in,
 )
 from fleet.scheduling.backlog import Backlog
+from fleet.scheduling.obstacles import Obstacle, find_obstacle
 from fleet.scheduling.unconfirmed import Unconfirmed
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.snapshots import SNAPSHOTS
@@ -97,6 +98,13 @@ class Unplaced:
     """Ask the scheduler, on its own host: the units that have no machine, and why; only of ``units``, if given."""
 
     units: tuple[str, ...] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Obstacles:
+    """Ask the scheduler, on its own host: what keeps each of these units from being placed, if that has a remedy."""
+
+    units: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,6 +192,13 @@ class Scheduler(LeaderActor):
         if message.units is None:
             return dict(self.unplaced)
         return {unit: self.unplaced[unit] for unit in message.units if unit in self.unplaced}
+
+    @handles(Obstacles)
+    def _on_obstacles(self, message: Obstacles) -> dict[str, Obstacle | None]:
+        if (view := self._view) is None:
+            return {}
+        specs = {unit: view.specs.get(unit) for unit in message.units if unit in self.unplaced}
+        return {unit: find_obstacle(spec, view.placements) for unit, spec in specs.items() if spec is not None}
 
     @handles(Stranded)
     def _on_stranded(self, message: Stranded) -> set[str]:

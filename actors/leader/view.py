@@ -46,7 +46,7 @@ from kernel._aliases import keep_old_names
 
 from ..replica.window import scan
 from ..stored_units import template_of
-from .inventory import FAILED_THERE, moves_of, orders
+from .inventory import moves_of, orders
 from .new_volumes import none_written
 from .view_index import ViewIndex
 
@@ -99,7 +99,7 @@ class View(ViewIndex):
             keep(self.holders, unit, machine, True)
             keep(self.placements.leaving, machine, unit, True)
 
-    def moved(self, unit: str, machine: str, target: str, why: str) -> list[Operation]:
+    def moved(self, unit: str, machine: str, target: str, why: str, cause: str = "") -> list[Operation]:
         """The step that stores a unit's move.
 
         A transaction writes a key once, so later moves in the same pass extend the step of the first.
@@ -108,7 +108,7 @@ class View(ViewIndex):
         if is_first:
             self._moves[unit] = (moves_of(self.kept(MOVES, unit)), commands.put(key_of(MOVES, unit), b""))
         moves, step = self._moves[unit]
-        moves.append(Move(round(self.now, 3), machine, target, why))
+        moves.append(Move(round(self.now, 3), machine, target, why, cause))
         step[:] = commands.put(commands.key_of(step), dump_list(moves[-MOVES_KEPT:]))
         return [step] if is_first else []
 
@@ -258,7 +258,7 @@ class View(ViewIndex):
     def failures(self, unit: str, within: float) -> int:
         """How often a unit left a machine in the last ``within`` seconds because it had failed there."""
         moves = moves_of(self.kept(MOVES, unit))
-        return sum(move.why.startswith(FAILED_THERE) and self.now - move.time < within for move in moves)
+        return sum(move.is_failure and self.now - move.time < within for move in moves)
 
     def kept(self, prefix: bytes, unit: str) -> Item | None:
         """A unit's record below another prefix."""

@@ -7,18 +7,18 @@ from msgspec.structs import replace
 from fleet.apps.backups.catalog import IMAGE, AppBackup
 from fleet.apps.rehearsals import updates
 from fleet.apps.rehearsals.records import CANDIDATES, Candidate, Outcome, Proof, Purpose, Rehearsals, Report, Verdict
-from fleet.apps.release_history import CANCELED
+from fleet.causes import Cause, cause_of_old_message, cause_of_pull
 from fleet.images import names
 from fleet.notify.messages import one_line
 from fleet.records import key_of
 from kernel.errors import ArgosyError, Failed
 
-from ..operator.commands.apps import AppStatus
+from ..operator.commands.apps import AppStatus, ReleaseRow
 from ..operator.verbs import app as app_verbs
 from ..operator.verbs import app_backup, app_rehearsal
 from ..operator.verbs.app_rehearsal import Service, UpdatePlan, deployment_of
 from . import updating
-from .trial import POLL_S, Trial, remove_clone
+from .trial import POLL_S, Trial, is_image_deleted, remove_clone
 from .work import Ended, RunWork
 
 #: How often a run is started, if leaders are lost or the cluster is unavailable.
@@ -116,10 +116,16 @@ async def _follow_release(work: RunWork) -> Ended:
         if release is None or (release.ended and not release.reason):
             return Ended(Outcome.LIVE, "", rejects=used)
         if release.ended:
-            is_blamed = release.culprit or release.reason.startswith(CANCELED)  # not if only its snapshots have failed
-            return Ended(Outcome.ROLLED_BACK, release.reason, rejects=used if is_blamed else None)
+            return Ended(Outcome.ROLLED_BACK, release.reason, rejects=used if _rejects_images(release) else None)
         if canary := next((row.unit for row in status.services if row.state == "canary"), ""):
             await work.step(f"the canaries are healthy; continue with 'argosy unit rollout {canary} promote'")
+
+
+def _rejects_images(release: ReleaseRow) -> bool:
+    """Whether a failed release counts against its images.  Without a cause, any unit's failure does."""
+    if release.cause is not None:
+        return release.cause.rejects_images
+    return bool(release.culprit) or cause_of_old_message(release.reason) is Cause.CANCELED
 
 
 async def _drill(work: RunWork) -> None:
@@ -143,7 +149,7 @@ async def _drill(work: RunWork) -> None:
         raise Ended(Outcome.FAILED, f"the backup cannot be restored: {why}")
     await work.step("starting the backup's release in the clone")
     if failure := await trial.settle():
-        if not names.is_gone(failure.reason):
+        if not is_image_deleted(failure):
             await Trial(work).start_live()  # the seal may be the cause
         raise failure
     failures = await trial.test("testing the restored application")
@@ -151,15 +157,16 @@ async def _drill(work: RunWork) -> None:
     if failure := next(iter(failures.values()), None) or await trial.settle():
         raise failure
     lost = await work.do(app_rehearsal.LOST_IMAGES(trial.clone), dict[str, str])  # the machines have them cached
-    reasons = [f"on a new machine, image {image} could not be pulled: {why}" for image, why in lost.items()]
-    if why := max(reasons, key=names.is_gone, default=""):
-        raise Ended(Outcome.FAILED if names.is_gone(why) else Outcome.INCONCLUSIVE, why)
+    deleted = [image for image, answer in lost.items() if cause_of_pull(image, answer) is Cause.IMAGE_DELETED]
+    if image := next(iter(deleted or lost), ""):
+        why = f"on a new machine, image {image} could not be pulled: {lost[image]}"
+        raise Ended(Outcome.FAILED if deleted else Outcome.INCONCLUSIVE, why)
     if not any(one.is_checked for one in services):
         raise Ended(Outcome.INCONCLUSIVE, "it starts, but no service has a health check; add one, or give --test")
 
 
 async def _finish(work: RunWork, end: Ended) -> None:
-    if end.outcome is Outcome.FAILED:
+    if end.outcome is Outcome.FAILED and not is_image_deleted(end):
         end.rejects = {one.new: f"it has failed rehearsal {work.run.number}" for one in work.run.images}
     if end.rejects and end.outcome is not Outcome.LIVE:
         work.note(updates.OVERRIDE)

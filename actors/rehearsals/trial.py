@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from contextlib import suppress
 
 from msgspec import Struct
@@ -10,7 +9,7 @@ from msgspec.structs import replace
 
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
 from fleet.apps.rehearsals.records import LINE_CHARS_MAX, LINES_MAX, Candidate, Outcome, Probe
-from fleet.images.names import is_gone
+from fleet.causes import Cause, cause_of_old_message
 from fleet.network.seal import REFUSED, refusal_in
 from fleet.records import ALIVE, key_of
 from kernel.errors import ArgosyError, Missing
@@ -31,8 +30,21 @@ from .work import RUN_S, Ended, RunWork, Work, lines
 POLL_S, SETTLE_S, TEST_S, REMOVE_S = 2.0, 60.0, 600.0, 60.0
 #: Seconds until a refused connection is in the log, and the longest wait for health checks to be repeated.
 REFUSALS_S, LAG_S_MAX = 2.5, 300.0
-#: Failures of a release for which the cluster or a registry is to blame.
-_NO_VERDICT = re.compile("no machine can take it|it has no machine|could not be pulled")
+#: The causes for which a release fails its rehearsal.  With any other, the rehearsal is inconclusive.
+_VERDICT_CAUSES = (Cause.APPLICATION, Cause.IMAGE_DELETED)
+
+
+class _Failed(Ended):
+    """A release has failed in the clone."""
+
+    def __init__(self, reason: str, log: list[str], cause: Cause) -> None:
+        super().__init__(Outcome.FAILED, reason, log)
+        self.cause = cause
+
+
+def is_image_deleted(failure: Ended) -> bool:
+    """Whether a release has failed in the clone because a registry no longer has one of its images."""
+    return isinstance(failure, _Failed) and failure.cause is Cause.IMAGE_DELETED
 
 
 class _Output(Struct):
@@ -107,7 +119,8 @@ class Trial:
             status = await work.do(app_verbs.STATUS(self.clone, token, POLL_S), AppStatus)
             token, release = status.token, status.releases[-1]
             if release.reason:
-                return await self._failure(release.reason, release.culprit, release.began)
+                cause = release.cause or cause_of_old_message(release.reason)
+                return await self._failure(release.reason, cause, release.culprit, release.began)
             await self._promote(status)
             if not release.ended or status.state == "unknown":
                 continue
@@ -115,14 +128,16 @@ class Trial:
             if ailing is None:
                 for row in status.instances:
                     if row.restarts > self._restarts.setdefault((release.release, row.unit, row.machine), row.restarts):
-                        return await self._failure(f"{row.unit} has ended, and was restarted", row.unit, release.began)
+                        why = f"{row.unit} has ended, and was restarted"
+                        return await self._failure(why, Cause.APPLICATION, row.unit, release.began)
                 seconds = round(release.ended - release.began, 1)
                 work.run = replace(work.run, report=replace(work.run.report, seconds=seconds))
                 return None
             deadline = deadline or work.actor.now() + SETTLE_S
             if ailing.state == "failed" or work.actor.now() > deadline:
                 why = f"{ailing.unit} is {ailing.state}: {ailing.detail}"
-                return await self._failure(why, ailing.unit.replace("@.", "@1."), release.began)
+                cause = ailing.cause or Cause.COMMAND  # it was stopped or destroyed
+                return await self._failure(why, cause, ailing.unit.replace("@.", "@1."), release.began)
 
     async def test(self, step: str) -> dict[Probe, Ended]:
         """Run the user's tests; returns those that fail."""
@@ -196,7 +211,7 @@ class Trial:
                 Outcome.INCONCLUSIVE, f"{stream.machine}: {stream.error or 'it was lost or restarted meanwhile'}"
             )
 
-    async def _failure(self, reason: str, unit: str, since: float) -> Ended:
+    async def _failure(self, reason: str, cause: Cause, unit: str, since: float) -> Ended:
         log: list[str] = []
         if unit:
             with suppress(ArgosyError):
@@ -205,9 +220,9 @@ class Trial:
                 log = [f"{self._short(unit)}: {line.text}" for stream in streams for line in stream.lines]
         await self._note_refusals()
         await self._require_clone()
-        if _NO_VERDICT.search(reason) and not is_gone(reason):
+        if cause not in _VERDICT_CAUSES:
             raise Ended(Outcome.INCONCLUSIVE, self._short(reason))
-        return Ended(Outcome.FAILED, self._short(reason), log)
+        return _Failed(self._short(reason), log, cause)
 
     async def _note_refusals(self) -> None:
         """The seal writes them to the units' logs, after a delay."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from fleet.problem_codes import ProblemCode
 from kernel.problems import Problems
 
 from .state import Replica
@@ -12,18 +13,20 @@ STALL_S = 10.0
 
 def damaged_store(quarantine: str) -> str:
     """The problem of a peer in quarantine; empty for any other."""
-    return quarantine and f"store damaged: {quarantine}"
+    return quarantine and f"{ProblemCode.STORE_DAMAGED}: {quarantine}"
 
 
 def report_problems(problems: Problems, replica: Replica, stalled_s: float) -> None:
     """``stalled_s``: how long the current write to the log has taken."""
     log = replica.disk_full
     if not log and stalled_s > STALL_S:
-        log = f"disk stalled: a write to the log has taken more than {STALL_S:g} s; see the kernel's log"
+        log = f"{ProblemCode.DISK_STALLED}: a write to the log has taken more than {STALL_S:g} s; see the kernel's log"
     problems.report("log", log, cannot_write=True)
     problems.report("store", damaged_store(replica.quarantine), cannot_write=True)
     quota = replica.settings.quota_bytes
     if replica.store.size > quota:
-        problems.report("quota", f"store full: it exceeds its quota of {quota} bytes; delete keys or compact")
+        problems.report(
+            "quota", f"{ProblemCode.STORE_FULL}: it exceeds its quota of {quota} bytes; delete keys or compact"
+        )
     else:
         problems.clear("quota")

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from fleet import workloads
+from fleet.causes import Cause
 from fleet.recovery import Found, is_start, recover
 from fleet.service import Service
 from fleet.service_types import Action, Arm, Changed, Disarm, Exit, Extend, FindMain, Kill, Run, Sub
@@ -46,6 +47,10 @@ class Callbacks:
     begin_restart: Callable[[Service], bool]
     #: the fence has stopped the unit
     on_fenced: Callable[[], None]
+
+
+#: The causes that no longer apply once the main process has started.
+_SOLVED_BY_A_START = (Cause.REGISTRY, Cause.IMAGE_DELETED, Cause.MACHINE)
 
 
 class Executor:
@@ -129,9 +134,11 @@ class Executor:
         """Handle an event about the unit's processes."""
         match event:
             case workloads.Started():
+                if event.main and self.status.cause in _SOLVED_BY_A_START:
+                    self.status.problem = ""
                 self._on_started(event)
             case workloads.Failed():
-                self.status.problem = event.error
+                self.status.set_problem(event.error, event.cause)
                 self._on_exit(event.main, lambda service: service.ended(event.step, event.main, Exit(code=event.code)))
             case workloads.Ended():
                 self.was_fenced = self.was_fenced or event.fenced
@@ -150,13 +157,15 @@ class Executor:
                 self.act(service.notified(event.said))
                 return
             case workloads.EngineSilent():
-                self.status.problem = event.error
+                self.status.set_problem(event.error, Cause.MACHINE)
             case workloads.Pulling():  # TimeoutStartSec= does not include this time
                 self._timers.apply(Disarm())
                 service.status = f"fetching the image {event.image}"
+                self.status.cause = Cause.REGISTRY
             case workloads.Pulled():
                 self._timers.apply(Arm(service.spec.timeout_start_sec))
                 service.status = ""
+                self.status.problem = ""
             case workloads.HealthChanged():
                 self._on_engine_check(service, event)
             case workloads.StopAsked() if service.active in ("active", "reloading"):
@@ -279,7 +288,7 @@ class Executor:
         return is_prepared
 
     def _on_hook_problem(self, problem: str) -> None:
-        self.status.problem = problem
+        self.status.set_problem(problem, self.hooks.waits_for)
         if problem:
             self.report()
 

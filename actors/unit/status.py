@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from fleet.causes import Cause
 from fleet.records import EndpointRecord, StateRecord
 from fleet.service import Service
 from fleet.service_types import Sub
@@ -23,8 +24,9 @@ class Status:
         #: the placement that the service was loaded from
         self.loaded: Placement | None = None
         self.assigned: Placement | None = None  # the newest placement
-        #: why the unit does not run, if a reason is known
-        self.problem = ""
+        self._problem = ""
+        #: the cause of the problem, or what a start is waiting for
+        self.cause: Cause | None = None
         #: when the sub-state changed, in seconds since 1970; a reload does not count
         self.since = context.ports.clock.wall()
         #: not 0 while the unit is out of the traffic, before a planned stop
@@ -40,6 +42,20 @@ class Status:
         self._reporter = Reporter(
             context.turns, context.machine, context.unit, context.here, context.workload, health, context.secrets
         )
+
+    @property
+    def problem(self) -> str:
+        """Why the unit does not run, if a reason is known.  Setting it blames the application."""
+        return self._problem
+
+    @problem.setter
+    def problem(self, text: str) -> None:
+        self.set_problem(text, Cause.APPLICATION)
+
+    def set_problem(self, text: str, cause: Cause) -> None:
+        """Set the problem with its cause; an empty text clears both."""
+        self._problem = text
+        self.cause = cause if text else None
 
     def enter(self, sub: Sub) -> None:
         """Record the time if the sub-state has changed."""
@@ -61,6 +77,8 @@ class Status:
     def state(self, service: Service | None) -> StateRecord:
         """The unit's state on this machine, in systemd's terms."""
         state = self._reporter.state(service, self.loaded, self.since, self.problem, self.withdrawal)
+        if self.cause is not None:
+            state = replace(state, cause=self.cause)
         return replace(state, sub=WITHDRAWN) if self.is_withdrawn and state.sub == WITHDRAWING else state
 
     def endpoint(self, spec: UnitSpec) -> EndpointRecord | None:

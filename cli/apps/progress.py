@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from actors.operator.verbs import app as app_verbs
-from fleet.images.names import is_gone
+from fleet.causes import Cause, cause_of_old_message
 from kernel.errors import outcome_of
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
@@ -111,15 +111,21 @@ def left_down(session: ClientSession, name: str, is_unchanged: bool) -> str:
     for _ in range(_DOWN_POLLS):  # it may be restarting
         status = _status(session, name, token, POLL_S, f"'argosy app status {name}' shows whether it runs")
         down = [row for row in status["services"] if row["state"] in ("degraded", "failed") and not row["healthy"]]
-        if not (down := [row for row in down if is_unchanged or is_gone(row["detail"])]):
+        if not (down := [row for row in down if is_unchanged or _is_image_deleted(row["detail"], row.get("cause"))]):
             return ""
         token = status["token"]
-    return f"{down[0]['unit']} is down: {down[0]['detail']}{about_pull(down[0]['detail'])}"
+    return f"{down[0]['unit']} is down: {down[0]['detail']}{about_pull(down[0]['detail'], down[0].get('cause'))}"
 
 
-def about_pull(reason: str) -> str:
+def about_pull(reason: str, cause: str | None = None) -> str:
     """The remedy to append, if a registry has deleted an image."""
-    return "; deploy with --pull to get the image that its tag now points to" if is_gone(reason) else ""
+    return (
+        "; deploy with --pull to get the image that its tag now points to" if _is_image_deleted(reason, cause) else ""
+    )
+
+
+def _is_image_deleted(reason: str, cause: str | None) -> bool:
+    return (cause or cause_of_old_message(reason)) == Cause.IMAGE_DELETED
 
 
 def _status(session: ClientSession, name: str, token: str, within: float, goes_on: str) -> Status:

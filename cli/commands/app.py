@@ -359,9 +359,14 @@ def _show_plan(plan: dict[str, Any]) -> None:
     click.echo(f"release {plan['release']} of {plan['app']}: {len(changed)} to change, {same} as they are")
 
 
+def _is_partly_undone(row: dict[str, Any]) -> bool:
+    """Hosts before 0.6.0 record no cause, and say it only in the reason."""
+    return bool(row["is_partly_undone"] if row.get("cause") else row["reason"].endswith(ROLLBACK_STOPPED))
+
+
 def _failure(name: str, number: int, row: dict[str, Any]) -> str:
     reason = row["reason"]
-    if reason.endswith(ROLLBACK_STOPPED):
+    if _is_partly_undone(row):
         return f"release {number} was only partly rolled back: {reason}. {row['way_back']}".removesuffix(". ")
     if row.get("relapse"):
         return f"release {number} has failed ({reason}), and {_relapse(row)}"
@@ -387,7 +392,7 @@ def _release(session: ClientSession, plan: dict[str, Any], no_block: bool, as_js
         plan["sites"] = to_builtins(found)
         print_json(plan | {"state": state, "reason": row.get("reason", ""), "relapse": row.get("relapse", "")})
     if state == "failed":
-        die(show.cell(_failure(name, number, row) + about_pull(row["reason"])), FAILED)
+        die(show.cell(_failure(name, number, row) + about_pull(row["reason"], row.get("cause"))), FAILED)
     if row and not as_json and row["ended"]:
         click.echo(f"release {number} of {name} is live")
     elif row and not as_json:

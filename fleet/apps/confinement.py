@@ -141,7 +141,7 @@ def problem_of_copy(application: str, unit: str, text: str, originals: Iterable[
 
 def _reach(application: str, spec: UnitSpec) -> Iterator[str]:
     """What a unit has beyond its application.  A copy needs other aliases than its original."""
-    yield from (one for one in _foreign(application, spec, ()) if not one.startswith("the alias "))
+    yield from _foreign(application, spec, (), with_aliases=False)
     yield from _powers(spec.container or ContainerSpec())
 
 
@@ -265,13 +265,14 @@ def _of_unit(application: str, unit: str, text: str, stored: str, units: Collect
     return f"{found[0]} does not belong to {application}: an administrator deploys it" if found else ""
 
 
-def _foreign(application: str, spec: UnitSpec, units: Collection[str]) -> Iterator[str]:
+def _foreign(application: str, spec: UnitSpec, units: Collection[str], with_aliases: bool = True) -> Iterator[str]:
     """What a unit uses that is not its application's, and how: one use does not entitle an operator to another."""
     inner, prefix = spec.container or ContainerSpec(), scoped(application, "")
     for key, others in (*spec.related.items(), ("MachineOf", spec.machine_of)):
         yield from (f"the unit {other} in {key}=" for other in others if other not in units)
     yield from _ports(spec)
-    yield from (kind.format(name) for kind, name in named_resources(spec, inner) if not name.startswith(prefix))
+    resources = named_resources(spec, inner, with_aliases)
+    yield from (kind.format(name) for kind, name in resources if not name.startswith(prefix))
     if may_be_id(inner.image):
         yield f"an image whose id begins with {inner.image} (a name needs its tag, as in web:latest)"
     if spec.container is not None and ("bridge" in inner.networks or not (inner.networks or inner.private_networks)):
@@ -292,7 +293,7 @@ def _mounts(inner: ContainerSpec) -> list[tuple[str, bool]]:
     return [(source, not is_read_only or target in inner.chowned) for source, target, is_read_only in mounts]
 
 
-def named_resources(spec: UnitSpec, inner: ContainerSpec) -> Iterator[tuple[str, str]]:
+def named_resources(spec: UnitSpec, inner: ContainerSpec, with_aliases: bool = True) -> Iterator[tuple[str, str]]:
     """The volumes, secrets and networks of a unit: pairs of a format that describes the use, and the name."""
     for source, is_written in _mounts(inner):
         yield "the volume {}", source
@@ -312,7 +313,8 @@ def named_resources(spec: UnitSpec, inner: ContainerSpec) -> Iterator[tuple[str,
     yield from (("the secret {} in Route=", name) for name in passwords)
     for network in inner.private_networks:
         yield "the network {}", network.name
-        yield from ((f"the alias {alias} in the network {{}}", network.name) for alias in network.aliases)
+        if with_aliases:
+            yield from ((f"the alias {alias} in the network {{}}", network.name) for alias in network.aliases)
     yield from [("the container's name {}", inner.name)] if inner.name else []
 
 

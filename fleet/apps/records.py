@@ -7,6 +7,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
+from ..causes import Cause, cause_of_old_message
 from ..records import Record, RolloutPolicy, UnitRecord, key_of
 
 #: :class:`AppRecord` by application.
@@ -123,6 +124,13 @@ class Release(Record, frozen=True, omit_defaults=True):
     interrupted: tuple[str, ...] = ()  # the jobs whose runs it has ended, because they outlasted its deadline
     clone_of: str = ""  # of a clone's first release: the application in which it was live
     rehearsal: int = 0  # the number of the rehearsal that it has passed
+    cause: Cause | None = None  # of the failure; hosts before 0.6.0 drop it
+    is_partly_undone: bool = False  # its rollback was stopped, because the old version fails too
+
+    @property
+    def is_canceled(self) -> bool:
+        """Whether a person has ended the whole release."""
+        return not self.culprit and (self.cause or cause_of_old_message(self.failure)) is Cause.CANCELED
 
     @property
     def is_proven(self) -> bool:

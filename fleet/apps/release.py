@@ -14,9 +14,13 @@ from msgspec.structs import replace
 
 from kernel._aliases import keep_old_names
 
+from ..causes import Cause, cause_of_pull
 from ..deploy.health import Run, settling_time
 from ..deploy.rollout import TRIAL_S, failure_of
+from ..images.usage import images_in
 from ..records import Desired, RolloutKind, RolloutPhase, VolumeOperation, VolumePhase
+from ..records.rollouts import failure_in
+from ..unitfile import names
 from ..volumes.operations import STOP_WAIT_S, is_waiting
 from . import handover, relapses, synced
 from .parts import Seen
@@ -67,9 +71,10 @@ class Facts:
 class _Failure(Exception):
     """The release cannot succeed."""
 
-    def __init__(self, unit: str, why: str) -> None:
+    def __init__(self, unit: str, why: str, cause: Cause) -> None:
         super().__init__(f"{unit}: {why}")
         self.unit = unit
+        self.cause = cause
 
 
 def step(record: AppRecord, facts: Facts) -> Step:
@@ -77,7 +82,7 @@ def step(record: AppRecord, facts: Facts) -> Step:
     try:
         return _Turn(record, facts).take()
     except _Failure as failure:
-        return Step(fail(record, str(failure), failure.unit))
+        return Step(fail(record, str(failure), failure.unit, failure.cause))
 
 
 class _Turn:
@@ -131,14 +136,16 @@ class _Turn:
                 self._change(name, edits, Stage.PLACED, Stage.PLACED)
             for unit, run in seen.runs.items():
                 if run.state.unplaced and not may_get_room and run.state.failed:
-                    raise _Failure(unit, run.state.reason)
+                    raise _Failure(unit, run.state.reason, run.state.cause)
                 if unit in part.units and not run.is_placed and not (run.state.unplaced and may_get_room):
                     waiting.append(unit)
         for unit, why in sorted(facts.images.items()):
             if why:
-                raise _Failure(unit, why)
+                raise _Failure(unit, why, self._cause_of_pull(unit, why))
         if waiting and self._now - self._release.began > FETCH_S:
-            raise _Failure(min(waiting), f"no suitable machine had its image after {FETCH_S:g} s")
+            unit = min(waiting)
+            cause = Cause.REGISTRY if unit in facts.images else Cause.PLACEMENT
+            raise _Failure(unit, f"no suitable machine had its image after {FETCH_S:g} s", cause)
         if waiting or self._edits:
             return self._step()
         if self._deployment.snapshots:
@@ -147,6 +154,12 @@ class _Turn:
             return self._restore_data()
         self._deployment = replace(self._deployment, phase=Phase.ROLLING)
         return self._roll()
+
+    def _cause_of_pull(self, unit: str, answer: str) -> Cause:
+        parts = self._facts.new.parts
+        part = parts.get(unit) or parts.get(names.parse(unit).template)
+        images = images_in(part.content) if part is not None else []
+        return cause_of_pull(images[-1], answer) if images else Cause.REGISTRY
 
     def _await_snapshots(self) -> Step:
         self._deployment = replace(self._deployment, snapshots_due=self._deployment.snapshots_due or self._now)
@@ -157,7 +170,9 @@ class _Turn:
         if waited_s <= SNAPSHOT_S:
             return self._step()
         why = f"no snapshot of {self._deployment.snapshots[0]} was taken within {SNAPSHOT_S:g} s"
-        return Step(fail(self._record, f"{why}; see 'argosy storage status', or deploy with --no-snapshot"))
+        return Step(
+            fail(self._record, f"{why}; see 'argosy storage status', or deploy with --no-snapshot", cause=Cause.STORAGE)
+        )
 
     def _restore_data(self) -> Step:
         """Stop the application once all data is ready, put that in place, and only then start anything."""
@@ -168,17 +183,18 @@ class _Turn:
         why = "; ".join(f"{one.volume}: {one.reason}" for one in failed[:1])
         if all(one.is_held for one in operations):
             if failed:
-                return Step(fail(self._record, f"{why}; no data was replaced"))
+                return Step(fail(self._record, f"{why}; no data was replaced", cause=Cause.STORAGE))
             return self._stop_all() if all(map(is_waiting, operations)) else self._step()
         if not all(one.phase.is_over for one in operations):
             return self._step()
         if len(failed) == len(operations):
-            return Step(fail(self._record, f"{why}; no data was replaced"))
+            return Step(fail(self._record, f"{why}; no data was replaced", cause=Cause.STORAGE))
         if failed:  # neither release may run on data of two moments
             before, earlier = self._release.before or Moment(), self._record.half_restored or Moment()
             replaced = {one.volume for one in operations if one not in failed}.union(earlier.copies)
             half = replace(before, copies={volume: before.copies.get(volume, "") for volume in sorted(replaced)})
-            return Step(finish(fail(replace(self._record, half_restored=half), f"{why}; {HALF_RESTORED}"), self._now))
+            record = fail(replace(self._record, half_restored=half), f"{why}; {HALF_RESTORED}", cause=Cause.STORAGE)
+            return Step(finish(record, self._now))
         # From now on, a failure must not bring the undone release back.
         self._record = replace(self._record, current=self._release.restores, half_restored=None)
         self._deployment = replace(self._deployment, phase=Phase.ROLLING, restores=(), stopping_since=0.0)
@@ -200,7 +216,8 @@ class _Turn:
             if edits:
                 self._change(name, edits, Stage.PLACED, Stage.PLACED)
         if (busy := self._facts.busy) and self._now - self._deployment.stopping_since > STOP_WAIT_S:
-            raise _Failure(busy[0], f"it did not stop within {STOP_WAIT_S / 60:.0f} minutes; no data was replaced")
+            why = f"it did not stop within {STOP_WAIT_S / 60:.0f} minutes; no data was replaced"
+            raise _Failure(busy[0], why, Cause.MACHINE)
         if self._edits or busy or self._facts.is_stopping:
             return self._step()
         stopped = self._record.half_restored.time if self._record.half_restored is not None else self._now
@@ -250,21 +267,22 @@ class _Turn:
         part, seen, has_rolled = self._facts.new.parts[name], self._own(name), self._stage(name) is Stage.ROLLING
         rollout = seen.rollout
         if has_rolled and not seen.hash:
-            raise _Failure(name, "another command has destroyed it")
+            raise _Failure(name, "another command has destroyed it", Cause.COMMAND)
         if rollout is not None and (has_rolled or seen.active is not None):
             if rollout.new != part.hash:
-                raise _Failure(name, "another command has begun to update it")
+                raise _Failure(name, "another command has begun to update it", Cause.COMMAND)
             if rollout.cause or rollout.failed or rollout.phase is RolloutPhase.FAILED:
-                why = (rollout.cause or rollout.reason).removeprefix("rolled back, because ")
-                unit, _, rest = why.partition(": ")
-                raise _Failure(unit, rest) if unit in seen.runs or "@surge-" in unit else _Failure(name, why)
+                failure = failure_in(rollout)
+                if failure.target in seen.runs or "@surge-" in failure.target:
+                    raise _Failure(failure.target, failure.reason, failure.cause)
+                raise _Failure(name, str(failure), failure.cause)
         if seen.active is not None:
             untried = {*seen.active.changed, *seen.beside}.difference(seen.active.healthy)
             for unit, run in (*seen.runs.items(), *seen.beside.items()):
                 if run.state.version == part.hash and (unit in untried or not run.state.is_pending):
                     self._check(unit, run, RESTARTS_MAX)
         elif has_rolled and seen.differs(part):
-            raise _Failure(name, "another command has changed its file")
+            raise _Failure(name, "another command has changed its file", Cause.COMMAND)
         elif surplus := seen.surplus(part):
             self._change(name, [Delete(unit) for unit in surplus], Stage.BEGUN, Stage.BEGUN)
         elif needs_rollout(name, part, seen):
@@ -285,7 +303,7 @@ class _Turn:
         """
         part, seen, progress = self._facts.new.parts[name], self._own(name), self._progress[name]
         if not seen.hash or seen.differs(part) or seen.active is not None:
-            raise _Failure(name, "another command has changed or destroyed it")
+            raise _Failure(name, "another command has changed or destroyed it", Cause.COMMAND)
         if progress.stage is Stage.DONE and part.is_job:
             return
         is_up, is_settled, is_excused = True, True, self._is_excused(name)
@@ -295,14 +313,14 @@ class _Turn:
             if run is None or not run.is_launched:
                 if progress.stage is Stage.DONE:
                     continue
-                raise _Failure(unit, "another command has stopped it")
+                raise _Failure(unit, "another command has stopped it", Cause.COMMAND)
             is_moving = run.state.is_pending and progress.stage is not Stage.STARTED
             is_up &= run.state.well or (is_moving and is_late)
             if is_moving or (is_excused and not run.state.well):
                 continue
             self._check(unit, run, RESTARTS_MAX if self._release.changes[name] is Change.UPDATE else FIRST_RESTARTS_MAX)
             if is_late and not run.state.well and not (part.is_job and run.is_starting):
-                raise _Failure(unit, failure_of(run.state, part.policy))
+                raise _Failure(unit, failure_of(run.state, part.policy), run.state.cause)
             needs_s = 0.0 if part.is_job else settling_time(run.is_checked, part.policy.monitor)
             up_s = self._now - run.state.since  # negative if its machine's clock is ahead
             is_settled &= not needs_s or not (run.state.is_young or 0 <= up_s < needs_s)
@@ -320,14 +338,14 @@ class _Turn:
             if self._deletions(obsolete):
                 return
         if run.state.failed:
-            raise _Failure(unit, run.state.reason)
+            raise _Failure(unit, run.state.reason, run.state.cause)
         if run.restarts >= restarts_max and not run.state.well:
-            raise _Failure(unit, f"it was restarted {run.restarts} times: {run.state.reason}")
+            raise _Failure(unit, f"it was restarted {run.restarts} times: {run.state.reason}", run.state.cause)
 
     def _own(self, name: str) -> Seen:
         seen = self._facts.seen[name]
         if seen.is_foreign:
-            raise _Failure(name, "a unit that does not belong to the application has taken this name")
+            raise _Failure(name, "a unit that does not belong to the application has taken this name", Cause.COMMAND)
         return seen
 
     def _skips(self, name: str) -> bool:
@@ -380,7 +398,7 @@ class _Turn:
         """Stop a part until its turn.  It gets its next file now, so that nothing can start it with the present one."""
         part, seen = self._goal.parts.get(name), self._facts.seen[name]
         if self._deployment.phase is Phase.ROLLING and name not in self._release.changes:
-            raise _Failure(name, "another command has changed its file")
+            raise _Failure(name, "another command has changed its file", Cause.COMMAND)
         if seen.active is not None:
             edits: list[Edit] = [Halt(name)]
         elif part is None:
@@ -423,8 +441,8 @@ class _Turn:
                 synced.restarts(facts.new, facts.old, facts.seen, self._progress, self._release.began),
             )
             self._add([Put(unit, part, again=True) for unit, part in stale.items()])
-        releases = (*self._record.releases[:-1], replace(self._release, failure=failure, relapse=relapse))
-        self._record = replace(self._record, releases=releases)
+        release = replace(self._release, failure=failure, relapse=relapse, is_partly_undone=bool(stuck))
+        self._record = replace(self._record, releases=(*self._record.releases[:-1], release))
         return self._end()
 
     def _is_stuck(self, name: str) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
+from ..causes import Cause, cause_of_old_message
 from .records import AppRecord, Deployment, Moment, Phase, Progress, Release, Stage
 
 CANCELED = "an operator asked for it"
@@ -63,16 +64,17 @@ def trimmed(record: AppRecord) -> AppRecord:
     return replace(record, releases=kept)
 
 
-def fail(record: AppRecord, why: str, culprit: str = "") -> AppRecord:
-    """Begin the return to the live release."""
+def fail(record: AppRecord, why: str, culprit: str = "", cause: Cause | None = None) -> AppRecord:
+    """Begin the return to the live release.  The ``cause`` is optional only for programs written before 0.6.0."""
     assert record.deployment is not None
     *earlier, release = record.releases
     if not release.failure:
-        release = replace(release, failure=why, culprit=culprit)
+        release = replace(release, failure=why, culprit=culprit, cause=cause)
     progress = (
         dict.fromkeys(record.deployment.inherited, Progress(Stage.BEGUN, release.began)) | record.deployment.progress
     )
-    deployment = replace(record.deployment, phase=Phase.RETURNING, progress=progress, is_canceled=why == CANCELED)
+    is_canceled = not culprit and (cause or cause_of_old_message(why)) is Cause.CANCELED
+    deployment = replace(record.deployment, phase=Phase.RETURNING, progress=progress, is_canceled=is_canceled)
     return replace(record, releases=(*earlier, release), deployment=deployment)
 
 
@@ -84,5 +86,5 @@ def with_snapshots(record: AppRecord, time: float, copies: dict[str, str], probl
     release = replace(release, before=replace(before, time=round(time, 3), copies=copies, problem=problem))
     after = replace(record, releases=(*earlier, release), deployment=replace(record.deployment, snapshots=()))
     if problem and record.deployment.needs_way_back:
-        return fail(after, f"its snapshots could not be used for a rollback: {problem}")
+        return fail(after, f"its snapshots could not be used for a rollback: {problem}", cause=Cause.STORAGE)
     return after

@@ -11,6 +11,8 @@ from dataclasses import dataclass, replace
 
 from sortedcontainers import SortedDict, SortedSet
 
+from ..causes import Cause
+
 
 @dataclass(frozen=True, slots=True)
 class Target:
@@ -32,6 +34,8 @@ class Target:
     is_young: bool = False
     #: it is not healthy, and has been restarted again and again
     is_looping: bool = False
+    #: what is to blame if it is not healthy
+    cause: Cause = Cause.APPLICATION
 
 
 class Census(Mapping[str, Target]):

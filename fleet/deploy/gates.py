@@ -10,7 +10,9 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from ..causes import Cause
 from ..records import RolloutPhase, RolloutRecord
+from ..records.rollouts import RolloutFailure, failure_in
 from ..unitfile.spec import UnitSpec
 from . import rollout
 from .census import Target
@@ -47,12 +49,19 @@ def step(record: RolloutRecord, jobs: Mapping[str, Job], now: float) -> RolloutR
         digest = record.jobs[unit]
         is_coming = last is not None and last.new == digest and not last.phase.is_over and not last.cause
         if state.version != digest and not is_coming:
-            why = last.cause.removeprefix("rolled back, because ") if last is not None else ""
-            return rollout.back(record, f"not begun, because {why or f'{unit} got another file'}")
+            if last is not None and last.cause:
+                failure = failure_in(last)
+                return _not_begun(record, failure.cause, str(failure))
+            return _not_begun(record, Cause.COMMAND, f"{unit} got another file")
         if state.version == digest and state.failed and (last is None or last.phase is not RolloutPhase.PAUSED):
-            return rollout.back(record, f"not begun, because {unit}: {state.reason}")
+            return _not_begun(record, state.cause, f"{unit}: {state.reason}")
         if state.version != digest or not state.well:
             waiting.append(unit)
     if waiting:
         return replace(record, reason=f"waiting for {', '.join(waiting[:5])}")
     return replace(record, jobs={}, launches=(), reason="", fetched=round(now, 3))
+
+
+def _not_begun(record: RolloutRecord, cause: Cause, why: str) -> RolloutRecord:
+    reason = f"not begun, because {why}"
+    return rollout.back(record, reason, RolloutFailure(cause, reason))

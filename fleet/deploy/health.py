@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache
 
+from ..causes import Cause
 from ..records import Desired, JobEnd, PlaceRecord, StateRecord, UnitRecord
 from ..troubles.units import RESULTS
 from ..unitfile import parser
@@ -72,8 +73,17 @@ def judge(
         return Run(Target(wanted.hash, True, since=end.at), is_launched, has_ended=True)
     if not places or (refusal and not states):  # a placement on a lost machine stays until there is another
         is_refused = bool(refusal) or (wanted.desired is not Desired.INACTIVE and _is_global(unit, wanted))
-        reason = f"no machine can take it: {refusal}".removesuffix(": ") if is_refused else "it has no machine"
-        target = Target(wanted.hash, not is_launched, reason=reason, unplaced=is_refused, is_pending=is_launched)
+        reason = "no machine can take it" if is_refused else "it has no machine"
+        if refusal:
+            reason = f"{reason}: {refusal}"
+        target = Target(
+            wanted.hash,
+            not is_launched,
+            reason=reason,
+            unplaced=is_refused,
+            is_pending=is_launched,
+            cause=Cause.PLACEMENT,
+        )
         return Run(target, is_launched, is_placed=bool(places), is_troubled=is_refused and not places)
     runs = [_on_machine(unit, wanted.on(machine), place, states.get(machine)) for machine, place in places.items()]
     updated = [run for run in runs if run.state.version != wanted.hash]  # by the rollout of a global unit
@@ -96,9 +106,10 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
     """The part of :func:`judge` that reads a machine's report."""
     is_launched = wanted.desired is Desired.LAUNCHED
     if state is None or state.run_id != wanted.run_id:
-        return Run(
-            Target(wanted.hash, not is_launched, reason="it has not started", is_pending=is_launched), is_launched
+        target = Target(
+            wanted.hash, not is_launched, reason="it has not started", is_pending=is_launched, cause=Cause.MACHINE
         )
+        return Run(target, is_launched)
     is_troubled, has_failed = state.health == "failing" and not state.starting, state.active == "failed"
     is_healthy = state.is_well(wanted.run_id) and (
         state.health == "passing" or state.is_over or not _has_check(unit, wanted)
@@ -113,6 +124,7 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         is_pending=is_pending,
         is_young=state.is_young,
         is_looping=not is_healthy and state.restarts >= LOOP_RESTARTS,
+        cause=state.blame,
     )
     return Run(
         target if is_launched else Target(wanted.hash, True),

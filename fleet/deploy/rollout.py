@@ -15,7 +15,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from ..causes import Cause
 from ..records import RolloutKind, RolloutPhase, RolloutPolicy, RolloutRecord
+from ..records.rollouts import RolloutFailure
 from ..unitfile import names, syntax
 from .census import Census, Target
 
@@ -191,7 +193,7 @@ class _Survey:
         self.is_proven = record.is_proven
         self.changed: dict[str, float] = {}
         self._healthy, self._ailing = set(record.healthy), set(record.ailing)
-        self._lost: dict[str, str] = {}  # those that fail in this step, with the reasons
+        self._lost: dict[str, RolloutFailure] = {}  # those that fail in this step
         self.failed = set(record.failed)
         for name, at in record.changed.items():
             if name not in self.failed and (target := census.get(name)) is not None and target.version == census.goal:
@@ -219,15 +221,19 @@ class _Survey:
             self._healthy.add(name)
         is_excused = target.well or (target.is_pending and name in self._healthy)
         if target.is_looping and not target.failed and _is_return(self.record):  # its deadline would add nothing
-            self._lost[name] = f"it keeps restarting: {target.reason}"
+            self._lost[name] = RolloutFailure(target.cause, f"it keeps restarting: {target.reason}", name)
         elif target.failed or (not is_excused and self._now - at > self.record.policy.deadline):
-            self._lost[name] = failure_of(target, self.record.policy)
+            self._lose(name, target)
         return name in self._lost
+
+    def _lose(self, name: str, target: Target) -> None:
+        self._lost[name] = RolloutFailure(target.cause, failure_of(target, self.record.policy), name)
 
     def _survey_others(self) -> list[str]:
         record, census = self.record, self.census
         known = {*record.changed, *record.failed}
-        self._lost |= {name: failure_of(census[name], record.policy) for name in census.broken - known}
+        for name in census.broken - known:
+            self._lose(name, census[name])
         others = list(islice((name for name in census.recovering if name not in known), record.policy.parallel))
         if record.is_proven:
             return others
@@ -280,6 +286,7 @@ class _Survey:
             failed=tuple(sorted(self.failed)),
             is_proven=self.is_proven,
             reason=reason or self._progress(chosen),
+            failure=self.record.failure or (_combined(self._lost) if self._lost else None),
         )
         return Step(record, tuple(chosen), self.census.goal)
 
@@ -367,38 +374,45 @@ def _return(survey: _Survey, now: float) -> Step:
 
 def _fetch(record: RolloutRecord, images: Mapping[str, str | None], now: float) -> Step:
     """Wait until every machine has the image; stop the rollout if one cannot pull it."""
-    refused = {name: why for name, why in images.items() if why}
+    refused = {name: RolloutFailure(Cause.REGISTRY, why, name) for name, why in images.items() if why}
     if refused:
-        is_pause = record.policy.on_failure == "pause"
-        return Step(
-            _stopped(record, refused) if is_pause else back(record, f"rolled back, because {_describe(refused)}")
-        )
+        return Step(_stopped(record, refused))
     waiting = sorted(name for name, why in images.items() if why is None)
     if waiting:
         return Step(replace(record, reason=f"fetching the new image for {_some(waiting)}"))
     return Step(replace(record, fetch=False, fetched=round(now, 3)))
 
 
-def _stopped(record: RolloutRecord, failures: Mapping[str, str]) -> RolloutRecord:
+def _stopped(record: RolloutRecord, failures: Mapping[str, RolloutFailure]) -> RolloutRecord:
     """The record after failures, as the policy requires."""
+    failure = _combined(failures)
     if record.policy.on_failure == "pause":
-        return pause(record, f"paused, because {_describe(failures)}")
-    return back(record, f"rolled back, because {_describe(failures)}")
+        return pause(replace(record, failure=failure), f"paused, because {failure}")
+    return back(record, f"rolled back, because {failure}", failure)
 
 
 # -- what operators do with a rollout -------------------------------------------------------------
 
 
-def back(record: RolloutRecord, why: str) -> RolloutRecord:
-    """Begin a rollback to the old version."""
+def back(record: RolloutRecord, why: str, failure: RolloutFailure | None = None) -> RolloutRecord:
+    """Begin a rollback to the old version.  Without a ``failure``, a person has asked for it."""
     return replace(
-        record, phase=Phase.ROLLING_BACK, cause=why, reason=why, changed={}, healthy=(), failed=(), is_proven=False
+        record,
+        phase=Phase.ROLLING_BACK,
+        cause=why,
+        reason=why,
+        failure=failure or RolloutFailure(Cause.CANCELED, why),
+        changed={},
+        healthy=(),
+        failed=(),
+        is_proven=False,
     )
 
 
 def halt(record: RolloutRecord, why: str, now: float) -> RolloutRecord:
     """End a rollout where it is; each target keeps the version that it has."""
-    return replace(record, phase=Phase.FAILED, reason=why, failed=(), ended=round(now, 3))
+    failure = record.failure if record.cause else RolloutFailure(Cause.COMMAND, why)
+    return replace(record, phase=Phase.FAILED, reason=why, failure=failure, failed=(), ended=round(now, 3))
 
 
 def pause(record: RolloutRecord, why: str) -> RolloutRecord:
@@ -413,6 +427,7 @@ def resume(record: RolloutRecord, now: float) -> RolloutRecord:
         phase=Phase(record.resume or Phase.ROLLING),
         resume="",
         reason="resumed",
+        failure=record.failure if record.cause else None,
         changed=dict.fromkeys(record.changed, round(now, 3)),
         again=True,
     )
@@ -426,8 +441,11 @@ def promote(record: RolloutRecord) -> RolloutRecord:
 # -- what a rollout says of itself ------------------------------------------------------------------
 
 
-def _describe(failures: Mapping[str, str]) -> str:
-    return "; ".join(f"{name}: {why}" for name, why in sorted(failures.items())[:3])
+def _combined(failures: Mapping[str, RolloutFailure]) -> RolloutFailure:
+    """One failure that names up to three.  Those of the application come first, because they judge the version."""
+    ordered = sorted(failures.values(), key=lambda failure: (failure.cause is not Cause.APPLICATION, failure.target))
+    first, *others = ordered[:3]
+    return replace(first, reason="; ".join([first.reason, *map(str, others)]))
 
 
 def _some(units: list[str]) -> str:

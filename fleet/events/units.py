@@ -62,7 +62,7 @@ def of_moves(unit: str, now: list[Move] | None, before: list[Move] | None) -> It
     """Why a unit leaves a machine."""
     for move in now or ():
         if move not in (before or ()):
-            level, cause = (TROUBLE, "machine-lost") if move.why == MACHINE_LOST else (CHANGE, "")
+            level, cause = (TROUBLE, "machine-lost") if move.is_loss else (CHANGE, "")
             yield Note("moved", "moves to another machine", level, unit, move.source, move.why, cause)
 
 

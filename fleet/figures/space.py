@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
+from ..problem_codes import ProblemCode
 from .values import Disk
 
 #: A disk is full with less free space than this many bytes and this share, or without inodes.
@@ -26,4 +27,4 @@ def full_disks(disks: Sequence[Disk], before: Collection[str]) -> list[Disk]:
 def problem(full: Sequence[Disk]) -> str:
     """The problem of a machine with these full disks; empty if there are none."""
     named = [f"{disk.path} (for {' and '.join(_USES[use] for use in disk.uses if use in _USES)})" for disk in full]
-    return f"disk full: no space or inodes left on {', '.join(named)}; free some" if full else ""
+    return f"{ProblemCode.DISK_FULL}: no space or inodes left on {', '.join(named)}; free some" if full else ""

@@ -92,7 +92,7 @@ def local_digest(name: str) -> str:
 
 
 def is_gone(error: str) -> bool:
-    """Whether a failed pull shows that a registry has deleted the digest which a release has fixed."""
+    """Whether the message of a host before 0.6.0 shows that a registry has deleted the digest of a release."""
     is_absent = any(text in error for text in ("manifest unknown", "not found"))
     return (
         is_absent and re.search(rf"image (?!{re.escape(CLUSTER)})\S+@sha256:\S+ could not be pulled", error) is not None

@@ -47,6 +47,7 @@ class CertificateRow(Struct):
     remaining_s: float | None = None
     renew_at: float | None = None
     next_attempt_at: float | None = None
+    wants_acme: bool = False  # it stands in for a certificate from an ACME server
 
 
 def rows(inventory: Inventory, now: float, unreadable: Mapping[str, str]) -> list[CertificateRow]:
@@ -64,6 +65,7 @@ def rows(inventory: Inventory, now: float, unreadable: Mapping[str, str]) -> lis
         row = found[record.id]
         row.serves.append(host)
         row.state, row.problem = _state(inventory, host, tls, record, lapsed.get(host), now)
+        row.wants_acme = record.source is Source.INTERNAL and _wants_acme(inventory, tls)
         if record.source is Source.INTERNAL and AUTHORITY_KEY in unreadable:
             row.state, row.problem = State.FAILING, unreadable[AUTHORITY_KEY]
         if host in inventory.orders and inventory.needs_acme(tls, record):
@@ -103,12 +105,16 @@ def _state(
         is_due = served.origin != inventory.directory or now >= served.renew_at
         problem = _obstacle(inventory, host) if is_due else ""
         return (State.FAILING, f"it cannot be renewed: {problem}") if problem else (State.VALID, "")
-    if tls is Tls.ACME or (tls is Tls.DEFAULT and inventory.directory):
+    if _wants_acme(inventory, tls):
         return State.PROVISIONAL, _obstacle(inventory, host) or _progress(inventory, host)
     if lapsed is not None:
         remedy = f"add its successor, or remove it: argosy certificate remove {lapsed.id}"
         return State.PROVISIONAL, f"{lapsed.id} has expired; {remedy}"
     return State.VALID, ""
+
+
+def _wants_acme(inventory: Inventory, tls: Tls) -> bool:
+    return tls is Tls.ACME or (tls is Tls.DEFAULT and bool(inventory.directory))
 
 
 def _obstacle(inventory: Inventory, host: str) -> str:

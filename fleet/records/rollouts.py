@@ -7,6 +7,7 @@ from enum import StrEnum
 import msgspec
 from msgspec import field
 
+from ..causes import Cause, cause_of_old_message
 from .base import Record
 
 
@@ -47,6 +48,17 @@ class RolloutKind(StrEnum):
     GLOBAL = "global"  # the machines of a global unit
 
 
+class RolloutFailure(Record, frozen=True, omit_defaults=True):
+    """Why a rollout does not reach its new version."""
+
+    cause: Cause
+    reason: str
+    target: str = ""  # the unit or machine that ``reason`` speaks of
+
+    def __str__(self) -> str:
+        return f"{self.target}: {self.reason}" if self.target else self.reason
+
+
 class RolloutRecord(Record, frozen=True, kw_only=True, omit_defaults=True):
     """A rollout: it brings targets from one version to another.  Times in seconds since 1970.
 
@@ -83,11 +95,23 @@ class RolloutRecord(Record, frozen=True, kw_only=True, omit_defaults=True):
     is_undo: bool = False  # ``new`` is the version that a failed release returns to
     #: if ``targets`` lacks some: how many there are, and how many of them have the version that they are to get
     counts: tuple[int, int] | None = None
+    failure: RolloutFailure | None = None  # leaders before 0.6.0 state none
 
     @property
     def goal(self) -> str:
         """The version that the targets are to get."""
         return self.old if self.cause or self.phase is RolloutPhase.ROLLING_BACK else self.new
+
+
+def failure_in(record: RolloutRecord) -> RolloutFailure:
+    """Why a rollout has failed or is returning; of a leader before 0.6.0, as far as its message tells."""
+    if record.failure is not None:
+        return record.failure
+    text = (record.cause or record.reason).removeprefix("rolled back, because ")
+    target, separator, reason = text.partition(": ")
+    if separator and " " not in target:
+        return RolloutFailure(cause_of_old_message(text), reason, target)
+    return RolloutFailure(cause_of_old_message(text), text)
 
 
 class UnitVersion(Record, frozen=True):

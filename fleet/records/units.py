@@ -10,6 +10,7 @@ import msgspec
 from msgspec import field
 from msgspec.structs import force_setattr, replace
 
+from ..causes import Cause, cause_of_old_message
 from .base import Record
 from .endpoints import EndpointRecord
 
@@ -157,6 +158,12 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     is_young: bool = False  # of an application's service: its machine has not yet seen it stay up
     is_halted: bool = False  # it has ended because its machine shuts down
     began: float = 0.0  # of a job that remains after its exit, and so is not in ``runs``: when it was started
+    cause: Cause | None = None  # of ``problem``, or of a start that waits for its image; hosts before 0.6.0 state none
+
+    @property
+    def blame(self) -> Cause:
+        """The cause, if the unit is not healthy."""
+        return self.cause or (cause_of_old_message(self.problem) if self.problem else Cause.APPLICATION)
 
     @property
     def run_id(self) -> RunId:
@@ -189,6 +196,17 @@ class Move(Record, frozen=True, array_like=True):
     source: str  # ids of machines
     target: str  # empty if it was placed later
     why: str
+    cause: str = ""  # the scheduler's code, such as "drain"; leaders before 0.6.0 state none
+
+    @property
+    def is_loss(self) -> bool:
+        """Whether the unit has moved because its machine was lost."""
+        return self.cause == "machine-lost" if self.cause else self.why == "its machine was lost"
+
+    @property
+    def is_failure(self) -> bool:
+        """Whether the unit has moved because it had failed there."""
+        return self.cause == "failed" if self.cause else self.why.startswith("it failed there")
 
 
 _MOVES = msgspec.json.Decoder(list[Move])

@@ -384,15 +384,21 @@ def _expected_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> 
     return why and f"{why} (with the units whose volumes are being moved or restored)"
 
 
+def is_pinned_elsewhere(spec: UnitSpec, machine: Candidate) -> bool:
+    """Whether MachineID= names another machine."""
+    if not spec.machine_id or machine.name == spec.machine_id:
+        return False
+    return len(spec.machine_id) < 8 or not machine.id.startswith(spec.machine_id)
+
+
 def _rules_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
     """As :func:`refusal`, for the rules that do not depend on free capacity."""
     if spec.container is not None and not machine.has_engine:
         return NO_ENGINE
     if why := _supervisor_refusal(spec, machine, state):
         return why
-    if spec.machine_id and machine.name != spec.machine_id:
-        if len(spec.machine_id) < 8 or not machine.id.startswith(spec.machine_id):
-            return f"MachineID={spec.machine_id} names another machine"
+    if is_pinned_elsewhere(spec, machine):
+        return f"MachineID={spec.machine_id} names another machine"
     return (
         state.volumes.refusal(spec, machine.id)
         or _metadata_refusal(spec, machine)
@@ -525,6 +531,13 @@ def choose(spec: UnitSpec, state: Placements) -> Choice:
             return Choice(machine, refusals)
         refusals[machine] = why
     return Choice("", refusals)
+
+
+def best_machine(spec: UnitSpec, state: Placements) -> Candidate | None:
+    """The machine that :func:`choose` tries first; None if none is alive."""
+    for machine in _best_first(spec, state):
+        return state.machines[machine]
+    return None
 
 
 class Series:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from ..cluster.voters import FIRST_VOTERS
+from ..problem_codes import ProblemCode
 from ..records import MachineRecord
 from ..updates import drift
 from ..version import is_older
@@ -122,7 +123,7 @@ def of_host_certificates(machines: Mapping[str, MachineRecord], now: float) -> l
     return [
         Problem(
             check=Check.CERTIFICATES,
-            id=id_of(Kind.CERTIFICATE, machine, "certificate not renewed"),
+            id=id_of(Kind.CERTIFICATE, machine, ProblemCode.CERTIFICATE_NOT_RENEWED),
             machine=record.name,
             summary=f"{record.name}: certificate not renewed",
             reason=f"the certificate expires on {_day(record.certificate_end)}, and the machine must then join the "

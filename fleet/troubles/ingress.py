@@ -105,7 +105,7 @@ def of_certificate(row: CertificateRow, inventory: Inventory) -> Trouble | None:
     if not row.serves or row.state not in _SUMMARIES:
         return None
     host = row.serves[0]
-    is_ordered = host in inventory.orders or "ACME" in row.problem
+    is_ordered = host in inventory.orders or row.wants_acme or row.source == Source.ACME
     if row.state is State.PROVISIONAL and is_ordered and inventory.directory and not inventory.order_of(host).problem:
         return None  # the first order has not failed
     if row.state is State.UNREADABLE:

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from ..cluster.stalls import STALL_S_MAX
 from ..figures.values import Disk
+from ..problem_codes import ProblemCode
 from ..records import Orders
 from ..volumes import presence
 from .missing_volumes import missing
@@ -22,22 +23,26 @@ FREE_SPACE = "Free space on that disk, or enlarge it. To remove all unused image
 RESTART_HOST = "systemctl restart argosy"
 #: The problem of a machine with a record in ``STALLS``.
 STALLED = (
-    "host stalled: the machine is up, but its host process does not renew its lease; its services keep running "
+    f"{ProblemCode.HOST_STALLED}: the machine is up, but its host process does not renew "
+    "its lease; its services keep running "
     f"without supervision, and move after {STALL_S_MAX:g} s"
 )
 #: By the summary of a machine's problem: the remedy, and the command that root runs there.
-_REPAIRS = {
-    "host stalled": (
+_REPAIRS: dict[str, tuple[str, str]] = {
+    ProblemCode.HOST_STALLED: (
         "Check for a hung disk, and for a lack of CPU or memory. Otherwise restart the host process",
         RESTART_HOST,
     ),
-    "engine down": ("Start the container engine", "systemctl restart docker"),
-    "engine rules lost": (
+    ProblemCode.ENGINE_DOWN: ("Start the container engine", "systemctl restart docker"),
+    ProblemCode.ENGINE_RULES_LOST: (
         "Restart the container engine, which also restarts its containers",
         "systemctl restart docker",
     ),
-    "engine firewall unsupported": ("Change that setting, and restart the engine", "systemctl restart docker"),
-    "store damaged": (
+    ProblemCode.ENGINE_FIREWALL_UNSUPPORTED: (
+        "Change that setting, and restart the engine",
+        "systemctl restart docker",
+    ),
+    ProblemCode.STORE_DAMAGED: (
         (
             "Resynchronize the store from the other voters. When the machine is a voter again, press Ctrl-C and "
             "start the argosy service"
@@ -46,7 +51,7 @@ _REPAIRS = {
     ),
 }
 #: Problems for which the machine is taken out of service.
-_BEYOND_REPAIR = ("disk fault", "disk stalled", "system damaged")
+_BEYOND_REPAIR = (ProblemCode.DISK_FAULT, ProblemCode.DISK_STALLED, ProblemCode.SYSTEM_DAMAGED)
 
 
 def lost(machine: str, name: str, orders: Orders) -> Trouble | None:
@@ -73,17 +78,17 @@ def of_problems(machine: str, name: str, problems: Sequence[str], cannot_write: 
         summary, _, reason = text.partition(": ")
         if summary == presence.PROBLEM:
             found |= {one.id: one for one in (missing(machine, name, one) for one in presence.missing_in([text]))}
-        elif summary != "store full":  # every voter reports it: see of_store
+        elif summary != ProblemCode.STORE_FULL:  # every voter reports it: see of_store
             trouble = _of_problem(machine, name, summary, reason or summary, cannot_write)
             found.setdefault(trouble.id, trouble)
     return list(found.values())
 
 
 def _of_problem(machine: str, name: str, summary: str, reason: str, cannot_write: bool) -> Trouble:
-    if summary == "disk full":
+    if summary == ProblemCode.DISK_FULL:
         kind, (remedy, fix) = Kind.DISK_FULL, _make_room(set(re.findall(r"\(for ([^)]*)\)", reason)))
         return _trouble(id_of(kind, machine), kind, name, f"a disk of {name} is full", reason, remedy, fix)
-    kind = Kind.CERTIFICATE if summary == "certificate not renewed" else Kind.MACHINE_PROBLEM
+    kind = Kind.CERTIFICATE if summary == ProblemCode.CERTIFICATE_NOT_RENEWED else Kind.MACHINE_PROBLEM
     remedy, fix = _REPAIRS.get(
         summary, ("Fix the cause. If the problem persists, restart the host process", RESTART_HOST)
     )

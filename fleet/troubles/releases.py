@@ -6,8 +6,9 @@ from msgspec.structs import replace
 
 from ..apps import way_back
 from ..apps.records import AppRecord
-from ..apps.release_history import CANCELED
+from ..causes import Cause
 from ..records import RolloutPhase, RolloutRecord
+from ..records.rollouts import failure_in
 from .trouble import Kind, Severity, Subject, Trouble, argosy, deploy_again, id_of
 
 #: Seconds for which a failure counts after it was undone: its author may have given the change up.
@@ -21,7 +22,7 @@ def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | N
     if record.half_restored is not None:
         return _half_restored(name, record), None
     settled = [
-        one for one in record.releases if one.is_given_up or (one.failure != CANCELED and (one.failure or one.ended))
+        one for one in record.releases if one.is_given_up or (not one.is_canceled and (one.failure or one.ended))
     ]
     if not settled or not (last := settled[-1]).failure or last.is_given_up:
         return None
@@ -89,7 +90,10 @@ def of_rollout(unit: str, record: RolloutRecord, now: float) -> tuple[Trouble, f
         return None
     reason = record.reason if is_paused or record.phase.is_over else record.cause
     until = record.ended + UNDONE_S if record.ended else None
-    if reason == CANCELED or record.is_given_up or (until is not None and now >= until):
+    is_canceled = (
+        not is_paused and record.phase is not RolloutPhase.FAILED and failure_in(record).cause is Cause.CANCELED
+    )
+    if is_canceled or record.is_given_up or (until is not None and now >= until):
         return None
     remedy, fix = "Fix the cause or revert the change, and update the unit again", deploy_again("")
     if is_paused:

@@ -8,9 +8,10 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from ..images.names import is_gone
+from ..causes import Cause
 from ..ingress.claims import family
 from ..records import StateRecord
+from ..scheduling.obstacles import Obstacle, ObstacleKind
 from .trouble import Kind, Severity, Subject, Trouble, argosy, deploy_again, id_of
 
 #: What systemd's results of a failed unit mean.
@@ -48,7 +49,9 @@ def of_state(copy: Copy, state: StateRecord, now: float) -> Trouble | None:
     if _loops(state) and (state.active != "active" or now < _calm_at(state)):
         return _loop(copy, state)
     if state.active == "failed":
-        return _failure(copy, Kind.UNIT_FAILED, "has failed", _why_failed(state), state.result, state.since)
+        return _failure(
+            copy, Kind.UNIT_FAILED, "has failed", _why_failed(state), state.result, state.since, state.blame
+        )
     if state.active == "activating" and state.problem and now >= state.since + STUCK_S:
         return cannot_start(copy, state.problem, state.since)
     if state.active == "active" and state.health == "failing" and not state.starting:
@@ -85,18 +88,20 @@ def _loop(copy: Copy, state: StateRecord) -> Trouble:
     reason = f"{how} after {last.ended - last.began:.0f} s; restarts: {state.restarts}"
     since = state.runs[-LOOP_RUNS].ended
     if state.active == "failed":
-        return _failure(copy, Kind.RESTART_LOOP, "has failed in a restart loop", reason, last.result, since)
-    found = _failure(copy, Kind.RESTART_LOOP, "is in a restart loop", reason, last.result, since)
-    if last.result == "oom-kill" or is_gone(reason):
+        return _failure(
+            copy, Kind.RESTART_LOOP, "has failed in a restart loop", reason, last.result, since, state.blame
+        )
+    found = _failure(copy, Kind.RESTART_LOOP, "is in a restart loop", reason, last.result, since, state.blame)
+    if last.result == "oom-kill" or state.blame is Cause.IMAGE_DELETED:
         return found
     remedy = "Check the unit's log, and fix the cause. If its configuration is wrong, correct and deploy it"
     return replace(found, remedy=remedy, fix=deploy_again(copy.app))
 
 
-def _failure(copy: Copy, kind: Kind, what: str, reason: str, result: str, since: float) -> Trouble:
+def _failure(copy: Copy, kind: Kind, what: str, reason: str, result: str, since: float, cause: Cause) -> Trouble:
     if result == "oom-kill":
         remedy, fix = "Raise the memory limit, and deploy again", deploy_again(copy.app)
-    elif copy.app and is_gone(reason):
+    elif copy.app and cause is Cause.IMAGE_DELETED:
         remedy = "The registry no longer has this image. Deploy the image that its tag now points to"
         fix = f"{deploy_again(copy.app)} --pull"
     else:
@@ -156,29 +161,26 @@ def unplaced(copy: Copy, volume: str = "") -> Trouble:
     return replace(found, details=argosy("unit", "why", copy.unit))
 
 
-def refused(trouble: Trouble, refusal: str) -> Trouble:
-    """A trouble of :func:`unplaced` with the scheduler's reason, which is that of the first machine."""
+def refused(trouble: Trouble, refusal: str, obstacle: Obstacle | None = None) -> Trouble:
+    """A trouble of :func:`unplaced` with the scheduler's reason and obstacle, which are those of the first machine."""
     if trouble.machine:
-        return trouble if "its volume" in trouble.reason else replace(trouble, reason=f"{trouble.reason}; {refusal}")
-    trouble = replace(trouble, reason=f"{trouble.reason}: {refusal}")
-    if label := re.match(r"MachineMetadata=([\w./-]+=[^|:]+)[|:]", refusal):
-        remedy = "Correct the placement constraint, or add that label to a machine"
-        return replace(trouble, remedy=remedy, fix=argosy("machine", "metadata", "MACHINE", label[1]))
-    if volume := re.match(r"its volume (\S+) could not be restored", refusal):
-        fix = argosy("volume", "restore", volume[1], "REPOSITORY", "--machine", "MACHINE")
-        return replace(trouble, remedy="Fix the error that 'argosy volume list' shows, and try again", fix=fix)
-    if re.match(r"its volume \S+ is being ", refusal):
-        return replace(
-            trouble, remedy="Wait for the operation to finish. To see its progress", fix=argosy("volume", "list")
-        )
-    if refusal.startswith("MachineID="):
-        return replace(
-            trouble,
-            remedy="Add that machine, free resources on it, or pin the unit to another machine and deploy again",
-        )
-    if refusal == DRAINED:
-        return replace(trouble, remedy="Add a machine, or undrain one", fix=argosy("machine", "undrain", "MACHINE"))
-    return trouble
+        is_said = obstacle is not None and obstacle.kind is ObstacleKind.VOLUME_ELSEWHERE
+        return trouble if is_said else replace(trouble, reason=f"{trouble.reason}; {refusal}")
+    remedy, fix = trouble.remedy, trouble.fix
+    match obstacle:
+        case Obstacle(ObstacleKind.MISSING_LABEL, label):
+            remedy = "Correct the placement constraint, or add that label to a machine"
+            fix = argosy("machine", "metadata", "MACHINE", label)
+        case Obstacle(ObstacleKind.FAILED_RESTORE, volume):
+            remedy = "Fix the error that 'argosy volume list' shows, and try again"
+            fix = argosy("volume", "restore", volume, "REPOSITORY", "--machine", "MACHINE")
+        case Obstacle(ObstacleKind.VOLUME_OPERATION):
+            remedy, fix = "Wait for the operation to finish. To see its progress", argosy("volume", "list")
+        case Obstacle(ObstacleKind.PINNED):
+            remedy = "Add that machine, free resources on it, or pin the unit to another machine and deploy again"
+        case Obstacle(ObstacleKind.DRAIN):
+            remedy, fix = "Add a machine, or undrain one", argosy("machine", "undrain", "MACHINE")
+    return replace(trouble, reason=f"{trouble.reason}: {refusal}", remedy=remedy, fix=fix)
 
 
 def of_backup(copy: Copy, content: str, state: StateRecord) -> Trouble | None:
@@ -206,7 +208,7 @@ def of_repeated_job(copy: Copy, state: StateRecord) -> Trouble | None:
     if state.active != "activating" or not state.runs or (last := state.runs[-1]).result == "success" or _loops(state):
         return None
     reason = f"{_in_words(last.result, last.exit)}; the next run has begun"
-    return _failure(copy, Kind.UNIT_FAILED, "has failed", reason, last.result, last.ended)
+    return _failure(copy, Kind.UNIT_FAILED, "has failed", reason, last.result, last.ended, state.blame)
 
 
 def shared(trouble: Trouble, units: Sequence[str], count: int) -> Trouble:

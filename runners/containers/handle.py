@@ -13,6 +13,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, TypeVar
 
+from fleet.causes import Cause
 from fleet.container.arguments import ContainerRun
 from fleet.service import Exit
 from fleet.sessions import Attach, Channel, Connect, Copy, Execute
@@ -34,7 +35,7 @@ from fleet.workloads import (
 from kernel.weak import weakly
 
 from ..container_guard import RECORD_FILE
-from ..images.pull import Cancelled
+from ..images.pull import Cancelled, PullFailed
 from ..machine.processes import descendants, send_signal, visible_start
 from ..storage_watch import STORAGE_LABEL
 from ..units.sessions import UnitSession
@@ -436,7 +437,8 @@ class ContainerHandle(Handle):
             self._record.ends["main"] = Ended(start.step, True, code=203)
             self._record.save(self._folder)
             write_note(self._folder, f"not started: {error}")
-            event = Failed(start.step, True, str(error))
+            cause = error.cause if isinstance(error, PullFailed) else Cause.APPLICATION
+            event = Failed(start.step, True, str(error), cause=cause)
         if start.cleared:
             self._stale = []
         if seen is None:

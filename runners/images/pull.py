@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any
 
+from fleet.causes import Cause, cause_of_pull
 from fleet.container.arguments import ImageSource
 from fleet.images import names
 from kernel.errors import Failed
@@ -28,6 +29,14 @@ NOT_THERE_TEXTS = (
 
 class Cancelled(Exception):
     """The start of the container was cancelled."""
+
+
+class PullFailed(Refused):
+    """The image could not be brought to this machine."""
+
+    def __init__(self, text: str, status: int, cause: Cause) -> None:
+        super().__init__(text, status)
+        self.cause = cause
 
 
 def shown(image: str) -> str:
@@ -79,7 +88,8 @@ class ImagePull:
                     break
                 status = error.status if isinstance(error, Refused) else 0
                 if not left or status == NOT_THERE or any(text in str(error) for text in NOT_THERE_TEXTS):
-                    raise Refused(f"image {image} could not be pulled: {error}", status) from error
+                    cause = cause_of_pull(source.image, str(error))
+                    raise PullFailed(f"image {image} could not be pulled: {error}", status, cause) from error
             await self._unless_cancelled(asyncio.sleep(pause))
             pause *= 2
         return True

@@ -10,6 +10,8 @@ import os
 import tempfile
 from pathlib import Path
 
+from fleet.problem_codes import ProblemCode
+
 MIB = 1024 * 1024
 #: Bytes beyond the minimum that a full disk must have free again, so that its state does not flap.
 RECOVERY_BYTES = 4 * MIB
@@ -33,9 +35,9 @@ class DiskCheck:
             self._problem = self._check()
         except OSError as error:
             if error.errno in (errno.ENOSPC, errno.EDQUOT):
-                self._problem = f"disk full: {self.folder} has no space, inodes or quota left; free some"
+                self._problem = f"{ProblemCode.DISK_FULL}: {self.folder} has no space, inodes or quota left; free some"
             elif error.errno not in _PROCESS_ERRORS:
-                self._problem = f"disk fault: {self.folder} cannot be written ({error.strerror}); see the kernel's log"
+                self._problem = f"{ProblemCode.DISK_FAULT}: {self.folder} cannot be written ({error.strerror}); see the kernel's log"
         return self._problem
 
     def _check(self) -> str:
@@ -44,7 +46,7 @@ class DiskCheck:
             self.free_bytes = usage.f_bavail * usage.f_frsize
             enough = self._minimum + RECOVERY_BYTES
             if self.free_bytes < (enough if self._problem else self._minimum):
-                return f"disk full: {self.folder} needs {enough // MIB} MiB of free space"
+                return f"{ProblemCode.DISK_FULL}: {self.folder} needs {enough // MIB} MiB of free space"
         with tempfile.TemporaryFile(dir=self.folder, buffering=0) as probe:  # not synced: that would delay the log
             probe.write(bytes(4096))
         return ""

@@ -5,16 +5,17 @@ from __future__ import annotations
 from pathlib import Path
 
 from fleet.network.port import NetworkError
+from fleet.problem_codes import ProblemCode
 
 from .firewall import table_names
 from .programs import find_program, run_program
 
 LOST = (
-    "engine rules lost: Docker's firewall rules were flushed, as by a restart of nftables; "
+    f"{ProblemCode.ENGINE_RULES_LOST}: Docker's firewall rules were flushed, as by a restart of nftables; "
     "containers cannot publish ports until Docker is restarted"
 )
 UNSUPPORTED = (
-    "engine firewall unsupported: Docker's nftables back end ignores the rules that admit other machines' containers; "
+    f"{ProblemCode.ENGINE_FIREWALL_UNSUPPORTED}: Docker's nftables back end ignores the rules that admit other machines' containers; "
     "remove firewall-backend from /etc/docker/daemon.json"
 )
 #: The table of that back end.

@@ -19,6 +19,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from fleet.problem_codes import ProblemCode
 from kernel.atomic_file import sync_directory
 from kernel.ports import Disk, DiskError, Operations
 
@@ -129,8 +130,8 @@ class RealDisk(Disk):
     def _error_of(self, error: OSError, operation: tuple[Any, ...]) -> DiskError:
         path = self._folder / operation[1] if len(operation) > 1 else self._folder
         if error.errno in _FULL:
-            return DiskError(f"disk full: {path} could not be written ({error.strerror})", full=True)
-        return DiskError(f"disk fault: {operation[0]} of {path}: {error.strerror}")
+            return DiskError(f"{ProblemCode.DISK_FULL}: {path} could not be written ({error.strerror})", full=True)
+        return DiskError(f"{ProblemCode.DISK_FAULT}: {operation[0]} of {path}: {error.strerror}")
 
     def _handle(self, name: str) -> int:
         handle = self._handles.get(name)

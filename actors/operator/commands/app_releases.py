@@ -13,6 +13,7 @@ from fleet.apps.clones.records import CloneRecord
 from fleet.apps.data_search import Search
 from fleet.apps.records import APPS, AppRecord, Change, Checkout, Contents, Moment, Phase, Reading, Release, release_key
 from fleet.apps.rehearsals.records import REHEARSALS, Purpose
+from fleet.causes import Cause
 from fleet.records import VolumeOperation, VolumePhase, key_of
 from fleet.storage import conversions
 from fleet.version import HAS_APPLICATIONS
@@ -99,9 +100,8 @@ async def cancel(call: Call, name: str) -> int:
         if record.deployment.stopping_since and not record.releases[-1].failure:
             raise Failed(f"it is too late to cancel: the data of {name} is being replaced; see 'argosy volume list'")
         guard = commands.modified_at(key, fleet.items(APPS)[key].mod)
-        if revision := await call.transaction(
-            [guard], [commands.put(key, release_history.fail(record, release_history.CANCELED).dump())]
-        ):
+        canceled = release_history.fail(record, release_history.CANCELED, cause=Cause.CANCELED)
+        if revision := await call.transaction([guard], [commands.put(key, canceled.dump())]):
             await fleet.catch_up(APPS, revision)
             return record.releases[-1].number
         await catch_up(call, name)

@@ -34,6 +34,7 @@ from fleet.apps.records import (
 )
 from fleet.apps.release import is_at_work
 from fleet.apps.release_history import trimmed
+from fleet.causes import Cause
 from fleet.records import UNITS, VOLUMES, Desired, RolloutPhase, key_of, name_in
 from fleet.storage.volumes import REPLICATED
 from fleet.unitfile import names
@@ -100,6 +101,7 @@ class ServiceRow(Struct):
     units: int
     healthy: int
     detail: str
+    cause: Cause | None = None  # if it is failed or degraded
 
 
 class ReleaseRow(Struct):
@@ -120,6 +122,8 @@ class ReleaseRow(Struct):
     relapse: str = ""  # how the live release has failed after this one was rolled back
     interrupted: tuple[str, ...] = ()  # the jobs whose runs it has ended
     rehearsal: int | None = None  # that it has passed
+    cause: Cause | None = None  # of its failure, unless a host before 0.6.0 has recorded that
+    is_partly_undone: bool = False  # its rollback was stopped, because the old version fails too
 
 
 class AppStatus(AppRow):
@@ -254,6 +258,8 @@ def _releases(record: AppRecord) -> list[ReleaseRow]:
             one.relapse,
             one.interrupted,
             one.rehearsal or None,
+            one.cause,
+            one.is_partly_undone,
         )
         for one in record.releases
     ]
@@ -287,10 +293,16 @@ def _services(fleet: FleetMirror, name: str, record: AppRecord) -> list[ServiceR
         if deployment is not None and unit in newest.changes:
             if stage := _stage(unit, newest.changes[unit], deployment, one, part):
                 state, detail = stage, _about_stage(unit, stage, deployment, one, part)
-        found.append(
-            ServiceRow(unit, "unknown" if fleet.is_outdated else state, len(units), len(units) - len(down), detail)
-        )
+        state = "unknown" if fleet.is_outdated else state
+        cause = _cause(one, down) if state in ("failed", "degraded") else None
+        found.append(ServiceRow(unit, state, len(units), len(units) - len(down), detail, cause))
     return found
+
+
+def _cause(seen: Seen, down: list[str]) -> Cause:
+    """The cause of the first unit that is down although it was started; the others were stopped."""
+    runs = (seen.runs[unit] for unit in down if unit in seen.runs)
+    return next((run.state.cause for run in runs if run.is_launched), Cause.COMMAND)
 
 
 def _condition(part: Part, seen: Seen, units: list[str], down: list[str]) -> tuple[str, str]:

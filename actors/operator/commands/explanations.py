@@ -67,30 +67,34 @@ def _is_plain(fleet: FleetMirror, unit: str, is_brief: bool) -> bool:
 
 
 async def _verdicts(call: Call, unit: str, snapshot: Placements) -> dict[str, str]:
-    """By the name of each live machine: why it refuses the unit, or that it does not."""
+    """By the id of each live machine: why it refuses the unit; empty if it does not."""
     spec, pace, machines = snapshot.units.get(unit), Pace(call.actor), dict[str, str]()
     if spec is not None:
         for machine, candidate in sorted(snapshot.machines.items()):
-            machines[candidate.name] = _verdict(unit, spec, machine, snapshot)
+            machines[machine] = placement.refusal(spec, candidate, snapshot)
             await pace.count(len(snapshot.on.get(machine, ())))
     return machines
 
 
-def _verdict(unit: str, spec: UnitSpec, machine: str, snapshot: Placements) -> str:
+def _acceptance(unit: str, machine: str, snapshot: Placements) -> str:
     here = snapshot.on.get(machine, set())
-    may_run = "runs it" if unit in here else f"may run it ({len(here)} units)"
-    return placement.refusal(spec, snapshot.machines[machine], snapshot) or may_run
+    return "runs it" if unit in here else f"may run it ({len(here)} units)"
 
 
 def explain(fleet: FleetMirror, unit: str, snapshot: Placements | None = None) -> Explanation:
     """Why a unit is where it is, in one turn.  Without a ``snapshot``, all units are parsed."""
     known = snapshot or fleet.placements()
     spec, machines = known.units.get(unit), sorted(known.machines.items())
-    verdicts = {about.name: _verdict(unit, spec, machine, known) for machine, about in machines} if spec else {}
+    verdicts = {machine: placement.refusal(spec, about, known) for machine, about in machines} if spec else {}
     return _explained(fleet, unit, known, verdicts)
 
 
-def _explained(fleet: FleetMirror, unit: str, snapshot: Placements, machines: dict[str, str]) -> Explanation:
+def _explained(fleet: FleetMirror, unit: str, snapshot: Placements, refusals: dict[str, str]) -> Explanation:
+    machines = {
+        snapshot.machines[machine].name: why or _acceptance(unit, machine, snapshot)
+        for machine, why in refusals.items()
+        if machine in snapshot.machines
+    }
     record = fleet.unit(unit)
     if record is None:
         return Explanation(unit, "it was destroyed and is being stopped")
@@ -106,7 +110,7 @@ def _explained(fleet: FleetMirror, unit: str, snapshot: Placements, machines: di
         )
     if is_running and finished_run(fleet, unit, record) is None:
         return Explanation(unit, f"it waits for {operation}", machines)
-    return Explanation(unit, _why_nowhere(fleet, unit, record, spec, snapshot, machines), machines)
+    return Explanation(unit, _why_nowhere(fleet, unit, record, spec, snapshot, refusals), machines)
 
 
 async def in_short(call: Call, units: Sequence[str]) -> list[str]:
@@ -167,7 +171,7 @@ def _why_nowhere(
     record: UnitRecord,
     spec: UnitSpec | None,
     snapshot: Placements,
-    machines: dict[str, str],
+    refusals: dict[str, str],
 ) -> str:
     """Why no live machine has the unit."""
     end = finished_run(fleet, unit, record)
@@ -184,13 +188,13 @@ def _why_nowhere(
     placed_on = fleet.placements_of(unit)
     if placed_on:
         return _why_lost(fleet, list(placed_on), snapshot)
-    if not machines:
+    if not refusals:
         return "no machine is alive; 'argosy machine list' shows them"
-    if any(text.startswith("may run it") for text in machines.values()):
+    if not all(refusals.values()):
         if spec is not None and len(spec.volumes) > UNIT_VOLUMES_MAX:
             return f"it has {len(spec.volumes)} volumes, too many to place; reduce them to {UNIT_VOLUMES_MAX}"
         return "it is about to be placed"
-    return placement.NO_ENGINE_ANYWHERE if set(machines.values()) == {placement.NO_ENGINE} else NOBODY
+    return placement.NO_ENGINE_ANYWHERE if set(refusals.values()) == {placement.NO_ENGINE} else NOBODY
 
 
 def _volume_operation(spec: UnitSpec, snapshot: Placements) -> tuple[str, bool]:

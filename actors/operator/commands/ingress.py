@@ -10,13 +10,13 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item, Store, prefix_end
+from fleet.causes import Cause
 from fleet.ingress import keepalived
 from fleet.ingress.floating import FLOATING, FLOATING_UNIT, disagreement
 from fleet.ingress.front import FRONT
 from fleet.ingress.records import CONFIG, SERVING, UNIT, IngressConfig
 from fleet.ingress.settings import check_settings, is_selected
 from fleet.ingress.unit import unit_file
-from fleet.network.port import WAITING
 from fleet.records import UNITS, Desired, Record, key_of
 from fleet.unitfile import parser, readings
 from fleet.version import HAS_INGRESS
@@ -177,7 +177,7 @@ def proxy_rows(fleet: FleetMirror, config: IngressConfig, serving: dict[bytes, I
             rows.append(ProxyRow(name, "starting"))
         elif state.active in ("active", "reloading") and key_of(SERVING, machine) in serving:
             rows.append(ProxyRow(name, "serving"))
-        elif state.problem and state.problem.startswith(WAITING):  # for a few seconds at most
+        elif state.blame is Cause.NETWORK:  # for a few seconds at most
             rows.append(ProxyRow(name, "starting"))
         elif state.problem or state.active == "failed" or state.sub == "auto-restart":
             exited = f"HAProxy has exited; 'argosy unit logs {UNIT}' shows why"

@@ -9,6 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from fleet.records import LOCKS, MACHINES, UnitRecord, name_in
+from fleet.scheduling.obstacles import Obstacle
 from fleet.storage.status import STATUS
 from fleet.troubles import distributions, machines, reclaimed, storage, units
 from fleet.troubles.trouble import TEXT_CHARS_MAX, Kind, Trouble, Troubles, urgency
@@ -19,7 +20,7 @@ from kernel.errors import ArgosyError, BadRequest
 
 from ...leader import storage_ledger
 from ...leader.reboots import round_of
-from ...leader.scheduler import Unplaced
+from ...leader.scheduler import Obstacles, Unplaced
 from ...lock_manager import GroupStatus, LockStatus
 from ...pace import Pace
 from ...replica.messages import ReplicaStatus
@@ -155,12 +156,16 @@ class _Survey:
             return
         try:
             reasons: dict[str, str] = await self._call.ask(scheduler, Unplaced(tuple(waiting)), ACTOR_S)
+            obstacles: dict[str, Obstacle | None] = {}
+            refused = tuple(reasons)
+            for first in range(0, len(refused), TURN_TROUBLES):
+                obstacles |= await self._call.ask(scheduler, Obstacles(refused[first : first + TURN_TROUBLES]), ACTOR_S)
         except Exception:  # it is being restarted; the units have no machine all the same
             return
         pace, untried = Pace(self._call.actor), set[str]()
         for unit, at in waiting.items():
             if unit in reasons:
-                self._found[at] = units.refused(self._found[at], reasons[unit])
+                self._found[at] = units.refused(self._found[at], reasons[unit], obstacles.get(unit))
             elif not self._found[at].machine and (record := self._call.fleet.unit(unit)) is not None:
                 untried.update([self._found[at].id] if _is_scheduled(unit, record) else [])
                 await pace.spend(len(record.content))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import ClassVar, Protocol, TypeVar
 
+from fleet.causes import Cause
 from fleet.container.arguments import ContainerRun
 from fleet.recovery import Notes
 from fleet.unitfile.spec import UnitSpec
@@ -38,6 +39,8 @@ class Hook:
     driver: ClassVar[type[Driver] | None] = None
     #: Whether TimeoutStartSec= excludes the time for which the hook waits.
     is_patient: ClassVar[bool] = False
+    #: The cause of a start's delay while the hook waits.
+    waits_for: ClassVar[Cause] = Cause.APPLICATION
 
     def __init__(self, context: UnitContext) -> None:
         self.context = context

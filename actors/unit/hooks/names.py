@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import msgspec
 
+from fleet.causes import Cause
 from fleet.network.port import WAITING, NetworkError
 from fleet.unitfile.spec import UnitSpec
 from fleet.workloads import Process
@@ -21,6 +22,7 @@ class NamesHook(Hook):
     """Gives each command the machine's resolver, except one with the prefix ``+``, which sees the machine as it is."""
 
     driver = ProcessDriver
+    waits_for = Cause.NETWORK
 
     async def prepare(self, spec: UnitSpec, waiter: Waiter) -> None:
         network, turns = self.context.ports.network, self.context.turns

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from fleet.causes import Cause
 from fleet.container import connection
 from fleet.container.arguments import ContainerRun
 from fleet.network import attachments
@@ -22,6 +23,7 @@ class NetworkHook(Hook):
     """Gets a container its address on the private network, and gives that up after the run."""
 
     driver = ContainerDriver
+    waits_for = Cause.NETWORK
 
     def __init__(self, context: UnitContext) -> None:
         super().__init__(context)

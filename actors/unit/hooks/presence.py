@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
+from fleet.causes import Cause
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import presence
 from fleet.volumes.usage import mounted
@@ -17,6 +18,7 @@ class PresenceHook(Hook):
     """Holds a start back, since the engine or systemd would create an empty volume in the place of a missing one."""
 
     is_patient = True
+    waits_for = Cause.STORAGE
 
     def _volumes(self, spec: UnitSpec) -> tuple[str, ...]:
         if self.context.ports.presence is None:

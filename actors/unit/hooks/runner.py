@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
+from fleet.causes import Cause
 from fleet.recovery import Notes
 from fleet.unitfile.spec import UnitSpec
 from kernel.turns import Turns
@@ -32,6 +33,8 @@ class HookRunner:
         self.is_blocked = False
         self._turns = turns
         self._on_problem = on_problem
+        #: the cause of the problem of the hook that is being prepared
+        self.waits_for = Cause.APPLICATION
         self._prepared: dict[Hook, str] = {}  # the invocation that each hook has prepared
         self._patient_for: str | None = None
 
@@ -57,6 +60,7 @@ class HookRunner:
         for hook in self._hooks_of(spec):
             if self._prepared.get(hook) != invocation:
                 self._patient_for = invocation if hook.is_patient else None
+                self.waits_for = hook.waits_for
                 try:
                     await hook.prepare(spec, waiter)
                 except _StartEndedError:

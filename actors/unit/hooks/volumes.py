@@ -8,6 +8,7 @@ from functools import partial
 
 import msgspec
 
+from fleet.causes import Cause
 from fleet.container.arguments import ContainerRun
 from fleet.container.replicated import with_folders
 from fleet.unitfile.spec import UnitSpec
@@ -24,6 +25,7 @@ class VolumesHook(Hook):
     """Has them mounted before each run, and puts their folders in place of the local volumes of the same names."""
 
     is_patient = True
+    waits_for = Cause.STORAGE
 
     def _folders(self) -> dict[str, str]:
         port, mounts = self.context.ports.replicated, self.context.workload.notes.mounts

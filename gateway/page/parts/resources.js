@@ -20,7 +20,7 @@ function unitLinks(units) {
 
 export const ROUTE_COLUMNS = [
   ["Route", (row) => [row.route, problems(row.problems)], "name"],
-  ["State", (row) => badge(row.state, row.state.startsWith("no ") ? "bad" : toneOf(row.state))],
+  ["State", (row) => badge(row.state, ["no instance", "no ingress"].includes(row.state) ? "bad" : toneOf(row.state))],
   ["Service", (row) => row.service, "wide"],
   ["TLS", (row) => row.tls, "wide"],
   ["Instances", (row) => unitLinks(row.endpoints.map(({ unit }) => unit)), "wide"],

@@ -82,7 +82,7 @@ function summary(status) {
     status.release ? `Release ${status.release}` : "No release is live",
     `${count(status.healthy)} of ${plural(status.units, "unit")} healthy`,
     typeof status.memory_bytes === "number" && `${(status.cpu ?? 0).toFixed(3)} cores, ${bytes(status.memory_bytes)}`,
-    status.detail && !status.detail.startsWith("release ") && sentence(status.detail),
+    status.detail && (status.clone_of || ["degraded", "stopped", "unknown"].includes(status.state)) && sentence(status.detail),
     status.release > 0 && status.survival && survival(status.survival),
   ].filter(Boolean).join(" · ");
 }

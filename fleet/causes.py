@@ -1,0 +1,67 @@
+"""The causes of failures (docs/decisions/104-causes.md).
+
+A failure has a reason, which is a sentence for people, and a cause, by which programs decide.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from .images import names
+
+
+class Cause(StrEnum):
+    """What keeps a unit from working, or has ended a rollout or a release.  The values are stored."""
+
+    #: The unit's own program, image or file.
+    APPLICATION = "application"
+    #: The image did not arrive; another attempt may succeed.
+    REGISTRY = "registry"
+    #: The registry no longer has the digest that the release names.
+    IMAGE_DELETED = "image-deleted"
+    #: No machine can take the unit.
+    PLACEMENT = "placement"
+    #: The unit's machine or its container engine does not respond.
+    MACHINE = "machine"
+    #: The private network is not ready.
+    NETWORK = "network"
+    #: A volume, a snapshot or a restore is not available.
+    STORAGE = "storage"
+    #: A person has asked for the rollback.
+    CANCELED = "canceled"
+    #: Another command has stopped, changed or destroyed the unit.
+    COMMAND = "command"
+
+    @property
+    def rejects_images(self) -> bool:
+        """Whether a release that ends for this cause counts against its new images."""
+        return self in (Cause.APPLICATION, Cause.CANCELED)
+
+
+#: The words in which registries say that they do not have an image.
+_ABSENT = ("manifest unknown", "not found")
+
+
+def cause_of_pull(image: str, answer: str) -> Cause:
+    """The cause of a failed pull, from the answer of the engine or the registry."""
+    has_registry_digest = "@" in image and not names.is_reserved(image)
+    is_absent = any(words in answer for words in _ABSENT)
+    return Cause.IMAGE_DELETED if has_registry_digest and is_absent else Cause.REGISTRY
+
+
+#: How the messages of hosts before 0.6.0 read.  These texts must not follow changes of today's messages.
+_OLD_MESSAGES = {
+    "no machine can take it": Cause.PLACEMENT,
+    "it has no machine": Cause.PLACEMENT,
+    "could not be pulled": Cause.REGISTRY,
+    "it waits for the private network": Cause.NETWORK,
+}
+
+
+def cause_of_old_message(reason: str) -> Cause:
+    """The cause of a failure that a host before 0.6.0 has recorded, with nothing but its reason."""
+    if reason.startswith("an operator asked for it"):
+        return Cause.CANCELED
+    if names.is_gone(reason):
+        return Cause.IMAGE_DELETED
+    return next((cause for words, cause in _OLD_MESSAGES.items() if words in reason), Cause.APPLICATION)
