@@ -28,7 +28,10 @@ def certificate_problem(end: float, now: float) -> str:
     if not end or end - now > CERTIFICATE_S:
         return ""
     day = time.strftime("%Y-%m-%d", time.gmtime(end))
-    return f"{ProblemCode.CERTIFICATE_NOT_RENEWED}: it expires on {day}, and the machine must then join again; its host's log says why"
+    return (
+        f"{ProblemCode.CERTIFICATE_NOT_RENEWED}: it expires on {day}, and the machine must "
+        "then join again; its host's log says why"
+    )
 
 
 class SelfCheck:

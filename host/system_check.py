@@ -30,5 +30,8 @@ class SystemCheck:
                 self.is_damaged = await asyncio.to_thread(verity.is_damaged)
             except (OSError, subprocess.SubprocessError) as error:
                 logger.warning("the state of the system partition is unknown: %s", error)
-        text = f"{ProblemCode.SYSTEM_DAMAGED}: its partition does not match its hash; install a release, or reinstall this machine"
+        text = (
+            f"{ProblemCode.SYSTEM_DAMAGED}: its partition does not match its hash; install a "
+            "release, or reinstall this machine"
+        )
         problems.report("system", text)

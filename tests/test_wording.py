@@ -17,13 +17,13 @@ DRIVERS = ("runners/", "cli/provision/", "cli/demo/")
 #: The functions that may look into a message, each with the reason.
 ALLOWED = {
     "fleet/causes.py:cause_of_old_message": "a record of a host before 0.6.0",
-    "fleet/images/names.py:is_gone": "a record of a host before 0.6.0",
     "fleet/records/units.py:is_loss": "a record of a host before 0.6.0",
     "fleet/records/units.py:is_failure": "a record of a host before 0.6.0",
     "cli/commands/app.py:_is_partly_undone": "a record of a host before 0.6.0",
     "actors/operator/verb.py:is_unknown_verb": "the answer of an older host",
-    "cli/apps/compose.py:_run": "the output of Docker Compose",
-    "kernel/documents.py:parse_toml": "the error of a library",
+    "cli/apps/compose.py:config": "the output of Docker Compose",
+    "transport/ssh_tunnel.py:could_ask_user": "the output of ssh",
+    "kernel/documents.py:load_toml": "the error of a library",
     "actors/operator/commands/routes.py:_note_outdated": "the code before the colon of a machine's problem",
     "fleet/troubles/machines.py:_of_problem": "the uses of a full disk, which released hosts store in this form",
 }
@@ -77,7 +77,7 @@ def places() -> Iterator[str]:
 
 def test_no_code_decides_by_the_wording_of_a_message() -> None:
     """Give the failure a type or a code.  What reads an older host or another program belongs in ALLOWED."""
-    assert set(places()) == ALLOWED.keys()
+    assert sorted(set(places())) == sorted(ALLOWED)
 
 
 def test_no_page_decides_by_the_wording_of_a_message() -> None:

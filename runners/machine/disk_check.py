@@ -37,7 +37,10 @@ class DiskCheck:
             if error.errno in (errno.ENOSPC, errno.EDQUOT):
                 self._problem = f"{ProblemCode.DISK_FULL}: {self.folder} has no space, inodes or quota left; free some"
             elif error.errno not in _PROCESS_ERRORS:
-                self._problem = f"{ProblemCode.DISK_FAULT}: {self.folder} cannot be written ({error.strerror}); see the kernel's log"
+                self._problem = (
+                    f"{ProblemCode.DISK_FAULT}: {self.folder} cannot be written ({error.strerror}); see "
+                    "the kernel's log"
+                )
         return self._problem
 
     def _check(self) -> str:

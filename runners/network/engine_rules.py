@@ -15,7 +15,8 @@ LOST = (
     "containers cannot publish ports until Docker is restarted"
 )
 UNSUPPORTED = (
-    f"{ProblemCode.ENGINE_FIREWALL_UNSUPPORTED}: Docker's nftables back end ignores the rules that admit other machines' containers; "
+    f"{ProblemCode.ENGINE_FIREWALL_UNSUPPORTED}: Docker's nftables back end ignores the "
+    "rules that admit other machines' containers; "
     "remove firewall-backend from /etc/docker/daemon.json"
 )
 #: The table of that back end.
