@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from fleet.causes import Cause
 from fleet.container.arguments import ContainerRun
 from fleet.images.manifest import digest_of
 from fleet.workloads import Empty, Failed
@@ -24,7 +25,7 @@ def test_the_doctor_and_the_deployment_name_pull(yard: Yard, monkeypatch: pytest
 
     def without_old(handle: SimHandle, step: str, command: object) -> None:
         if isinstance(command, ContainerRun) and old in (image := command.source.image):
-            handle._shim.emit(Failed(step, True, f"image {image} could not be pulled: manifest unknown"))
+            handle._shim.emit(Failed(step, True, f"the registry lacks {image}", cause=Cause.IMAGE_DELETED))
             handle._shim.emit(Empty())
         else:
             run(handle, step, command)
