@@ -17,7 +17,7 @@ class ObstacleKind(Enum):
     PINNED = auto()
     FAILED_RESTORE = auto()
     VOLUME_OPERATION = auto()
-    VOLUME_ELSEWHERE = auto()
+    LOST_VOLUME = auto()
     MISSING_LABEL = auto()
 
 
@@ -28,9 +28,17 @@ class Obstacle(NamedTuple):
     subject: str = ""
 
 
+def _is_busy(volume: str, state: Placements) -> bool:
+    return any(not operation.phase.is_over for operation in state.volumes.operations(volume))
+
+
 def find_obstacle(spec: UnitSpec, state: Placements) -> Obstacle | None:
-    """What keeps a unit from the machine that suits it best, in the order in which the scheduler checks."""
+    """What keeps a unit from the machine that suits it best; None if that is none of the known kinds."""
     machine, volumes = placement.best_machine(spec, state), state.volumes
+    for volume in spec.volumes:
+        home = volumes.home(volume, spec.name.full)
+        if home and home not in state.machines and not _is_busy(volume, state):
+            return Obstacle(ObstacleKind.LOST_VOLUME, volume)
     if machine is None:
         return None
     if machine.draining and not placement.lasting_refusal(spec, machine, volumes):
@@ -40,12 +48,12 @@ def find_obstacle(spec: UnitSpec, state: Placements) -> Obstacle | None:
     if placement.is_pinned_elsewhere(spec, machine):
         return Obstacle(ObstacleKind.PINNED)
     for volume in (*spec.volumes, *volumes.mounts(spec)):
-        if any(not operation.phase.is_over for operation in volumes.operations(volume)):
+        if _is_busy(volume, state):
             return Obstacle(ObstacleKind.VOLUME_OPERATION, volume)
         if volumes.is_awaited(volume):
             return Obstacle(ObstacleKind.FAILED_RESTORE, volume)
     if volumes.refusal(spec, machine.id):
-        return Obstacle(ObstacleKind.VOLUME_ELSEWHERE)
+        return None
     satisfied = {key for key, value in spec.machine_metadata if machine.facts.get(key) == value}
     labels = (f"{key}={value}" for key, value in spec.machine_metadata if key not in satisfied)
     return next((Obstacle(ObstacleKind.MISSING_LABEL, label) for label in labels), None)

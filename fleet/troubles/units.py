@@ -164,7 +164,7 @@ def unplaced(copy: Copy, volume: str = "") -> Trouble:
 def refused(trouble: Trouble, refusal: str, obstacle: Obstacle | None = None) -> Trouble:
     """A trouble of :func:`unplaced` with the scheduler's reason and obstacle, which are those of the first machine."""
     if trouble.machine:
-        is_said = obstacle is not None and obstacle.kind is ObstacleKind.VOLUME_ELSEWHERE
+        is_said = obstacle is not None and obstacle.kind is ObstacleKind.LOST_VOLUME
         return trouble if is_said else replace(trouble, reason=f"{trouble.reason}; {refusal}")
     remedy, fix = trouble.remedy, trouble.fix
     match obstacle:
