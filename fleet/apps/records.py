@@ -130,7 +130,9 @@ class Release(Record, frozen=True, omit_defaults=True):
     @property
     def is_canceled(self) -> bool:
         """Whether a person has ended the whole release."""
-        return not self.culprit and (self.cause or cause_of_old_message(self.failure)) is Cause.CANCELED
+        if self.cause is None:
+            return cause_of_old_message(self.failure) is Cause.CANCELED
+        return self.cause is Cause.CANCELED and not self.culprit
 
     @property
     def is_proven(self) -> bool:

@@ -65,7 +65,9 @@ def certificate(state: State, source: str = "acme", problem: str = "ACME", order
     inventory = Inventory()
     inventory.config = IngressConfig(acme="https://acme.example.com" if order != "no server" else "")
     inventory.order_of = lambda host: OrderRecord("", "", problem=order)  # type: ignore[method-assign]
-    row = CertificateRow("", "a.example.com", source, state, [], ["a.example.com"], problem)
+    row = CertificateRow(
+        "", "a.example.com", source, state, [], ["a.example.com"], problem, wants_acme="ACME" in problem
+    )
     return ingress.of_certificate(row, inventory)
 
 
