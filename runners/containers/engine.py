@@ -257,6 +257,16 @@ class Engine:
         """Send a signal to a container."""
         self.call(SIGNAL_S_MAX, lambda client: client.kill(container, number))
 
+    def limit_processes(self, container: str, count: int) -> None:
+        """Change the maximum number of processes in a container.  Those that it has keep running."""
+
+        def work(client: Any) -> None:
+            url = client._url("/containers/{0}/update", container)  # the library's method lacks this setting
+            if warnings := client._result(client._post_json(url, data={"PidsLimit": count}), True).get("Warnings"):
+                raise Refused("; ".join(warnings), 0)
+
+        self.call(CHANGE_S_MAX, work)
+
     def remove(self, container: str, force: bool, keeps_volumes: bool = False) -> None:
         """Remove a container and, by default, its anonymous volumes; one that does not exist is no error."""
         try:

@@ -402,7 +402,8 @@ class ContainerHandle(Handle):
     async def _adopt_seal(self, seen: ContainerState) -> None:
         try:
             await self._seal.adopt(seen)
-        except OSError as error:  # as after 'docker restart' of its holder
+            await self._seal.watch_holder(seen)
+        except OSError as error:
             if self._is_current(seen) and visible_start(seen.pid, seen.id):
                 self._write(f"the container is killed, because {error}")
                 await self._signal(int(signal.SIGKILL))

@@ -2,24 +2,36 @@
 
 The engine creates a network namespace and starts a process in it in one step.  So a *holder*, a container that only
 sleeps, is started first.  Its namespace gets the firewall, and the unit's container then joins it.
+
+A holder that started again would have a new namespace without rules.  So it mounts a *ticket*, a file that is deleted
+after its first start, and without which the engine cannot start it.
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
+from typing import TypeVar, cast
 
+from fleet.container import mounts
 from fleet.container.arguments import Networking
 from fleet.network import seal
 
 from ..network.sealed_namespace import SealedNamespace
 from .channels import enter_network
-from .engine import ContainerState
-from .record import HOLDS, ContainerContext
+from .engine import ContainerState, EngineUnavailable, Refused
+from .engine_calls import BackOff
+from .record import HOLDS, SEAL, ContainerContext
 
 T = TypeVar("T")
+#: The label of a holder that has a ticket.  Those of version 0.5.0 have none.
+_HAS_TICKET = "argosy.ticket"
+#: Seconds between two checks that a holder still runs.
+_CHECK_S = 2.0
+#: Seconds that a container gets after the end of its holder, because the engine may be stopping both.
+_GRACE_S = 10.0
 
 
 class UnitSeal:
@@ -42,10 +54,18 @@ class UnitSeal:
         self.may_exist = True
         await self.remove()
         variables = [f"{name}={value}" for name, value in self._context.variables.items()]
-        body = {**wanted.holder, "Labels": self._labels, "Env": variables}
-        holder = await self._call(partial(self._engine.create, body, f"seal-{self._context.name_of(self._unit)}"))
-        async with self._context.bridge.admitting(wanted):
-            await self._call(partial(self._engine.start, holder))
+        ticket = self._context.folder(self._unit).absolute() / "seal-ticket"
+        options = dict(cast("dict[str, list[object]]", wanted.holder["HostConfig"]))
+        options["Mounts"] = [*options["Mounts"], mounts.bind(str(ticket), "/ticket", ["ro"])]
+        labels = {**self._labels, _HAS_TICKET: "true"}
+        body = {**wanted.holder, "HostConfig": options, "Labels": labels, "Env": variables}
+        await self._call(ticket.touch)
+        try:
+            holder = await self._call(partial(self._engine.create, body, f"seal-{self._context.name_of(self._unit)}"))
+            async with self._context.bridge.admitting(wanted):
+                await self._call(partial(self._engine.start, holder))
+        finally:
+            ticket.unlink(missing_ok=True)
         rules = seal.rules(wanted.address, wanted.container_range, wanted.service_range)
         await self._open(await self._call(partial(self._engine.inspect, holder)), wanted.address, rules)
         return holder
@@ -54,6 +74,32 @@ class UnitSeal:
         """Look after the namespace of a container that an earlier handle has sealed; raises if the rules are gone."""
         if self._namespace is None:
             await self._open(container, container.address, seal.CHECK)
+
+    async def watch_holder(self, container: ContainerState) -> None:
+        """Raise ``OSError`` when a container has lost its holder, and with it its network.  Returns on release."""
+        namespace = self._namespace
+        try:
+            holder = await self._secure_holder(container.labels[SEAL])
+        except Refused as error:
+            raise OSError(f"the holder of its seal cannot be secured: {error}") from None
+        while self._namespace is namespace:
+            if not _share_network(holder, container):
+                await asyncio.sleep(_GRACE_S)
+                raise OSError("the holder of its seal was stopped or restarted")
+            await asyncio.sleep(_CHECK_S)
+
+    async def _secure_holder(self, holder: str) -> ContainerState:
+        """Inspect a holder.  One without a ticket gets a limit of one process, so that its init cannot start again."""
+        back_off = BackOff()
+        while True:
+            try:
+                found = await self._call(partial(self._engine.inspect, holder))
+                if _HAS_TICKET in found.labels:
+                    return found
+                await self._call(partial(self._engine.limit_processes, holder, 1))
+                return await self._call(partial(self._engine.inspect, holder))
+            except EngineUnavailable:
+                await back_off.pause()
 
     async def _open(self, member: ContainerState, address: str, rules: str) -> None:
         namespace = self._namespace = SealedNamespace(address, self._note)
@@ -72,3 +118,11 @@ class UnitSeal:
         self.release()
         for holder in await self._call(partial(self._engine.labelled, self._labels)) if self.may_exist else ():
             await self._call(partial(self._engine.remove, holder.id, True))
+
+
+def _share_network(holder: ContainerState, container: ContainerState) -> bool:
+    """Whether both containers run, and in the same network namespace."""
+    try:
+        return os.path.samefile(f"/proc/{holder.pid}/ns/net", f"/proc/{container.pid}/ns/net")
+    except (FileNotFoundError, ProcessLookupError):
+        return False
