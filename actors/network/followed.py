@@ -7,7 +7,7 @@ from ipaddress import IPv4Network
 from itertools import islice
 
 from brain.store import Item
-from fleet.network.attachments import names_in_member_key
+from fleet.network.attachments import application_of, names_in_member_key
 from fleet.network.instances import instance_of, needs_bridge
 from fleet.network.names_table import NetworkNames, Service
 from fleet.network.records import MEMBERS, SUBNETS, MemberRecord, NetworkConfig, SubnetRecord
@@ -153,13 +153,18 @@ class FollowedNetwork(_Followed):
         services = {
             name_in(aliases.prefix, key): AliasRecord.load(item.value).names for key, item in aliases.items.items()
         }
-        addresses: dict[str, list[str]] = {}
         # a member has no lease: of the records of a unit that has left a lost machine, the newest counts
         oldest_first = sorted(members.items.items(), key=lambda pair: pair[1].mod)
         newest: dict[tuple[str, str], str] = {}  # by alias and unit; a global unit may have an alias for each machine
+        owners: dict[str, str] = {}  # by unit
         for key, item in oldest_first:
             member, unit = MemberRecord.load(item.value), names_in_member_key(key).unit
-            newest.update(((alias, unit), member.address) for alias in member.aliases if alias not in services)
-        for (alias, _), address in newest.items():
-            addresses.setdefault(alias, []).append(address)
-        return NetworkNames(services, {alias: tuple(found) for alias, found in addresses.items()})
+            newest.update(((alias, unit), member.address) for alias in member.aliases)
+            owners[unit] = application_of(unit, member.aliases)
+        names = NetworkNames(services, {}, {})
+        for (alias, unit), address in newest.items():
+            if alias not in services:
+                names.addresses[alias] = (*names.addresses_of(alias), address)
+            if (owner := owners[unit]) and not names.services_of(alias, owner):
+                names.by_application.setdefault(owner, {})[alias] = (*names.addresses_of(alias, owner), address)
+        return names

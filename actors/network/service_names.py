@@ -106,7 +106,11 @@ class ServiceNames(StoreClient):
     def _on_attached(self, message: Attached) -> None:
         self._clients = {
             container.address: Client(
-                tuple(one.name for one in container.networks), container.is_internal, container.dns, container.is_sealed
+                tuple(network.name for network in container.networks),
+                container.is_internal,
+                container.dns,
+                container.is_sealed,
+                container.owner,
             )
             for container in message.containers
         }

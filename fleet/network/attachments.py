@@ -42,6 +42,15 @@ class Attachment(Record, frozen=True):
     is_internal: bool = False
     #: it is internal, and a firewall in its own namespace also keeps it from its machine
     is_sealed: bool = False
+    #: empty if it belongs to none; None if version 0.5.0 has attached it
+    application: str | None = None
+
+    @property
+    def owner(self) -> str:
+        """The application of the container; empty if it belongs to none."""
+        if self.application is not None:
+            return self.application
+        return application_of(self.unit, [alias for network in self.networks for alias in network.aliases])
 
     def members(self, machine: str) -> dict[bytes, MemberRecord]:
         """Its records in the store, by key."""
@@ -98,6 +107,18 @@ def names_in_member_key(key: bytes) -> MemberName:
     return MemberName(network, machine, unit)
 
 
+def application_of(unit: str, aliases: Collection[str]) -> str:
+    """The application of a container, for records that do not name it; empty if it seems to have none.
+
+    The unit of a service is named ``APP-SERVICE``, and the service's name is one of its aliases.
+    """
+    stem = unit.lower().removesuffix(".service").partition("@")[0]
+    for name in (stem, stem.removesuffix("-pod")):
+        if services := [alias for alias in aliases if name.endswith(f"-{alias}")]:
+            return name.removesuffix(f"-{max(services, key=len)}")
+    return ""
+
+
 def needs_bridge(spec: UnitSpec) -> bool:
     """Whether a unit cannot run without the private network."""
     return spec.container is not None and bool(spec.container.private_networks)
@@ -139,7 +160,8 @@ def wanted_by(spec: UnitSpec) -> Attachment:
     joined = tuple(container.private_networks)
     is_sealed = container.is_sealed
     is_internal = bool(joined) and all(network.is_internal for network in joined) and not container.networks
-    return Attachment(spec.name.full, "", joined, tuple(container.dns), is_internal or is_sealed, is_sealed)
+    dns = tuple(container.dns)
+    return Attachment(spec.name.full, "", joined, dns, is_internal or is_sealed, is_sealed, spec.application)
 
 
 def is_confined(address: str) -> bool:

@@ -12,18 +12,22 @@ TASKS = "tasks."
 _NUMBERED = re.compile(r"(.+)-([1-9][0-9]*)")
 
 
-def meant_by(name: str, networks: Mapping[str, NetworkNames]) -> tuple[tuple[str, ...], tuple[str, ...]]:
+def meant_by(
+    name: str, networks: Mapping[str, NetworkNames], application: str = ""
+) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """The services, or else the addresses, of a name in a client's networks.
 
     It knows ``shop-web-2`` and ``shop_web``, and any name before that of its network, as in ``web.shop_default``.
+    With an ``application``, it finds only the services and containers of that application.
     """
     host, _, domain = name.rpartition(".")
     for network, known in networks.items():
         for alias in _aliases(host if host and _plain(domain) == _plain(network) else name):
-            if alias in known.services or alias in known.addresses:
-                return known.services.get(alias, ()), known.addresses.get(alias, ())
+            services, addresses = known.services_of(alias, application), known.addresses_of(alias, application)
+            if services or addresses:
+                return services, addresses
         for alias, service in _of_stack(name):
-            if service in known.services.get(alias, ()):
+            if service in known.services_of(alias, application):
                 return (service,), ()
     return (), ()
 

@@ -6,6 +6,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network, ip_address
+from itertools import product
 from typing import NamedTuple
 
 from . import docker_names
@@ -67,7 +68,10 @@ Meaning = Found | Unknown | Absent | Foreign
 
 
 def look_up(table: Table, client: Client, name: str) -> Meaning:
-    """The meaning of a name in lower case, without the final dot.  Aliases in the client's networks come first."""
+    """The meaning of a name in lower case, without the final dot.
+
+    Aliases in the client's networks come first, and among them those of the client's own application.
+    """
     if name in (PROBE, DOMAIN):
         return Found(("127.0.0.1",) if name == PROBE else ())
     if name.endswith(_REVERSE):
@@ -82,10 +86,11 @@ def look_up(table: Table, client: Client, name: str) -> Meaning:
     if (is_local or may_be_dockers) and any(network not in table.networks for network in client.networks):
         return Unknown()
     networks = [table.networks[network] for network in client.networks if network in table.networks]
-    if names := [service for network in networks for service in network.services.get(base, ())]:
-        return _of_services(table, names, prefix)
-    if addresses := [address for network in networks for address in network.addresses.get(base, ())]:
-        return Absent() if prefix else Found(tuple(dict.fromkeys(addresses)))
+    for owner in _owners(client):
+        if names := [service for network in networks for service in network.services_of(base, owner)]:
+            return _of_services(table, names, prefix)
+        if addresses := [address for network in networks for address in network.addresses_of(base, owner)]:
+            return Absent() if prefix else Found(tuple(dict.fromkeys(addresses)))
     if prefix is None and base not in table.services and (meaning := _as_in_docker(table, client, base)):
         return meaning
     if not is_local:
@@ -93,6 +98,11 @@ def look_up(table: Table, client: Client, name: str) -> Meaning:
     if client.is_sealed and not any(base in names for network in networks for names in network.services.values()):
         return Foreign() if base in table.services else Absent()
     return _records({base: table.services[base]}, prefix) if base in table.services else Unknown(base, True)
+
+
+def _owners(client: Client) -> tuple[str, ...]:
+    """The applications whose aliases are searched, in order.  The empty name stands for everybody's."""
+    return (client.application, "") if client.application else ("",)
 
 
 def _of_services(table: Table, names: Sequence[str], prefix: re.Match[str] | None) -> Meaning:
@@ -103,8 +113,9 @@ def _of_services(table: Table, names: Sequence[str], prefix: re.Match[str] | Non
 def _as_in_docker(table: Table, client: Client, name: str) -> Meaning | None:
     networks = {network: table.networks[network] for network in client.networks if network in table.networks}
     service = name.removeprefix(docker_names.TASKS)
-    for host in (name,) if "." in service else dict.fromkeys((name, service)):  # tasks.example.com is no service's
-        services, addresses = docker_names.meant_by(host, networks)
+    hosts = (name,) if "." in service else dict.fromkeys((name, service))  # tasks.example.com is no service's
+    for owner, host in product(_owners(client), hosts):
+        services, addresses = docker_names.meant_by(host, networks, owner)
         if services:
             return _of_services(table, services, None if host == name else _PREFIX.match(f"{INSTANCES}."))
         if addresses:

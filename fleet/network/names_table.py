@@ -48,6 +48,17 @@ class NetworkNames(Record, frozen=True, omit_defaults=True):
 
     services: dict[str, tuple[str, ...]] = {}  # by alias
     addresses: dict[str, tuple[str, ...]] = {}  # of single containers, by alias
+    #: the same for the containers of each application, by application and alias, even if a service has that alias
+    by_application: dict[str, dict[str, tuple[str, ...]]] = {}
+
+    def services_of(self, alias: str, application: str = "") -> tuple[str, ...]:
+        """The services that have an alias; with an application, only its own."""
+        services = self.services.get(alias, ())
+        return tuple(name for name in services if name.endswith(f".{application}")) if application else services
+
+    def addresses_of(self, alias: str, application: str = "") -> tuple[str, ...]:
+        """The addresses of the single containers that have an alias; with an application, only of its own."""
+        return (self.by_application.get(application, {}) if application else self.addresses).get(alias, ())
 
 
 class Client(Record, frozen=True, omit_defaults=True):
@@ -57,6 +68,7 @@ class Client(Record, frozen=True, omit_defaults=True):
     is_internal: bool = False  # it must not reach the outside, not even through DNS
     servers: tuple[str, ...] = ()  # those of DNS=, which replace the machine's
     is_sealed: bool = False  # it resolves only the names of its networks
+    application: str = ""  # whose names take precedence over those of others
 
 
 class Scope(Record, frozen=True, omit_defaults=True):

@@ -116,6 +116,25 @@ def test_a_service_has_the_name_that_swarm_gives_it() -> None:
     assert isinstance(look_up(table, SHOP, "blog_web-app"), Unknown)
 
 
+@pytest.mark.parametrize("networks", [("one.default", "proxy"), ("proxy", "one.default"), ("proxy",)])
+def test_a_name_of_the_own_application_hides_those_of_others(networks: tuple[str, ...]) -> None:
+    services = {
+        "db.one": Service("10.160.0.1"),  # it has no healthy instance, which is no reason to use another
+        "db.two": service("10.160.0.2", "10.128.1.2"),
+        "api.two": service("10.160.0.3", "10.128.1.4"),
+        "api.some-one": service("10.160.0.4", "10.128.1.6"),
+    }
+    shared = NetworkNames({"db": ("db.one", "db.two"), "api": ("api.some-one", "api.two")})
+    table = Table(TABLE.scope, services, {"one.default": NetworkNames({"db": ("db.one",)}), "proxy": shared})
+    client = Client(networks, application="one")
+    for name in ("db", "db.internal", "db.proxy", "tasks.db", "instances.db.internal", "_80._tcp.db.internal"):
+        assert look_up(table, client, name).services == ("db.one",), name
+    assert look_up(table, client, "db.two.internal").addresses == ("10.160.0.2",)
+    assert look_up(table, client, "api").addresses == ("10.160.0.4", "10.160.0.3")
+    for other in (Client(("proxy",)), Client(("proxy",), application="three")):
+        assert look_up(table, other, "db").services == ("db.one", "db.two")
+
+
 def test_names_without_records() -> None:
     assert look_up(TABLE, SHOP, "tasks.n.1") == look_up(TABLE, Client(), "tasks.db") == Foreign()
     assert look_up(TABLE, Client(), "far") == Unknown("far", may_be_foreign=True)

@@ -14,6 +14,7 @@ from fleet.volumes import partitions
 
 from ...pace import Pace
 from ..call import Call
+from ..troubles import shared_names
 from .app_drafts import Draft
 from .edits import CheckedFiles
 from .plans import DIFF_LINES_MAX, PlanRow, predict
@@ -73,6 +74,7 @@ async def plan_of(
         for job, services in parts.outdated_for(draft.new, draft.changes, draft.waits).items()
         if not is_rollback
     ]
+    warnings += await shared_names.warnings(call, draft.name, draft.new)
     data = draft.data
     notes = [*(f"note: {note}" for note in data.notes), *(f"warning: {warning}" for warning in data.warnings)]
     runs_job, snapshots = draft.runs_job and not is_rollback, tuple[str, ...]()

@@ -26,7 +26,7 @@ from kernel.errors import ArgosyError
 from ...storage.access import cluster_of
 from ..arguments import Arguments
 from ..call import Call
-from ..troubles import losses, precautions, survival
+from ..troubles import losses, precautions, shared_names, survival
 from ..troubles.network import MEMBERS_MAX, Network
 from ..troubles.probes import probe_all
 from ..troubles.stopped import stopped_services
@@ -128,6 +128,7 @@ async def _unused_programs(call: Call) -> list[Program]:
 
 async def _check_units(call: Call, findings: Findings) -> None:
     findings.made(Check.UNITS, await stopped_services(call))
+    findings.made(Check.UNITS, await shared_names.problems(call))
     if call.fleet.items(CLUSTER):
         findings.made(Check.UNITS, await survival.unreplicated(call))
     storage = cluster_of(call.fleet.items(CLUSTER).get(CLUSTER))

@@ -156,6 +156,28 @@ def test_an_alias_leads_to_a_service_or_to_one_instance(world: World) -> None:
     site.wait(lambda: not site.names["a1"].table.networks)
 
 
+def test_the_alias_of_an_own_container_hides_those_of_other_applications(world: World) -> None:
+    site = Site(world)
+    text = "[Container]\nImage=probe\nNetwork=proxy.network\nNetworkAlias=leader\n[X-Argosy]\nApplication=blog\n"
+    site.fleet.do("unit.submit", files=[{"name": "blog-db.container", "content": text}])
+    site.wait(lambda: site.keys(ALIASES))
+    members = {"shop-db@1": "10.128.0.2", "shop-staging-db@1": "10.128.0.4"}
+    for unit, address in members.items():
+        record = MemberRecord(address, ("db", "node-1", "leader"))
+        site.write(MEMBERS + f"systemd-proxy/m1/{unit}.service".encode(), record.dump())
+    joined = (PrivateNetwork("systemd-proxy", ["web"]),)
+    shop = Attachment("shop-web.service", "10.128.3.2", joined, application="shop")
+    saved_by_0_5 = Attachment("shop-staging-web@2.service", "10.128.3.4", joined)
+    other = Attachment("shop-x-web.service", "10.128.3.6", joined, application="")
+    site.machine("a1").host.system.publish(Attached((shop, saved_by_0_5, other)))
+    world.run(0.5)
+    for name in ("node-1", "leader"):
+        assert site.resolve("a1", name, shop.address).addresses == ("10.128.0.2",)
+        assert site.resolve("a1", name, saved_by_0_5.address).addresses == ("10.128.0.4",)
+    assert site.resolve("a1", "node-1", other.address).addresses == tuple(members.values())
+    assert site.resolve("a1", "leader", other.address).services == ("db.blog",)
+
+
 def test_a_global_unit_has_an_alias_for_each_machine(world: World) -> None:
     site = Site(world)
     text = "[Container]\nImage=probe\nNetwork=shop.network\nHostName=probe-%H\n[X-Fleet]\nGlobal=true\n"

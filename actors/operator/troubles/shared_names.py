@@ -1,0 +1,91 @@
+"""Finds the names that several applications claim in one network, for ``app plan`` and ``doctor``."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+
+from fleet.apps.clones.isolation import runnable
+from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, release_key
+from fleet.records import name_in
+from fleet.troubles.report import PROBLEMS_MAX, Check, Problem, some
+from fleet.troubles.trouble import deploy_again
+
+from ...pace import Pace
+from ..call import Call
+
+#: A release names each network of its containers in such a line, so most releases need not be parsed.
+_NETWORK_NAME = re.compile(rb"NetworkName=([\w.-]+)")
+_EFFECT = "a client whose own application does not have such a name reaches any of them"
+_REMEDY = "Rename the service or its alias, or take the service out of that network"
+
+#: The applications that claim each name, by network and name.
+_Claims = dict[str, dict[str, set[str]]]
+
+
+async def warnings(call: Call, application: str, new: Contents) -> list[str]:
+    """One warning for each network in which a release claims a name that another application has."""
+    own = new.dump()
+    releases = await _live_releases(call) | {application: own}
+    found = []
+    for network, claims in (await _claims(call, releases, _networks_in(own))).items():
+        if shared := {name: apps for name, apps in claims.items() if application in apps and len(apps) > 1}:
+            others = set().union(*shared.values()) - {application}
+            found.append(
+                f"in the network {network}, {application} shares names with {some(others)}: {some(shared)}; "
+                f"{_EFFECT}. {_REMEDY}"
+            )
+    return found
+
+
+async def problems(call: Call) -> list[Problem]:
+    """One problem for each network in which several applications claim one name."""
+    found = []
+    for network, claims in (await _claims(call, await _live_releases(call), None)).items():
+        if shared := {name: apps for name, apps in claims.items() if len(apps) > 1}:
+            owners = set().union(*shared.values())
+            found.append(
+                Problem(
+                    check=Check.UNITS,
+                    id=f"shared-names/{network}",
+                    summary=f"in the network {network}, {some(owners)} have the same names: {some(shared)}",
+                    reason=_EFFECT,
+                    remedy=f"{_REMEDY}, and deploy again",
+                    fix=deploy_again(max(owners)),
+                )
+            )
+    return found[:PROBLEMS_MAX]
+
+
+def _networks_in(release: bytes) -> set[str]:
+    return {name.decode() for name in _NETWORK_NAME.findall(release)}
+
+
+async def _live_releases(call: Call) -> dict[str, bytes]:
+    """The stored contents of each application's live release."""
+    fleet, pace, found = call.fleet, Pace(call.actor), {}
+    for name in sorted(name_in(APPS, key) for key in fleet.items(APPS)):
+        record = fleet.find(AppRecord, APPS, name)
+        if record is not None and (item := fleet.items(RELEASES).get(release_key(name, record.current))) is not None:
+            found[name] = item.value
+        await pace.count()
+    return found
+
+
+async def _claims(call: Call, releases: Mapping[str, bytes], only: Collection[str] | None) -> _Claims:
+    """The claims in the networks that several applications have joined; ``only``: the networks of interest."""
+    pace, members = Pace(call.actor), dict[str, list[str]]()
+    for application, release in releases.items():
+        for network in _networks_in(release):
+            members.setdefault(network, []).append(application)
+        await pace.count(1 + len(release) // 1024)
+    shared = [network for network, apps in members.items() if len(apps) > 1 and (only is None or network in only)]
+    claims: _Claims = {network: {} for network in sorted(shared)}
+    for application in sorted({application for network in shared for application in members[network]}):
+        for unit, part in Contents.load(releases[application]).parts.items():
+            for spec in runnable(unit, part.content):
+                for joined in spec.container.private_networks if spec.container is not None else ():
+                    for alias in joined.aliases if joined.name in claims else ():
+                        claims[joined.name].setdefault(alias, set()).add(application)
+                await pace.spend(len(part.content))
+    return claims
