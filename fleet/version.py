@@ -86,6 +86,7 @@ TENDS_STORAGE = Feature("0.5.0", Scope.ALL, "'storage configure', 'volume repair
 LIMITS_RELEASES = Feature("0.5.0", Scope.VOTERS, "setting the number of releases to keep")
 LOGS_IN_BY_PATH = Feature("0.5.0", Scope.ALL, "a login for a path of a registry")
 CLONES_APPLICATIONS = Feature("0.5.0", Scope.ALL, "a clone of an application")
+DEPLOYS_TO_CLONES = Feature("0.6.0", Scope.ALL, "'app deploy --clone'")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

@@ -87,7 +87,9 @@ from .commands import (
     volumes,
 )
 from .commands.clones import api as clones
+from .commands.clones import names as clone_names
 from .commands.clones import removal as clone_removal
+from .commands.clones import targets as clone_targets
 from .verb import A, Verb
 from .verbs import access as access_verbs
 from .verbs import (
@@ -213,6 +215,8 @@ _ROWS = (
     # clones of applications
     _define(app_clone.CREATE, OPERATE, clones.create),
     _define(app_clone.SHOW, READ, clones.show),
+    _define(app_clone.FREE_NAME, READ, clone_names.free_name),
+    _define(app_verbs.CHECK_TARGET, READ, clone_targets.check),
     _define(app_clone.DEPLOY, OPERATE, clones.deploy),
     _define(app_clone.PUT_SECRET, ADMINISTER, clones.put_secret, is_logged=False),
     _define(app_clone.FILL, ADMINISTER, clones.fill, is_logged=False),

@@ -73,13 +73,14 @@ class Trial:
     """One clone.  Its methods return a failure instead of raising it, because the caller decides what that proves."""
 
     def __init__(self, work: RunWork) -> None:
-        self._work, self.clone = work, f"rehearsal-{work.ports.rng.token()[:6]}"
+        self._work, self.clone = work, ""
         self._restarts: dict[tuple[int, str, str], int] = {}  # by release, unit and machine: when it was first healthy
 
     async def create(self, backup: str = "") -> str:
         """Clone the application or a backup; returns why the data could not be copied, or nothing."""
         work = self._work
         await remove_clone(work)
+        self.clone = await work.do(app_clone.FREE_NAME(work.name), str)
         step = f"restoring backup {backup[:8]} into" if backup else f"copying {work.name} to"
         await work.save(
             replace(work.run, step=f"{step} the clone {self.clone}"), lambda record: replace(record, clone=self.clone)

@@ -87,6 +87,14 @@ def app() -> None:
 pull_option = click.option("--pull", is_flag=True, help="Pull the latest image for each tag from its registry.")
 
 
+_clone_option = click.option(
+    "--clone",
+    metavar="NAME",
+    help="Use this sealed clone instead of the application; fails unless the clone exists.",
+    shell_complete=complete.applications,
+)
+
+
 def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The arguments of the commands that read a project."""
     text = "The application's name; default: the project's name."
@@ -194,6 +202,7 @@ def app_convert(path: Path, name: str, out: Path, **choices: Any) -> None:
 
 @app.command("plan")
 @project_options
+@_clone_option
 @adopt_options
 @pull_option
 @click.option("--push", is_flag=True, help="Also push built and local images now, so that `deploy` does not have to.")
@@ -205,14 +214,16 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
     Exits with 0 if nothing would change, with 1 if something would, with 2 on an error.
     """
     from ..apps import loading
+    from ..apps.target import Target
 
     adopt, pushes = _adopt_choice(choices), choices.pop("push", False)
     try:
-        project, units = loading.load(path, name, session=session, changes=_changes(choices), **choices)
+        target = Target.of_options(name, choices.pop("clone", None))
+        project, units = target.load(session, path, changes=_changes(choices), **choices)
         release, imported = loading.prepare(
-            session, project, units, bool(name), dry_run=True, pull=pull, adopt=adopt, pushes=pushes
+            session, project, units, bool(target.name), dry_run=True, pull=pull, adopt=adopt, pushes=pushes
         )
-        plan = session.call(app_verbs.PLAN.of(release))
+        plan = session.call(app_verbs.PLAN.of(replace(release, is_clone=target.is_clone)))
     except SystemExit as ended:
         raise SystemExit(USAGE if ended.code == FAILED else ended.code) from None
     plan["notes"] = loading.notes(project) + imported + plan.get("notes", [])
@@ -223,6 +234,7 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
 
 @app.command("deploy")
 @project_options
+@_clone_option
 @adopt_options
 @pull_option
 @click.option("--no-snapshot", is_flag=True, help="Do not snapshot replicated volumes before deploying.")
@@ -247,19 +259,23 @@ def app_deploy(
     terminal, PATH defaults to the Compose file in the current directory.
     """
     from ..apps import loading
+    from ..apps.target import Target
 
     adopt, no_snapshot = _adopt_choice(choices), choices.pop("no_snapshot", False)
     backs_up, is_verbose = choices.pop("backup", False), choices.pop("verbose", False)
     rehearses, tests = choices.pop("rehearse", False), choices.pop("tests", ())
     if tests and not rehearses:
         die("--test needs --rehearse", USAGE)
-    project, units = loading.load(path, name, session=session, changes=_changes(choices), **choices)
+    target = Target.of_options(name, choices.pop("clone", None))
+    project, units = target.load(session, path, changes=_changes(choices), **choices)
     if rehearses:
         from ..apps import rehearsals
 
         rehearsals.require_live(session, project.name)
-    release, imported = loading.prepare(session, project, units, bool(name), dry_run=False, pull=pull, adopt=adopt)
-    release = replace(release, no_snapshot=no_snapshot)
+    release, imported = loading.prepare(
+        session, project, units, bool(target.name), dry_run=False, pull=pull, adopt=adopt
+    )
+    release = replace(release, no_snapshot=no_snapshot, is_clone=target.is_clone)
     if rehearses:
         plan = rehearsals.deploy(session, release, tests, backs_up, no_block, as_json)
     else:

@@ -44,7 +44,7 @@ def app_clone(
     """Start a sealed copy of an application, with its release, secrets and data.
 
     The clone's services reach only each other.  Use it with 'app exec', 'cp', 'logs' and 'forward', or deploy onto it
-    with 'app deploy --name CLONE'.  It is deleted with its data when it expires, or when production needs the room.
+    with 'app deploy --clone CLONE'.  It is deleted with its data when it expires, or when production needs the room.
     """
     try:
         seconds = syntax.duration(ttl)
@@ -60,7 +60,7 @@ def app_clone(
         die(show.cell(f"{clone}: {made.record.reason or 'it was removed meanwhile'}"), FAILED)
     is_quiet = click.get_current_context().params["as_json"]
     if reason := progress.follow(session, clone, 1, is_quiet=is_quiet)["reason"]:
-        how = f"it keeps its data until it expires, so 'argosy app deploy --name {clone}' can try other files"
+        how = f"it keeps its data until it expires, so 'argosy app deploy PATH --clone {clone}' can try other files"
         die(show.cell(f"{name} does not start inside the seal of {clone}: {reason}; {how}"), FAILED)
     return _answer(made, f"{clone} is running: {made.record.summary(time.time())}")
 

@@ -17,9 +17,9 @@ from ...pace import Pace
 from ...stored_units import StoredUnits
 from ..call import Call
 from ..verbs.app import DeployArguments
-from .app_records import catch_up, contents
+from .app_records import contents
 from .app_tasks import refuse_during_restore, refuse_half_restored
-from .clones import sealing
+from .clones import sealing, targets
 from .edits import (
     CheckedFiles,
     check_files,
@@ -32,7 +32,7 @@ from .edits import (
 
 async def read_deployed(call: Call, args: DeployArguments, is_plan: bool = False) -> tuple[CheckedFiles, Contents]:
     """Check the files of a release; those for a clone are sealed first."""
-    await catch_up(call, args.name)
+    await targets.check(call, args)
     if (clone := sealing.target_of(call, args)) is None:
         files, new = await read_files(call, args, is_plan)
         _refuse_forgotten_choices(call, args, new)

@@ -25,6 +25,7 @@ from ..fleet_mirror import FleetMirror
 from ..verbs import figures as figure_verbs
 from ..verbs.figures import PartArguments, SeriesArguments
 from .app_records import contents, find_app
+from .clones.past import read_horizon
 
 #: The period of a series by default, in seconds.
 PERIOD_S = 3600
@@ -72,10 +73,13 @@ async def show_series(call: Call, args: SeriesArguments) -> Series:
     if args.until and since >= until:
         raise BadRequest("'since' must be before 'until'")
     await fleet.wait_until_ready()
-    grid = series.grid_of(since, until, args.points, now)
+    units = [] if args.machine else _units(fleet, args)
+    start = 0.0 if call.is_administrator else max(map(await read_horizon(call), units), default=0.0)
+    grid = series.grid_of(max(since, start), until, args.points, now)
+    if grid.points and grid.start < start:  # the first step would include earlier samples
+        grid = Grid(grid.start + grid.step_s, grid.step_s, grid.points - 1)
     columns = MACHINE_COLUMNS if args.machine else UNIT_COLUMNS
     found = Series(grid.step_s, grid.times, {name: [None] * grid.points for name in columns})
-    units = [] if args.machine else _units(fleet, args)
     machines = [fleet.find_machine(args.machine)] if args.machine else _machines(fleet, units, grid, found.notices)
     for machine, part in await _ask(call, machines, units, grid, found.notices):
         series.add(found.series, part.series, columns)

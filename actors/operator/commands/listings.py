@@ -26,6 +26,7 @@ from ..completion import Completion
 from ..fleet_mirror import FleetMirror
 from ..verbs import unit as unit_verbs
 from ..verbs.unit import ExplainArguments, RecordsArguments
+from .clones.past import log_horizon
 from .edits import is_timer
 from .explanations import Explanation, why
 from .logs import LogReply, LogRow
@@ -353,7 +354,8 @@ async def show_status(call: Call, args: ExplainArguments) -> UnitStatus:
     unit = fleet.known_unit(args.unit)
     found = await _status_rows(call, unit)
     status = UnitStatus(unit, found, await why(call, args), _history(fleet, unit), [], [])
-    log, processes = unit_verbs.LOG_HERE(unit, lines=STATUS_LINES), unit_verbs.PROCESSES_HERE(unit)
+    horizon = await log_horizon(call)
+    log, processes = unit_verbs.LOG_HERE(unit, lines=STATUS_LINES, since=horizon(unit)), unit_verbs.PROCESSES_HERE(unit)
     asked = [(m, command) for m in fleet.states_of(unit) for command in (log, processes)][:STATUS_SOURCES_MAX]
     answers = await call.on_all(asked)
     for (machine, command), answer in zip(asked, answers, strict=True):

@@ -22,6 +22,7 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs import unit as unit_verbs
 from ..verbs.unit import LogArguments, LogsArguments
+from .clones.past import log_horizon
 from .log_sources import ALL_SOURCES_MAX, Sources, ask_machines, check_application, find_sources
 
 #: The most bytes of lines in one answer, which must fit into a frame of the transport.
@@ -82,12 +83,14 @@ async def show_logs(call: Call, args: LogsArguments) -> Logs:
         check_application(call.fleet, args.app, [source.rpartition("@")[0] for source in args.after])
     found = Sources(set(args.after)) if args.after else await find_sources(call, args)
     sources = sorted(found.names)
+    horizon = await log_horizon(call)
     targets = []
     for source in sources:
         unit, _, machine = source.rpartition("@")
         position = args.after.get(source, "")
-        one = LogArguments(unit, args.lines, position, args.since, args.until, args.grep, args.ignore_case)
-        targets.append((machine, unit_verbs.LOG_HERE.of(one)))
+        since = max(args.since, horizon(unit))
+        request = LogArguments(unit, args.lines, position, since, args.until, args.grep, args.ignore_case)
+        targets.append((machine, unit_verbs.LOG_HERE.of(request)))
     streams = []
     for source, answer in zip(sources, await ask_machines(call, targets), strict=True):
         unit, _, machine = source.rpartition("@")

@@ -27,6 +27,8 @@ class _DeployKeywords(FilesArguments, frozen=True, kw_only=True):
 
     #: A release that lacks any other choice of the live one is refused.
     dropped_choices: tuple[ChoiceKey, ...] = ()
+    #: The deployment fails unless ``name`` is a clone.
+    is_clone: bool = False
 
 
 class DeployArguments(_DeployKeywords, frozen=True):
@@ -105,6 +107,8 @@ class RemoveArguments(WaitArguments, frozen=True):
 
 
 PLAN = Verb("app.plan", DeployArguments)
+#: Raises what ``app.deploy`` would raise about the name, before the client sends images and files.
+CHECK_TARGET = Verb("app.check-target", DeployArguments)
 DEPLOY = Verb("app.deploy", DeployArguments)
 ROLLBACK = Verb("app.rollback", RollbackArguments)
 PLAN_DATA_ROLLBACK = Verb("app.plan-data-rollback", DataRollbackArguments)

@@ -53,6 +53,8 @@ class CloneRecord(Record, frozen=True, omit_defaults=True):
     copy_failed: bool = False  # the reason is that its data or its backup could not be read or written
     problem: str = ""  # why its removal is not complete
     ended: float = 0.0
+    #: whether ``who`` had only an operator's rights; None if a host of version 0.5.0 has written the record
+    by_operator: bool | None = None
 
     @property
     def is_live(self) -> bool:

@@ -39,7 +39,7 @@ def test_a_clone_has_the_data_takes_a_preview_and_stays_sealed(billing: Project)
     assert "could open the seal" in app(site, "exec", "--privileged", "trial", "web", "true", status=1)
     assert "clone of billing, expires in" in app(site, "list")
 
-    preview = billing.run(0, "deploy", "--name=trial", VERSION="2", MIGRATION="alter table invoices drop customer")
+    preview = billing.run(0, "deploy", "--clone=trial", VERSION="2", MIGRATION="alter table invoices drop customer")
     assert not re.search(r"trial-db\S* +update", preview)
     assert trial.shell("web", outside).returncode
     assert sql(site, "billing", "select customer from invoices where id = 1") == "first"

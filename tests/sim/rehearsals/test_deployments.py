@@ -30,6 +30,20 @@ def test_a_release_that_passes_goes_live_and_is_the_one_that_a_plain_deployment_
     theatre.await_tidy()
 
 
+@pytest.mark.parametrize("obstacle", ["clone", "grant"])
+def test_nobody_can_reserve_the_names_of_rehearsals(theatre, obstacle):
+    if obstacle == "clone":
+        (theatre.folder / "mine").mkdir()
+        (theatre.folder / "mine/web.container").write_text(container())
+        theatre.ok("app", "deploy", theatre.folder / "mine")
+        theatre.ok("app", "clone", "mine", "rehearsal")
+    else:
+        theatre.ask("access.grant", {"name": "other", "role": "operator", "units": ["r*"]})
+    theatre.act_as(role="operator", applications=["shop"])
+    theatre.publish("2")
+    assert "rehearsal 1 of shop: passed" in theatre.app(*REHEARSE)
+
+
 def test_production_gets_the_rehearsed_image_although_the_tag_moves_and_the_client_is_gone(theatre):
     theatre.publish("2")
     theatre.app(*REHEARSE, "--no-block")

@@ -11,6 +11,8 @@ from contextlib import suppress
 import pytest
 
 from actors.operator import route_rights
+from actors.operator.commands import logs
+from actors.operator.commands.clones import targets
 from fleet.apps import confinement
 from fleet.apps.records import APPS
 from fleet.records import ROLLOUTS, UNITS, RolloutRecord, UnitRecord, name_in
@@ -19,8 +21,10 @@ from fleet.unitfile.dialect import unmarked
 from kernel.errors import ArgosyError
 
 from ..apps.test_rights import CONTAINER, deploy, yard
+from ..clones.journal import keep_logs
 from ..files.site import stored
 from ..seeds import few_of
+from .reused_names import ReusedNames
 
 __all__ = ["yard"]
 
@@ -56,6 +60,11 @@ KEEPER = "shop-keeper.service"
 STEPS = 120
 
 
+@pytest.fixture(autouse=True)
+def _with_logs(monkeypatch):
+    keep_logs(monkeypatch)
+
+
 class Operator:
     def __init__(self, yard, seed):
         self.yard, self.rng, self.sent, self.accepted = yard, random.Random(seed), [], set()
@@ -67,7 +76,8 @@ class Operator:
         lines = self.first[KEEPER].splitlines()
         self.settings = "\n".join(["[X-Argosy]", *(line for line in lines if line.startswith("File"))])
         self.theirs = self.neighbour()
-        yard.act_as(role="operator", applications=["shop"])
+        self.names = ReusedNames(yard, seed)
+        yard.act_as(role="operator", applications=["shop", "blog"])
 
     def units(self):
         return {name_in(UNITS, key): UnitRecord.load(value) for key, value in stored(self.yard, UNITS).items()}
@@ -169,6 +179,10 @@ def first_faults(operator, steps):
         operator.step()
         if faults := operator.faults():
             return faults
+        if step % 4 == 0:
+            operator.names.step()
+            if faults := operator.names.faults():
+                return faults
     return set()
 
 
@@ -177,6 +191,7 @@ def test_an_operator_gains_nothing(yard, seed):
     operator = Operator(yard, seed)
     assert not first_faults(operator, STEPS), operator.sent[-5:]
     assert len(operator.accepted) >= 6, "it must be able to do its work"
+    assert len(operator.names.accepted) >= 2 and operator.names.lines_read, "it must be able to use its clones"
 
 
 def _scaling_is_unchecked(patch):
@@ -197,6 +212,20 @@ def _only_releases_keep_protections(patch):
     patch.setattr(route_rights, "check_protections", of_releases)
 
 
+def _logs_have_no_horizon(patch):
+    async def everything(call):
+        return lambda unit: 0.0
+
+    patch.setattr(logs, "log_horizon", everything)
+
+
+def _every_clone_takes_deployments(patch):
+    async def never(call, clone):
+        return False
+
+    patch.setattr(targets, "_is_by_operator", never)
+
+
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("plant", "fault"),
@@ -204,6 +233,8 @@ def _only_releases_keep_protections(patch):
         (_scaling_is_unchecked, "foreign names"),
         (_files_are_unchecked, "root's storage"),
         (_only_releases_keep_protections, "open path"),
+        (_logs_have_no_horizon, "foreign logs"),
+        (_every_clone_takes_deployments, "foreign deployment"),
     ],
 )
 def test_a_planted_defect_is_found(yard, monkeypatch, plant, fault):

@@ -17,7 +17,7 @@ from fleet.unitfile.dialect import marked
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import CLONES_APPLICATIONS
 from fleet.volumes import backups
-from kernel.errors import BadRequest, Failed
+from kernel.errors import BadRequest, Failed, Missing
 
 from ....stored_units import new_record
 from ...access import Forbidden
@@ -37,13 +37,24 @@ from .. import app_backups, app_releases, app_tasks, apps
 from ..app_exports import live_inventory
 from ..app_plans import AppPlan
 from ..app_records import catch_up, find_app
-from . import names, planning, sealing, supplies
+from . import names, planning, sealing, supplies, targets
 from .copying import Copy
 from .records import as_host, begin_removal, confirm, find_clone, refuse_clone, update
 
 
 async def create(call: Call, args: CloneArguments) -> Clone:
     """Check that a clone can be made, and record it; the cluster does the rest."""
+    try:
+        return await _create(call, args)
+    except Forbidden:
+        raise
+    except (BadRequest, Failed, Missing) as error:
+        refusal = error
+    await targets.note_refusal(call, args, str(refusal))
+    raise refusal
+
+
+async def _create(call: Call, args: CloneArguments) -> Clone:
     fleet, now = call.fleet, round(call.wall(), 3)
     for name in (args.name, args.clone):
         await catch_up(call, name)
@@ -59,9 +70,8 @@ async def create(call: Call, args: CloneArguments) -> Clone:
     earlier = fleet.items(CLONES).get(key)
     guards = [commands.modified_at(key, earlier.mod if earlier else 0), commands.absent(key_of(APPS, args.clone))]
     await names.require_free(call, args.name, args.clone)
-    clone = Clone(
-        args.clone, CloneRecord(args.name, call.host.ports.rng.token()[:16], call.caller, now, now + args.ttl)
-    )
+    record = CloneRecord(args.name, call.host.ports.rng.token()[:16], call.caller, now, now + args.ttl)
+    clone = Clone(args.clone, replace(record, by_operator=call.keeps_rights))
     return await (_of_backup(call, clone, args, guards) if args.backup else _of_source(call, clone, guards))
 
 
@@ -144,7 +154,7 @@ async def show(call: Call, args: ShowArguments) -> Clone:
 async def deploy(call: Call, args: DeployArguments) -> AppPlan:
     """Deploy onto a clone what was prepared for its source, with copies of the files and secrets that this names."""
     await catch_up(call, args.name)
-    clone, args = find_clone(call.fleet, args.name), replace(args, is_named=True)
+    clone, args = find_clone(call.fleet, args.name), replace(args, is_named=True, is_clone=True)
     sealing.target_of(call, args)
     if (source := clone.record.source) not in call.applications and call.keeps_rights:
         raise Forbidden(f"{source} is not your application")
@@ -164,7 +174,13 @@ async def remove(call: Call, args: RemoveArguments) -> apps.Removed:
     await catch_up(call, name := args.name)
     fleet = call.fleet
     if key_of(CLONES, name) not in fleet.items(CLONES):
-        return await apps.remove(call, args)
+        is_freed = await targets.forget_refusal(call, name)
+        try:
+            return await apps.remove(call, args)
+        except Missing:
+            if not is_freed:
+                raise
+            return apps.Removed(name, [], [], [])
     clone = find_clone(fleet, name)
     await begin_removal(call, clone, "")
 

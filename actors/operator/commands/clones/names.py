@@ -9,6 +9,7 @@ from fleet.apps.clones import isolation
 from fleet.apps.clones.records import CLONES_MAX, OF_SOURCE_MAX, ClonePhase
 from fleet.apps.project import image_prefix, scoped
 from fleet.apps.records import APPS, RELEASES, Contents
+from fleet.apps.rehearsals.records import REHEARSALS
 from fleet.files.records import ARCHIVES
 from fleet.images.records import TAGS
 from fleet.records import ACCESS, SECRETS, UNITS, Access, key_of, name_in
@@ -22,7 +23,12 @@ from ....stored_units import unit_record
 from ...access import matches
 from ...call import Call
 from ...clone_guard import all_clones
+from ...verbs.app import AppArguments
+from ..app_records import catch_up, contents, find_app
 from ..volumes import all_copies
+
+#: Random names that are tried if the usual one for a rehearsal is taken.
+_RANDOM_NAMES = 8
 
 
 async def require_free(call: Call, source: str, name: str) -> None:
@@ -35,18 +41,47 @@ async def require_free(call: Call, source: str, name: str) -> None:
         raise Failed(
             f"clones_max: an application has at most {OF_SOURCE_MAX} clones, and a cluster {CLONES_MAX}; remove one"
         )
-    user = next(_mirrored_users(call, source, name), "") or await call.read(
-        lambda store: next(_stored_users(store, name), "")
-    )
-    if user := user or await _using_unit(call, name):
+    if user := await user_of(call, source, name):
         raise taken(name, user)
+
+
+async def user_of(call: Call, source: str, name: str) -> str:
+    """What uses or reserves a name, so that a clone of ``source`` cannot have it; empty if nothing does."""
+    return (
+        next(_mirrored_users(call, source, name), "")
+        or await call.read(lambda store: next(_stored_users(store, name), ""))
+        or await _using_unit(call, name)
+    )
+
+
+async def free_name(call: Call, args: AppArguments) -> str:
+    """A name for the clone of a rehearsal.
+
+    An application or a grant can reserve every name that begins with ``rehearsal-``.  Nothing can reserve the others,
+    which are random from their first character and have no hyphen.
+    """
+    await catch_up(call, source := args.name)
+    parts = contents(call.fleet, source, find_app(call.fleet, source).current).parts
+    originals = [unit for file, part in parts.items() for unit in part.units or (file,)]
+    token = call.host.ports.rng.token
+    for name in (f"rehearsal-{token()[:6]}", *(token()[:12] for _ in range(_RANDOM_NAMES))):
+        units = {name + unit.removeprefix(source): unit for unit in originals}
+        if not await user_of(call, source, name) and not await _wider_grant(call, units):
+            break
+    return name
 
 
 async def refuse_wider_grants(call: Call, name: str, units: Mapping[str, str]) -> None:
     """Raise :class:`Failed` if a grant includes a clone's unit, but not the original that ``units`` maps it to."""
+    if grant := await _wider_grant(call, units):
+        raise taken(name, f"the grant {grant}")
+
+
+async def _wider_grant(call: Call, units: Mapping[str, str]) -> str:
     for grant, access in await call.read(_grants):
         if any(matches(access.units, new) and not matches(access.units, old) for new, old in units.items()):
-            raise taken(name, f"the grant {grant}")
+            return grant
+    return ""
 
 
 def taken(name: str, user: str) -> Failed:
@@ -77,6 +112,8 @@ def _stored_users(store: Store, name: str) -> Iterator[str]:
     ):
         prefix = key_of(below, start)
         yield from (f"the {kind} {name_in(below, key)}" for key, _ in store.range(prefix, prefix_end(prefix), 0, 1))
+    if key_of(REHEARSALS, name) in store.live:  # they quote logs, and are deleted shortly after their application
+        yield f"the rehearsals of the application {name}"
     for grant, access in _grants(store):
         if name in access.applications or any(pattern.startswith(f"{name}-") for pattern in access.units):
             yield f"the grant {grant}"

@@ -33,6 +33,7 @@ from .. import volume_operations
 from ..app_records import catch_up
 from ..app_tasks import task_of
 from ..volumes import all_copies, running_on
+from .past import change_past
 from .planning import disk_shortage
 from .records import REASON_CHARS_MAX, begin_removal, find_clone, update
 from .steps import delete_snapshot, run_step
@@ -122,7 +123,13 @@ async def _remove(call: Call, clone: Clone) -> None:
         ended = replace(record, phase=ClonePhase.ENDED, ended=round(call.wall(), 3), volumes={}, problem="")
         return ended if record.reason else None
 
+    if not problems and not is_deleting:
+        await change_past(call, lambda past: past.with_end(clone.name, round(call.wall(), 3), _applications(call)))
     await update(call, clone, after)
+
+
+def _applications(call: Call) -> set[str]:
+    return {name_in(APPS, key) for key in call.fleet.items(APPS)}
 
 
 async def _remove_units(call: Call, clone: Clone) -> bool:

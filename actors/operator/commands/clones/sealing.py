@@ -26,7 +26,8 @@ def target_of(call: Call, args: DeployArguments) -> CloneRecord | None:
         raise Failed(record.unavailable(args.name))
     if record is not None and not args.is_named:
         raise BadRequest(
-            f"{args.name} is a clone of {record.source}; '--name {args.name}' deploys this project onto it"
+            f"{args.name} is a clone of {record.source}; "
+            f"'--clone {args.name}' or '--name {args.name}' deploys this project onto it"
         )
     return record
 
