@@ -80,7 +80,10 @@ class Trial:
         """Clone the application or a backup; returns why the data could not be copied, or nothing."""
         work = self._work
         await remove_clone(work)
-        self.clone = await work.do(app_clone.FREE_NAME(work.name), str)
+        try:
+            self.clone = await work.do(app_clone.FREE_NAME(work.name), str)
+        except ArgosyError as error:
+            raise Ended(Outcome.INCONCLUSIVE, f"{work.name} cannot be cloned: {error}") from None
         step = f"restoring backup {backup[:8]} into" if backup else f"copying {work.name} to"
         await work.save(
             replace(work.run, step=f"{step} the clone {self.clone}"), lambda record: replace(record, clone=self.clone)
