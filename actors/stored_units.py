@@ -27,6 +27,8 @@ from .replica.window import Window, scan, scan_items
 _RELATED = re.compile(
     "|".join([*dependencies.RELATIONS, *dependencies.SERVICE_RELATIONS, *OLD_RELATIONS, "Pod"]).encode()
 )
+#: The key ``Alias=``, but not ``NetworkAlias=``, which every Compose service has.
+_ALIAS = re.compile(rb"(?<!Network)Alias=")
 #: The number of specs that are kept of instances that do not exist yet: those of two of the largest commands.
 UNSTORED_SPECS_MAX = 20_000
 #: The number of records whose stored form is kept.
@@ -48,7 +50,7 @@ def _may_relate(value: bytes) -> bool:
 @lru_cache(SHARED_MAX)
 def _has_alias(value: bytes) -> bool:
     """Whether the file in a record may have an alias."""
-    return b"Alias=" in value
+    return _ALIAS.search(value) is not None
 
 
 def template_of(unit: str) -> str:
@@ -101,6 +103,7 @@ class StoredUnits(Mapping[str, StoredUnit]):
         self._aliased: set[str] = set()  # units whose files may have aliases
         self._related: set[str] = set()  # units whose files may name others
         self._aliases: dict[str, str] | None = None
+        self._declared: dict[str, tuple[str, ...]] = {}  # the aliases of those units whose files have been parsed
         self._specs: dict[str, tuple[str, UnitSpec | None]] = {}  # of those, each with the text that it came from
         self._relations: tuple[dict[str, UnitSpec], set[str]] | None = None  # those that do, and the units they name
         self._instances: Members | None = None  # by template
@@ -125,8 +128,9 @@ class StoredUnits(Mapping[str, StoredUnit]):
 
     def update(self, unit: str, item: Item | None) -> bool:
         """Note a unit's new record, or its removal (None); False if names in other files may mean other units now."""
-        was_related, was_aliased = unit in self._related, unit in self._aliased
+        was_related = unit in self._related
         self._index(unit, item)
+        declared_before = self._declared.pop(unit, ())
         if item is None:
             self._specs.pop(unit, None)
         if was_related or unit in self._related:
@@ -136,12 +140,11 @@ class StoredUnits(Mapping[str, StoredUnit]):
         known = self._aliases
         if known is None:
             return True  # nothing has been derived from them
-        if was_aliased or unit in self._aliased:
+        if self._aliases_of(unit) != declared_before:
             self._aliases = None
-            if self.aliases == known:
-                return True
-        elif not known or (unit not in known and names.parse(unit).template not in known):
-            return True  # it does not hide an alias
+        is_same = self._aliases is known or self.aliases == known
+        if is_same and (not known or (unit not in known and names.parse(unit).template not in known)):
+            return True  # no alias has changed, and the unit hides none
         self._specs, self._relations = {}, None
         return False
 
@@ -172,14 +175,19 @@ class StoredUnits(Mapping[str, StoredUnit]):
         """The units that have aliases ([Install] Alias=), by alias."""
         if self._aliases is None:
             self.read_more()
-            self._aliases = {}
-            for unit in sorted(self._aliased):
-                try:
-                    spec = parser.load_shared(unit, self[unit].record.content)
-                except ValueError:
-                    continue
-                self._aliases.update(dict.fromkeys(spec.aliases, unit))
+            self._aliases = {alias: unit for unit in sorted(self._aliased) for alias in self._aliases_of(unit)}
         return self._aliases
+
+    def _aliases_of(self, unit: str) -> tuple[str, ...]:
+        """Return the aliases in a unit's file, which is parsed once for each write."""
+        if unit not in self._aliased:
+            return ()
+        if unit not in self._declared:
+            try:
+                self._declared[unit] = tuple(parser.load_shared(unit, self[unit].record.content).aliases)
+            except ValueError:
+                self._declared[unit] = ()
+        return self._declared[unit]
 
     def canonical(self, unit: str) -> str:
         """The name of the unit with this alias; also of an instance whose template has one."""
