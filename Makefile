@@ -77,7 +77,7 @@ debian-test:
 	@deploy/debian-packages haproxy keepalived prometheus etcd-server etcd-client iproute2 docker.io busybox-static iptables \
 		systemd dbus curl openssl pebble lego e2fsprogs mount procps chromium restic wireguard-tools wireguard-go openssh-client \
 		squashfs-tools cryptsetup-bin fdisk dosfstools mtools nftables conntrack kmod lsof gcc libc6-dev musl-tools \
-		ceph-mon ceph-osd ceph-mds ceph-mgr ceph-common ceph-fuse qemu-block-extra qemu-system-common qemu-utils rsync $(if $(CI),,|| true)
+		ceph-mon ceph-osd ceph-mds ceph-mgr ceph-common ceph-fuse qemu-block-extra qemu-system-common qemu-utils rsync knot $(if $(CI),,|| true)
 
 debian-qemu: debian-test
 	@test "$$(id -u)" = 0 || { echo "the network of the machines needs root: sudo make $(MAKECMDGOALS)" >&2; exit 1; }
