@@ -11,6 +11,7 @@ from .commands import (
     actors,
     app_backups,
     app_data,
+    app_data_checks,
     app_exports,
     app_readings,
     app_rehearsals,
@@ -244,6 +245,7 @@ _ROWS = (
     _define(app_backup_verbs.RELEASE, ADMINISTER, app_restores.release),
     _define(app_backup_verbs.END, ADMINISTER, app_restores.end, is_logged=False),
     # rehearsals and updates of applications
+    _define(app_verbs.CHECK_DATA, OPERATE, app_data_checks.check_data, is_logged=False),
     _define(app_rehearsal.REHEARSE, OPERATE, app_rehearsals.rehearse),
     _define(app_rehearsal.UPDATE, OPERATE, app_rehearsals.update),
     _define(app_rehearsal.VERIFY, ADMINISTER, app_rehearsals.verify),
@@ -343,6 +345,7 @@ _ROWS = (
     _define(image_verbs.RELEASE_HERE, ADMINISTER, image_hosts.release, is_logged=False),
     _define(image_verbs.CLEAN_HERE, ADMINISTER, image_hosts.clean),
     _define(image_verbs.FIND_HERE, ADMINISTER, image_hosts.find, is_logged=False),
+    _define(image_verbs.PLATFORMS_HERE, ADMINISTER, image_hosts.platforms, is_logged=False),
     # the private network
     _define(network_verbs.ENABLE, ADMINISTER, network.enable),
     _define(network_verbs.STATUS, LOOK, network.status),

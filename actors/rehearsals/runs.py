@@ -4,9 +4,21 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from fleet.apps import failed_images
 from fleet.apps.backups.catalog import IMAGE, AppBackup
+from fleet.apps.records import Contents, release_key
 from fleet.apps.rehearsals import updates
-from fleet.apps.rehearsals.records import CANDIDATES, Candidate, Outcome, Proof, Purpose, Rehearsals, Report, Verdict
+from fleet.apps.rehearsals.records import (
+    CANDIDATES,
+    Candidate,
+    DataHold,
+    Outcome,
+    Proof,
+    Purpose,
+    Rehearsals,
+    Report,
+    Verdict,
+)
 from fleet.causes import Cause, cause_of_old_message, cause_of_pull
 from fleet.images import names
 from fleet.notify.messages import one_line
@@ -18,7 +30,7 @@ from ..operator.verbs import app as app_verbs
 from ..operator.verbs import app_backup, app_rehearsal
 from ..operator.verbs.app_rehearsal import Service, UpdatePlan, deployment_of
 from . import updating
-from .trial import POLL_S, Trial, is_image_deleted, remove_clone
+from .trial import POLL_S, Trial, culprit_of, is_image_deleted, remove_clone
 from .work import Ended, RunWork
 
 #: How often a run is started, if leaders are lost or the cluster is unavailable.
@@ -62,8 +74,21 @@ async def _deploy(work: RunWork) -> None:
     if (item := await work.read(key_of(CANDIDATES, work.name))) is None:
         raise Failed("its files are no longer stored; deploy again")
     candidate = Candidate.load(item.value)
-    await _rehearse(work, candidate)
+    try:
+        await _rehearse(work, candidate)
+    except Ended as end:
+        if end.outcome is Outcome.FAILED and not is_image_deleted(end):
+            end.rejects = await _suspects(work, candidate, culprit_of(end))
+        raise
     await _release(work, candidate, (await updating.back_up(work)).id if candidate.backs_up else "")
+
+
+async def _suspects(work: RunWork, candidate: Candidate, culprit: str) -> dict[str, str]:
+    """The images that the failed rehearsal of a person's release counts against, each with the reason."""
+    item = await work.read(release_key(work.name, work.app.current))
+    live = Contents.load(item.value) if item is not None else Contents()
+    images = failed_images.suspects(live.by_name(), candidate.texts, culprit)
+    return dict.fromkeys(images, f"it has failed rehearsal {work.run.number}")
 
 
 async def _update(work: RunWork) -> None:
@@ -82,7 +107,7 @@ async def _update(work: RunWork) -> None:
 async def _rehearse(work: RunWork, candidate: Candidate) -> list[Service]:
     """Returns only if the release passes."""
     trial = Trial(work)
-    await trial.start_live()
+    await trial.start_live(deployment_of(work.name, candidate) if work.run.purpose is Purpose.DEPLOY else None)
     before = await trial.test("testing the live release")
     work.run = replace(work.run, report=replace(work.run.report, seconds=0.0))
     if failure := await trial.deploy(candidate):
@@ -116,6 +141,7 @@ async def _follow_release(work: RunWork) -> Ended:
         if release is None or (release.ended and not release.reason):
             return Ended(Outcome.LIVE, "", rejects=used)
         if release.ended:
+            work.run = replace(work.run, relapse=one_line(names.shortened(release.relapse)))
             return Ended(Outcome.ROLLED_BACK, release.reason, rejects=used if _rejects_images(release) else None)
         if canary := next((row.unit for row in status.services if row.state == "canary"), ""):
             await work.step(f"the canaries are healthy; continue with 'argosy unit rollout {canary} promote'")
@@ -166,10 +192,11 @@ async def _drill(work: RunWork) -> None:
 
 
 async def _finish(work: RunWork, end: Ended) -> None:
+    holds = end.holds if isinstance(end, updating.Unfit) else {}
     if end.outcome is Outcome.FAILED and not is_image_deleted(end):
-        end.rejects = {one.new: f"it has failed rehearsal {work.run.number}" for one in work.run.images}
-    if end.rejects and end.outcome is not Outcome.LIVE:
-        work.note(updates.OVERRIDE)
+        end.rejects |= {one.new: f"it has failed rehearsal {work.run.number}" for one in work.run.images}
+    if end.rejects and end.outcome is not Outcome.LIVE and work.run.purpose is Purpose.UPDATE:
+        work.note(*map(updates.remedy, holds.values() or [None]))
     run = replace(
         work.run,
         outcome=end.outcome,
@@ -177,13 +204,14 @@ async def _finish(work: RunWork, end: Ended) -> None:
         reason=one_line(names.shortened(end.reason)),
         report=replace(work.run.report, log=end.log),
         ended=work.wall(),
+        hold=max(holds.values(), key=lambda hold: hold is DataHold.FORMAT, default=None),
     )
 
     def conclude(record: Rehearsals) -> Rehearsals:
         return (
             replace(record, proof=Proof(run.backup, run.ended))
             if run.outcome is Outcome.VERIFIED
-            else record.rejecting(end.rejects)
+            else record.rejecting(end.rejects, holds)
         )
 
     await work.save(run, conclude, updating.news_of(work.name, run) if updates.is_news(work.record, run) else None)

@@ -21,6 +21,7 @@ from ..operator.verbs import app as app_verbs
 from ..operator.verbs import app_clone, app_rehearsal, app_service
 from ..operator.verbs import deploy as deploy_verbs
 from ..operator.verbs import unit as unit_verbs
+from ..operator.verbs.app import DeployArguments
 from ..operator.verbs.app_clone import Clone
 from ..operator.verbs.app_rehearsal import Service, deployment_of
 from ..operator.verbs.app_service import Replica
@@ -37,14 +38,20 @@ _VERDICT_CAUSES = (Cause.APPLICATION, Cause.IMAGE_DELETED)
 class _Failed(Ended):
     """A release has failed in the clone."""
 
-    def __init__(self, reason: str, log: list[str], cause: Cause) -> None:
+    def __init__(self, reason: str, log: list[str], cause: Cause, culprit: str) -> None:
         super().__init__(Outcome.FAILED, reason, log)
         self.cause = cause
+        self.culprit = culprit  # by its name in production
 
 
 def is_image_deleted(failure: Ended) -> bool:
     """Whether a release has failed in the clone because a registry no longer has one of its images."""
     return isinstance(failure, _Failed) and failure.cause is Cause.IMAGE_DELETED
+
+
+def culprit_of(failure: Ended) -> str:
+    """The unit that has failed in the clone, by its name in production; empty if a test has failed."""
+    return failure.culprit if isinstance(failure, _Failed) else ""
 
 
 class _Output(Struct):
@@ -76,8 +83,11 @@ class Trial:
         self._work, self.clone = work, ""
         self._restarts: dict[tuple[int, str, str], int] = {}  # by release, unit and machine: when it was first healthy
 
-    async def create(self, backup: str = "") -> str:
-        """Clone the application or a backup; returns why the data could not be copied, or nothing."""
+    async def create(self, backup: str = "", release: DeployArguments | None = None) -> str:
+        """Clone the application or a backup; returns why the data could not be copied, or nothing.
+
+        The clone also gets the existing volumes that ``release`` adds.
+        """
         work = self._work
         await remove_clone(work)
         try:
@@ -89,19 +99,23 @@ class Trial:
             replace(work.run, step=f"{step} the clone {self.clone}"), lambda record: replace(record, clone=self.clone)
         )
         try:
-            made = await work.do(app_clone.CREATE(work.name, self.clone, RUN_S, backup), Clone, tries=1)
+            made = await work.do(
+                app_clone.CREATE(work.name, self.clone, RUN_S, backup, next_release=release), Clone, tries=1
+            )
         except ArgosyError as error:
             raise Ended(Outcome.INCONCLUSIVE, f"{work.name} cannot be cloned: {error}") from None
+        about_added = made.about_added
         while made.record.phase is ClonePhase.COPYING:
             made = await work.do(app_clone.SHOW(self.clone, POLL_S), Clone)
         if made.record.copy_failed:
             return made.record.reason.removeprefix("it could not be made: ")
         await self._require_clone()
+        work.note(*about_added)
         return ""
 
-    async def start_live(self) -> None:
+    async def start_live(self, release: DeployArguments | None = None) -> None:
         """Clone the application, and wait for its live release; if that does not work, nothing can be proven."""
-        if why := await self.create():
+        if why := await self.create(release=release):
             raise Ended(Outcome.INCONCLUSIVE, f"{self._work.name} could not be cloned: {why}")
         await self._work.step("starting the live release in the clone")
         if failure := await self.settle():
@@ -226,7 +240,7 @@ class Trial:
         await self._require_clone()
         if cause not in _VERDICT_CAUSES:
             raise Ended(Outcome.INCONCLUSIVE, self._short(reason))
-        return _Failed(self._short(reason), log, cause)
+        return _Failed(self._short(reason), log, cause, unit and self._work.name + unit.removeprefix(self.clone))
 
     async def _note_refusals(self) -> None:
         """The seal writes them to the units' logs, after a delay."""

@@ -10,8 +10,8 @@ from fleet.apps import replicas
 from fleet.apps.backups.catalog import AppBackup
 from fleet.apps.backups.tasks import backup_unit
 from fleet.apps.rehearsals import updates
-from fleet.apps.rehearsals.data_formats import data_change
-from fleet.apps.rehearsals.records import Candidate, NewImage, Outcome, Purpose, Rehearsals, Run
+from fleet.apps.rehearsals.data_formats import data_change, library_change
+from fleet.apps.rehearsals.records import Candidate, DataHold, NewImage, Outcome, Purpose, Rehearsals, Run
 from fleet.apps.rehearsals.updates import Tag
 from fleet.images.names import shortened
 from fleet.notify.messages import UPDATE_LIVE, UPDATE_STOPPED, one_line
@@ -27,6 +27,14 @@ from ..operator.verbs.app_backup import Task
 from ..operator.verbs.app_rehearsal import Service
 from ..operator.verbs.image import Declared
 from .work import PAUSE_S, Ended, Interrupted, RunWork, Work
+
+
+class Unfit(Ended):
+    """An update is held, because images do not fit the data."""
+
+    def __init__(self, reasons: dict[str, str], holds: dict[str, DataHold]) -> None:
+        super().__init__(Outcome.HELD, "; ".join(reasons.values()), rejects=reasons)
+        self.holds = holds
 
 
 async def search(work: Work) -> None:
@@ -63,7 +71,7 @@ async def choose_images(work: RunWork) -> None:
     await work.step("looking for new images")
     tags = await work.do(app_rehearsal.CHECK(work.name, min_age=work.run.min_age), list[Tag])
     work.note(*(f"{tag.image.tag} is not updated: {tag.detail}" for tag in tags if tag.detail))
-    work.note(*(updates.OVERRIDE for tag in tags if tag.state == "rejected"))
+    work.note(*(updates.remedy(tag.hold) for tag in tags if tag.state == "rejected"))
     await work.save(replace(work.run, images=_new(tags)), lambda record: updates.noting(record, tags, work.wall()))
     if not work.run.images:
         problem = updates.problem_of(tags)
@@ -73,15 +81,18 @@ async def choose_images(work: RunWork) -> None:
 async def compare_images(work: RunWork, candidate: Candidate) -> None:
     """Hold an update that may not fit the data.  A database that starts empty would pass its rehearsal."""
     unfit: dict[str, str] = {}
+    holds: dict[str, DataHold] = {}
     for image in work.run.images:
         await work.step(f"pulling {shortened(image.new)}")
         container = replicas.instance_spec(image.units[0], candidate.texts[image.units[0]]).container
         platform = container.platform if container is not None else ""
         old, new = [await _declared(work, one, image.units, platform) for one in (image.old, image.new)]
         if why := data_change(image.tag, old.paths, new.paths, old.data_format, new.data_format):
-            unfit[image.new] = one_line(why)
+            unfit[image.new], holds[image.new] = one_line(why), DataHold.FORMAT
+        elif why := library_change(image.tag, old.c_library, new.c_library):
+            unfit[image.new], holds[image.new] = one_line(why), DataHold.C_LIBRARY
     if unfit:
-        raise Ended(Outcome.HELD, "; ".join(unfit.values()), rejects=unfit)
+        raise Unfit(unfit, holds)
 
 
 async def _declared(work: RunWork, image: str, units: Sequence[str], platform: str) -> Declared:

@@ -153,6 +153,11 @@ def conclusion(name: str, run: Run) -> str:
     """The state or the outcome of a run in one line."""
     if run.outcome is None:
         return f"rehearsal {run.number} of {name} is under way: {run.step}"
+    if run.relapse:
+        failed = f"release {run.release} of {name} has failed ({run.reason}), and the old release"
+        if run.way_back:
+            return show.cell(f"{failed} fails too ({run.relapse}). {run.way_back}")
+        return show.cell(f"{failed} failed too ({run.relapse})")
     backup = f"backup {run.backup[:8]} of {name}" if run.backup else f"the backup of {name}"
     stopped = f"{backup} is not verified" if run.purpose is Purpose.DRILL else f"{name} was not changed"
     texts = {

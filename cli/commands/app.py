@@ -16,6 +16,7 @@ from actors.operator.verbs.app import DataRollbackArguments
 from fleet.apps.records import KEEP_MAX, KEEP_MIN, RELEASES_KEPT, ROLLBACK_STOPPED
 
 from ..apps import sites
+from ..apps.data_checks import data_warnings, incompatible_data_option, require_usable_data
 from ..apps.progress import SERVICE_COLUMNS, about_pull, follow, left_down
 from ..output import show
 from ..output.show import Answer, Table
@@ -223,7 +224,9 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
         release, imported = loading.prepare(
             session, project, units, bool(target.name), dry_run=True, pull=pull, adopt=adopt, pushes=pushes
         )
-        plan = session.call(app_verbs.PLAN.of(replace(release, is_clone=target.is_clone)))
+        release = replace(release, is_clone=target.is_clone)
+        plan = session.call(app_verbs.PLAN.of(release))
+        plan["warnings"] += data_warnings(session, release)
     except SystemExit as ended:
         raise SystemExit(USAGE if ended.code == FAILED else ended.code) from None
     plan["notes"] = loading.notes(project) + imported + plan.get("notes", [])
@@ -245,6 +248,7 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
     "--rehearse", is_flag=True, help="First deploy to a sealed clone with the real data; stop unless it passes."
 )
 @tests_option
+@incompatible_data_option
 @click.option("--verbose", "-v", is_flag=True, help="In a terminal, also show the notes that you have already seen.")
 @no_block_option
 @as_json_option
@@ -264,6 +268,7 @@ def app_deploy(
     adopt, no_snapshot = _adopt_choice(choices), choices.pop("no_snapshot", False)
     backs_up, is_verbose = choices.pop("backup", False), choices.pop("verbose", False)
     rehearses, tests = choices.pop("rehearse", False), choices.pop("tests", ())
+    allows_incompatible_data = choices.pop("allow_incompatible_data", False)
     if tests and not rehearses:
         die("--test needs --rehearse", USAGE)
     target = Target.of_options(name, choices.pop("clone", None))
@@ -276,6 +281,7 @@ def app_deploy(
         session, project, units, bool(target.name), dry_run=False, pull=pull, adopt=adopt
     )
     release = replace(release, no_snapshot=no_snapshot, is_clone=target.is_clone)
+    require_usable_data(session, release, allows_incompatible_data)
     if rehearses:
         plan = rehearsals.deploy(session, release, tests, backs_up, no_block, as_json)
     else:

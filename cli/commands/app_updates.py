@@ -7,7 +7,7 @@ import msgspec
 
 from actors.operator.verbs import app_rehearsal as verbs
 from fleet.apps.rehearsals.records import Purpose
-from fleet.apps.rehearsals.updates import OVERRIDE, Tag, problem_of
+from fleet.apps.rehearsals.updates import Tag, problem_of, remedy
 from fleet.images.names import shortened
 from fleet.unitfile import syntax
 
@@ -88,7 +88,7 @@ def app_update(
         for tag in tags
     ]
     problem = show.cell(problem) if (problem := problem_of(tags)) else ""
-    hint = OVERRIDE if any(tag.state == "rejected" for tag in tags) else ""
+    hint = "\n".join(dict.fromkeys(remedy(tag.hold) for tag in tags if tag.state == "rejected"))
     return Answer(rows, Table(rows, _TAG_COLUMNS), hint=hint, error=problem, status=FAILED if problem else 0)
 
 
@@ -108,5 +108,6 @@ def app_rehearsals(session: ClientSession, name: str, number: int | None, cancel
         return Answer(rehearsals.as_json(run), *rehearsals.report(name, run), rehearsals.conclusion(name, run))
     rows = [rehearsals.as_json(run) for run in record.runs]
     schedules = (rehearsals.about_schedule(name, *pair) for pair in record.schedules.items())
+    outages = (rehearsals.conclusion(name, run) for run in record.runs if run.way_back)
     whole = msgspec.to_builtins({"runs": rows, "schedules": record.schedules, "verified": record.proof})
-    return Answer(whole, Table(rows, _RUN_COLUMNS), *schedules)
+    return Answer(whole, Table(rows, _RUN_COLUMNS), *schedules, *outages)

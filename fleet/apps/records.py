@@ -71,6 +71,10 @@ class Contents(Record, frozen=True):
         """The text of each file, as it is stored for its unit."""
         return [part.content for part in self.parts.values()]
 
+    def by_name(self) -> dict[str, str]:
+        """The same texts, by the names of their files."""
+        return {name: part.content for name, part in self.parts.items()}
+
 
 class Change(StrEnum):
     """What a release does with a part."""
@@ -216,6 +220,8 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
     keep: int = RELEASES_KEPT  # hosts before 0.5.0 drop it
     #: while a rollback has restored only some volumes, so that nothing may run: what it has replaced in those
     half_restored: Moment | None = None
+    #: the images of failed and canceled releases, each with the reason; the newest last.  Hosts before 0.6.0 drop them
+    failed_images: tuple[tuple[str, str], ...] = ()
 
     @property
     def kept(self) -> set[int]:

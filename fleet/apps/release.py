@@ -22,7 +22,7 @@ from ..records import Desired, RolloutKind, RolloutPhase, VolumeOperation, Volum
 from ..records.rollouts import failure_in
 from ..unitfile import names
 from ..volumes.operations import STOP_WAIT_S, is_waiting
-from . import handover, relapses, synced
+from . import failed_images, handover, relapses, synced
 from .parts import Seen
 from .records import ROLLBACK_STOPPED, AppRecord, Change, Contents, Moment, Part, Phase, Progress, Stage
 from .release_edits import Delete, Edit, Halt, Put, Revert, Roll, needs_rollout, stale_units, start_edits, stop_edits
@@ -80,9 +80,12 @@ class _Failure(Exception):
 def step(record: AppRecord, facts: Facts) -> Step:
     """Decide what to change next."""
     try:
-        return _Turn(record, facts).take()
+        decided = _Turn(record, facts).take()
     except _Failure as failure:
-        return Step(fail(record, str(failure), failure.unit, failure.cause))
+        decided = Step(fail(record, str(failure), failure.unit, failure.cause))
+    if decided.record is None or decided.record == record or not facts.new.parts:
+        return decided
+    return Step(failed_images.noted(decided.record, facts.old, facts.new), decided.edits, decided.proceeds)
 
 
 class _Turn:

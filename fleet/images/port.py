@@ -26,6 +26,7 @@ class LocalImage(Struct, frozen=True):
     is_in_registry: bool = True  # False: the engine cannot tell; the containerd store gives every image a digest
     volumes: tuple[str, ...] = ()  # the paths that it declares with VOLUME
     data_format: dict[str, str] = {}  # the variables that state a database's major version and data path
+    c_library: str = ""  # of PostgreSQL, whose text indexes depend on it: the distribution that provides it
 
 
 class Layers(Protocol):
@@ -82,6 +83,13 @@ class EngineImages(Protocol):
 
     def registry_digest(self, image: str, login: dict[str, str] | None) -> str:
         """The digest that a name has in its registry now."""
+
+    def platforms(self, image: str, login: dict[str, str] | None) -> dict[str, str]:
+        """The platform of each digest in an image's index; an image without an index has itself, with no platform.
+
+        The result is empty if the registry lacks the image, or cannot be reached without the engine.  Raises ``Failed``
+        if the registry is overloaded.
+        """
 
 
 class Download(Protocol):

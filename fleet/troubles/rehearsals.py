@@ -5,10 +5,21 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
-from ..apps.rehearsals.records import Outcome, Purpose, Rehearsals, Run
+from ..apps.rehearsals.data_formats import REINDEX
+from ..apps.rehearsals.records import DataHold, Outcome, Purpose, Rehearsals, Run
 from ..images.names import shortened
 from .report import Check, Problem, some
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
+
+#: By what has held an update: the remedy, and the options of the deployment that it introduces.
+_UPDATE_REMEDIES: dict[DataHold | None, tuple[str, tuple[str, ...]]] = {
+    None: ("Remove the cause, wait for a newer image, or deploy this one yourself", ("--pull", "--rehearse")),
+    DataHold.FORMAT: ("This image needs a migration of the data. Until then, name the present version in the tag", ()),
+    DataHold.C_LIBRARY: (
+        f"Name the present distribution in the tag, as in postgres:17-bookworm. Or deploy this image, and {REINDEX}",
+        ("--pull",),
+    ),
+}
 
 
 def of_drill(app: str, record: Rehearsals) -> list[Trouble]:
@@ -44,13 +55,14 @@ def about_proof(app: str, record: Rehearsals) -> str:
 def of_update(app: str, run: Run) -> Problem:
     """An update that has not gone live."""
     what = {Outcome.FAILED: "has failed its rehearsal", Outcome.INCONCLUSIVE: "had an inconclusive rehearsal"}
+    remedy, options = _UPDATE_REMEDIES[run.hold]
     return Problem(
         check=Check.UNITS,
         id=f"update/{app}",
         summary=f"the update of {app} ({images_of(run)}) {what.get(run.outcome or Outcome.HELD, 'was not applied')}",
         reason=run.reason,
-        remedy="Remove the cause, wait for a newer image, or deploy this one yourself",
-        fix=argosy("app", "deploy", "PATH", "--name", app, "--pull", "--rehearse"),
+        remedy=remedy,
+        fix=argosy("app", "deploy", "PATH", "--name", app, *options),
         details=argosy("app", "rehearsals", app, str(run.number)),
     )
 

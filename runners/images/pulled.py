@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from fleet.apps.rehearsals.data_formats import data_format
+from fleet.apps.rehearsals.data_formats import c_library, data_format
 from fleet.images import names
 from fleet.images.port import EngineImages, LocalImage
 from kernel.atomic_file import write_atomically
@@ -128,13 +128,21 @@ class PulledImages(EngineImages):
         was_pulled = _Entry(names.canonical(image), found["Id"]) in self._entries()
         config = found.get("Config") or {}
         volumes, variables = tuple(config.get("Volumes") or ()), config.get("Env") or ()
-        return LocalImage(digest, digest != found["Id"] or was_pulled, volumes, data_format(variables))
+        return LocalImage(
+            digest, digest != found["Id"] or was_pulled, volumes, data_format(variables), c_library(variables)
+        )
 
     def registry_digest(self, image: str, login: dict[str, str] | None) -> str:
         def ask(client: Any) -> str:
             return str(client.inspect_distribution(image, login or {})["Descriptor"]["digest"])
 
         return _reported(lambda: self._engine.call(QUERY_S_MAX, ask))
+
+    def platforms(self, image: str, login: dict[str, str] | None) -> dict[str, str]:
+        from . import indexes  # a host that updates nothing does not load an HTTP client for it
+
+        info = _reported(lambda: self._engine.call(QUERY_S_MAX, lambda client: client.info()))
+        return indexes.platforms_of(image, login, msgspec.convert(info, indexes.EngineSettings))
 
     # -- the engine and the file -------------------------------------------------------------------
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import signal
@@ -21,6 +22,8 @@ HOST = f"127.0.0.1:{PORT}"
 #: The password of every user, and its bcrypt hash.
 PASSWORD, _HASH = "only-for-tests", "$2b$04$mX1aCHBQv5KaDeWAseq4s.XpA5uR9yRpv3LADFIv.oI3HDXQRVJmG"
 _OWNER = "owner"
+_INDEX_TYPE = "application/vnd.docker.distribution.manifest.list.v2+json"
+_MANIFEST_TYPES = "application/vnd.docker.distribution.manifest.v2+json, application/vnd.oci.image.manifest.v1+json"
 
 
 @dataclass(frozen=True)
@@ -44,10 +47,27 @@ class Distribution:
             engine.remove_image(target)
             return str(engine.inspect_distribution(target, login)["Descriptor"]["digest"])
 
+    def push_index(self, name: str, images: dict[str, str]) -> None:
+        """Point ``PATH:TAG`` at an index of images that were pushed to that path; ``images``: digests by architecture."""
+        path, tag = name.rsplit(":", 1)
+        entries = []
+        for architecture, digest in images.items():
+            manifest = self._curl(f"{path}/manifests/{digest}", "-H", f"Accept: {_MANIFEST_TYPES}").stdout
+            assert digest == f"sha256:{hashlib.sha256(manifest).hexdigest()}"
+            platform = {"os": "linux", "architecture": architecture}
+            kind = json.loads(manifest)["mediaType"]
+            entries.append({"mediaType": kind, "size": len(manifest), "digest": digest, "platform": platform})
+        index = json.dumps({"schemaVersion": 2, "mediaType": _INDEX_TYPE, "manifests": entries})
+        options = ("-XPUT", "-H", f"Content-Type: {_INDEX_TYPE}", "--data-binary", index)
+        self._curl(f"{path}/manifests/{tag}", *options).check_returncode()
+
+    def _curl(self, path: str, *options: str) -> subprocess.CompletedProcess[bytes]:
+        curl = ("curl", "-sf", "--noproxy", "*", f"-u{_OWNER}:{PASSWORD}", *options, f"http://{HOST}/v2/{path}")
+        return subprocess.run(self.machine.command(*curl), capture_output=True, check=False)
+
     def request(self, method: str, path: str) -> bool:
         """Whether a request below ``/v2/`` succeeds."""
-        curl = ("curl", "-sf", "--noproxy", "*", f"-u{_OWNER}:{PASSWORD}", f"-X{method}", f"http://{HOST}/v2/{path}")
-        return subprocess.run(self.machine.command(*curl), capture_output=True, check=False).returncode == 0
+        return self._curl(path, f"-X{method}").returncode == 0
 
 
 @contextmanager

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.commands import Operation
-from fleet.apps import replicas
+from fleet.apps import replicas, way_back
 from fleet.apps.backups import tasks
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord
@@ -106,8 +106,7 @@ async def show(call: Call, args: ShowArguments) -> Rehearsals:
     if args.step:
         await catch_up(call, args.name)
         await call.until(has_moved, WAIT_S)
-    find_app(call.fleet, args.name)
-    record = rehearsals_of(call.fleet, args.name)
+    record = _with_way_back(call, args.name)
     if not call.keeps_rights:
         return record
     runs = (
@@ -118,6 +117,17 @@ async def show(call: Call, args: ShowArguments) -> Rehearsals:
         k: replace(one, tests=()) if one.sponsor.is_administrator else one for k, one in record.schedules.items()
     }
     return replace(record, runs=tuple(runs), schedules=schedules)
+
+
+def _with_way_back(call: Call, name: str) -> Rehearsals:
+    """The record with advice for the run after whose rollback the old release is still failing."""
+    app, record = find_app(call.fleet, name), rehearsals_of(call.fleet, name)
+    newest = app.releases[-1]
+    if not newest.relapse:
+        return record
+    advice = "{}: '{}'".format(*way_back.advice(name, app, call.wall()))
+    runs = (replace(run, way_back=advice) if run.release == newest.number else run for run in record.runs)
+    return replace(record, runs=tuple(runs))
 
 
 async def list_services(call: Call, args: AppArguments) -> list[Service]:

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from msgspec.structs import replace
 
 from fleet.apps import replicas
 from fleet.apps.records import Change
 from fleet.apps.rehearsals import updates
-from fleet.apps.rehearsals.records import Candidate, NewImage, Purpose
+from fleet.apps.rehearsals.records import Candidate, NewImage, Purpose, Rehearsals
 from fleet.apps.rehearsals.updates import Tag
 from fleet.apps.restart_with import as_submitted
-from fleet.images import names
+from fleet.images import names, platforms
+from fleet.images.platforms import Runnable
 from fleet.images.usage import images_in
 from kernel.errors import Failed
 
@@ -26,30 +29,34 @@ from .app_data import plan_data
 from .app_records import contents, find_app, rehearsals_of, unit_states
 from .app_rehearsals import live_app
 from .app_releases import plan
-from .image_digests import resolve
+from .image_digests import resolve_tags
 from .image_hosts import STEP_S
+from .image_platforms import runnable_images
 
 
 async def check(call: Call, args: ScheduleArguments) -> list[Tag]:
     """Each image of the live release, and whether an update would replace it."""
     fleet, name, app = call.fleet, args.name, await live_app(call, args.name)
-    pace, users = Pace(call.actor), dict[tuple[str, str, Pull], list[str]]()
+    pace, users = Pace(call.actor), dict[tuple[str, str, Pull, str], list[str]]()
     for unit, part in contents(fleet, name, app.current).parts.items():
         container = replicas.instance_spec(unit, part.content).container if part.has_image else None
         if container is not None and not container.is_pod:
             is_local = container.pull == "never" or names.is_reserved(container.image)
             tag = updates.tag_of(part.content, container.image)
-            users.setdefault((tag, container.image, Pull.NEVER if is_local else Pull.ALWAYS), []).append(unit)
+            users.setdefault(
+                (tag, container.image, Pull.NEVER if is_local else Pull.ALWAYS, container.platform), []
+            ).append(unit)
         await pace.spend(2 * len(part.content))
-    wanted = [Wanted(units[0], tag, pull) for (tag, _, pull), units in users.items() if tag]
-    answers = iter((await resolve(call, ResolveArguments(name, wanted))).images)
+    wanted = [Wanted(units[0], tag, pull) for (tag, _, pull, _), units in users.items() if tag]
+    answers = iter((await resolve_tags(call, ResolveArguments(name, wanted))).images)
     live, earlier = await _images(call, name, app.current), dict[str, int]()
     for number in sorted(one for one in app.kept if one < app.current):
         earlier |= dict.fromkeys(await _images(call, name, number) - live, number)
     record, found = rehearsals_of(fleet, name), []
+    record = replace(record, rejected=record.rejected + app.failed_images)
     schedule = record.schedules.get(Purpose.UPDATE)
     min_age = args.min_age if args.min_age is not None else schedule.min_age if schedule else 0.0
-    for (tag, old, _), units in users.items():
+    for (tag, old, _, platform), units in users.items():
         image = NewImage(tag or old, tuple(units), old, old)
         if not tag:
             why = "it is built, or its file names the digest" if "@" in old else "it was deployed without a digest"
@@ -57,8 +64,25 @@ async def check(call: Call, args: ScheduleArguments) -> list[Tag]:
         elif (answer := next(answers)).reason or answer.image.partition("@")[0] != old.partition("@")[0]:
             found.append(Tag(image, "unknown", answer.reason or "the tag now names an image from another source"))
         else:
-            found.append(updates.judged(replace(image, new=answer.image), record, earlier, min_age, call.wall()))
+            image = replace(image, new=answer.image)
+            try:
+                runnable = await _runnable(call, image, platform, record, earlier)
+                found.append(updates.judged(image, record, earlier, min_age, call.wall(), runnable))
+            except Failed as error:
+                found.append(Tag(image, "unknown", str(error)))
     return found
+
+
+async def _runnable(
+    call: Call, image: NewImage, platform: str, record: Rehearsals, earlier: Mapping[str, int]
+) -> Mapping[str, Runnable]:
+    """Read no more indexes than the verdict on a tag needs."""
+    if image.new == image.old:
+        return {}
+    found = await runnable_images(call, (image.new, image.old), platform)
+    if not found[image.new] or platforms.brings_nothing(found[image.new], found[image.old]):
+        return found
+    return {**found, **await runnable_images(call, updates.relatives(image, record, earlier), platform)}
 
 
 async def _images(call: Call, name: str, release: int) -> set[str]:

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import msgspec
 from msgspec.structs import replace
 
-from fleet.images import names
+from fleet.images import names, platforms
 from fleet.images.port import LocalImage
 from fleet.unitfile import secrets
+from kernel.errors import Failed
 
 from ..access import Forbidden
 from ..call import Call
@@ -15,6 +18,7 @@ from ..verbs import image as image_verbs
 from ..verbs.image import Pull, Resolution, ResolveArguments, Resolved, Wanted
 from .image_hosts import STEP_S
 from .image_pins import find_pushed, stored_images
+from .image_platforms import runnable_images
 
 #: The most machines whose engines are asked for an image, and the number of images that are looked up at once.
 ENGINES_MAX, AT_ONCE = 16, 6
@@ -26,7 +30,39 @@ _Question = tuple[str, Pull]
 
 
 async def resolve(call: Call, args: ResolveArguments) -> Resolution:
-    """Each image with its digest, as far as that can be found."""
+    """Each image with its digest, as far as that can be found.
+
+    A unit keeps its digest if its tag has moved to an index with the same images for the cluster's platforms.
+    """
+    found = await resolve_tags(call, args)
+    same: dict[tuple[str, str, str], bool] = {}
+    for at, (wanted, answer) in enumerate(zip(args.wanted, found.images, strict=True)):
+        kept = _kept(call, args.application, wanted) if wanted.pull is Pull.ALWAYS else None
+        if kept is None or kept.reason or answer.reason or kept.image == answer.image:
+            continue
+        question = kept.image, answer.image, _platform_of(call, wanted.unit)
+        if question not in same:
+            same[question] = await _is_same(call, *question)
+        if same[question]:
+            found.images[at] = kept
+    return found
+
+
+def _platform_of(call: Call, unit: str) -> str:
+    known = call.fleet.stored_units()
+    spec = known.spec(source) if (source := known.source(unit)) else None
+    return spec.container.platform if spec is not None and spec.container is not None else ""
+
+
+async def _is_same(call: Call, old: str, new: str, platform: str) -> bool:
+    with suppress(Failed):  # whoever asks for a pull gets the new digest in doubt
+        runnable = await runnable_images(call, (old, new), platform)
+        return platforms.brings_nothing(runnable[new], runnable[old])
+    return False
+
+
+async def resolve_tags(call: Call, args: ResolveArguments) -> Resolution:
+    """Each image with the digest that its tag stands for."""
     answers: dict[Wanted, Resolved] = {}
     asking: dict[_Question, list[Wanted]] = {}
     for wanted in args.wanted:

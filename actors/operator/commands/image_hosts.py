@@ -70,7 +70,17 @@ async def find(call: Call, args: FindArguments) -> LocalImage | None:
     """An image in this machine's engine, or in its registry."""
     if not args.in_registry:
         return await _work(call, lambda images: images.engine.find(args.image))
-    name = secrets.login_of(secrets.registry_of(args.image))
-    kept = await call.ask(call.actor.system.find("machine"), ReadSecrets((name,)))
-    login = logins.for_image(args.image, kept.get(name))
+    login = await _login(call, args.image)
     return await _work(call, lambda images: LocalImage(images.engine.registry_digest(args.image, login)))
+
+
+async def platforms(call: Call, args: FindArguments) -> dict[str, str]:
+    """The platform of each digest in the index of an image, from its registry."""
+    login = await _login(call, args.image)
+    return await _work(call, lambda images: images.engine.platforms(args.image, login))
+
+
+async def _login(call: Call, image: str) -> logins.Login | None:
+    name = secrets.login_of(secrets.registry_of(image))
+    kept = await call.ask(call.actor.system.find("machine"), ReadSecrets((name,)))
+    return logins.for_image(image, kept.get(name))

@@ -67,7 +67,7 @@ async def _ask(call: Call, engines: list[str], image: str) -> Declared | None:
         with suppress(msgspec.ValidationError):
             found.append(msgspec.convert(answer, LocalImage))
     paths = sorted({path for one in found for path in one.volumes})
-    return Declared(paths, data_format=found[0].data_format) if found else None
+    return Declared(paths, data_format=found[0].data_format, c_library=found[0].c_library) if found else None
 
 
 def _deployed(call: Call, args: VolumesArguments) -> dict[str, list[str]]:

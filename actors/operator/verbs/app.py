@@ -53,6 +53,14 @@ class DeployArguments(_DeployKeywords, frozen=True):
         return self.name
 
 
+class DataCheck(Struct, frozen=True):
+    """What speaks against a release's images for the existing data: for certain, and perhaps."""
+
+    refusals: list[str] = []
+    warnings: list[str] = []
+    pulled_by: str = ""  # the machine that is still pulling an image: ask again
+
+
 class StatusArguments(AppArguments, frozen=True):
     """``since``: the token of an earlier answer; the next comes when it differs, or after ``within`` seconds."""
 
@@ -109,6 +117,7 @@ class RemoveArguments(WaitArguments, frozen=True):
 PLAN = Verb("app.plan", DeployArguments)
 #: Raises what ``app.deploy`` would raise about the name, before the client sends images and files.
 CHECK_TARGET = Verb("app.check-target", DeployArguments)
+CHECK_DATA = Verb("app.check-data", DeployArguments)
 DEPLOY = Verb("app.deploy", DeployArguments)
 ROLLBACK = Verb("app.rollback", RollbackArguments)
 PLAN_DATA_ROLLBACK = Verb("app.plan-data-rollback", DataRollbackArguments)

@@ -18,6 +18,7 @@ class CloneArguments(AppArguments, frozen=True):
     ttl: float = TTL_S
     backup: str = ""
     repository: str = ""  # by default that of the source's backups
+    next_release: DeployArguments | None = None  # of a rehearsal: the existing volumes that it adds are copied too
 
 
 class ShowArguments(AppArguments, frozen=True):
@@ -59,6 +60,7 @@ class Clone(Struct, frozen=True):
 
     name: str
     record: CloneRecord
+    about_added: tuple[str, ...] = ()  # what has become of the volumes that ``next_release`` adds
 
 
 #: Checks everything and records the clone, which the cluster then creates.  Both answer with a :class:`Clone`.

@@ -141,6 +141,7 @@ class Declared(Struct, frozen=True):
     reason: str = ""  # why the image cannot be examined,
     deployed: dict[str, list[str]] = {}  # and then by unit, the mount points of its movable volumes
     data_format: dict[str, str] = {}  # see ``LocalImage``
+    c_library: str = ""
 
 
 class NamesArguments(Arguments, frozen=True):
@@ -187,3 +188,4 @@ GATHER_HERE = Verb("host.gather-image", ClaimArguments)
 RELEASE_HERE = Verb("host.release-image", ClaimArguments)
 CLEAN_HERE = Verb("host.clean-images", CleanArguments)
 FIND_HERE = Verb("host.find-image", FindArguments)
+PLATFORMS_HERE = Verb("host.image-platforms", FindArguments)

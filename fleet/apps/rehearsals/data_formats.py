@@ -24,6 +24,9 @@ _VERSIONS = {
     "RABBITMQ_VERSION": 2,
 }
 _DATA_PATH = "PGDATA"
+#: The version of PostgreSQL's own packages ends with that of Debian, as in pgdg120+1 or pgdg13+1, or of Ubuntu.
+_PACKAGE = re.compile(r"PG_VERSION=.*pgdg(?:(\d\d\.\d\d)|(9|\d\d)0?)\b")
+REINDEX = "then run REINDEX DATABASE and ALTER DATABASE ... REFRESH COLLATION VERSION in each database"
 
 
 def data_format(environment: Iterable[str]) -> dict[str, str]:
@@ -35,6 +38,22 @@ def data_format(environment: Iterable[str]) -> dict[str, str]:
         elif name == _DATA_PATH:
             found[name] = value[:200]
     return found
+
+
+def c_library(environment: Iterable[str]) -> str:
+    """The distribution whose C library sorts text for a PostgreSQL image; empty for any other image."""
+    variables = list(environment)
+    for variable in variables:
+        if package := _PACKAGE.match(variable):
+            return f"Ubuntu {package[1]}" if package[1] else f"Debian {package[2]}"
+    return "Alpine" if any(variable.startswith("DOCKER_PG_LLVM_DEPS=") for variable in variables) else ""
+
+
+def library_change(tag: str, old: str, new: str) -> str:
+    """Why text indexes must be rebuilt, from the :func:`c_library` of both images; empty if nothing shows that."""
+    if old and new and old != new:
+        return f"{tag} moves from the C library of {old} to that of {new}, so its text indexes must be rebuilt"
+    return ""
 
 
 def data_change(

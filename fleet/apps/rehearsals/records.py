@@ -52,6 +52,13 @@ class Outcome(StrEnum):
         return self in (Outcome.LIVE, Outcome.VERIFIED, Outcome.UNCHANGED)
 
 
+class DataHold(StrEnum):
+    """Why a new image does not fit the existing data."""
+
+    FORMAT = "format"  # another major version, or other data paths
+    C_LIBRARY = "c-library"  # text would be sorted differently
+
+
 class Sponsor(Record, frozen=True, omit_defaults=True):
     """The caller on whose behalf the cluster acts.  The grant is looked up again for each step."""
 
@@ -108,6 +115,9 @@ class Run(Record, frozen=True, omit_defaults=True):
     outcome: Outcome | None = None
     reason: str = ""
     ended: float = 0.0
+    hold: DataHold | None = None  # if it was held because of the data
+    relapse: str = ""  # how the old release has failed after the rollback of this one
+    way_back: str = ""  # only in answers, while the old release keeps failing: what to do
 
 
 class Schedule(Record, frozen=True, omit_defaults=True):
@@ -140,6 +150,7 @@ class Rehearsals(Record, frozen=True, omit_defaults=True):
     looked: float = 0.0  # when the registries were last asked
     seen: dict[str, float] = {}  # when each new image was first seen
     rejected: tuple[tuple[str, str], ...] = ()  # images that no update takes, with the reason; the newest last
+    holds: dict[str, DataHold] = {}  # for those of them that do not fit the data
 
     @property
     def active(self) -> Run | None:
@@ -172,10 +183,12 @@ class Rehearsals(Record, frozen=True, omit_defaults=True):
         others = {key: one for key, one in self.schedules.items() if key is not purpose}
         return replace(self, schedules=others | ({purpose: schedule} if schedule is not None else {}))
 
-    def rejecting(self, reasons: dict[str, str]) -> Rehearsals:
+    def rejecting(self, reasons: dict[str, str], holds: dict[str, DataHold] | None = None) -> Rehearsals:
         """With further images that no update may take."""
         older = (pair for pair in self.rejected if pair[0] not in reasons)
-        return replace(self, rejected=(*older, *reasons.items())[-REJECTED_KEPT:])
+        rejected = (*older, *reasons.items())[-REJECTED_KEPT:]
+        known = self.holds | (holds or {})
+        return replace(self, rejected=rejected, holds={image: known[image] for image, _ in rejected if image in known})
 
 
 class Candidate(Record, frozen=True, omit_defaults=True):

@@ -9,9 +9,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ...images import names
+from ...images.platforms import Runnable, brings_nothing
 from ...unitfile import calendar, syntax
 from ..backups.catalog import AppBackup
-from .records import NewImage, Outcome, Purpose, Rehearsals, Run, Schedule
+from .data_formats import REINDEX
+from .records import DataHold, NewImage, Outcome, Purpose, Rehearsals, Run, Schedule
 
 #: The range of seconds between two searches that only note when a digest appears.
 LOOK_S_MIN, LOOK_S_MAX = 60.0, 6 * 3600.0
@@ -20,6 +22,15 @@ RETRY_S = 3000.0
 #: The greatest age, in seconds, of a backup on which an operator's update relies.
 FRESH_S = 6 * 3600.0
 OVERRIDE = "no update tries a rejected image again; 'argosy app deploy PATH --pull --rehearse' does"
+_REMEDIES = {
+    DataHold.FORMAT: "name the present version in the image's tag; another version needs a migration of the data",
+    DataHold.C_LIBRARY: (
+        "name the present distribution in the tag, as in postgres:17-bookworm; "
+        f"or deploy the image with 'argosy app deploy PATH --pull', and {REINDEX}"
+    ),
+}
+#: How many of a repository's newest rejected images, and of its earlier live ones, a new index is compared with.
+_COMPARED_MAX = 8
 
 
 class Tag(Struct, frozen=True):
@@ -29,6 +40,13 @@ class Tag(Struct, frozen=True):
     state: str  # current, new, waiting, rejected, fixed or unknown
     detail: str = ""
     ripe: float = 0.0  # when one that is waiting will be old enough
+    first_seen: float | None = None  # of one that is new or waiting, perhaps under another index
+    hold: DataHold | None = None  # if it is rejected because it does not fit the data
+
+
+def remedy(hold: DataHold | None) -> str:
+    """What a person can do about a rejected image."""
+    return OVERRIDE if hold is None else _REMEDIES[hold]
 
 
 def tag_of(text: str, image: str) -> str:
@@ -41,25 +59,59 @@ def tag_of(text: str, image: str) -> str:
     return ""
 
 
-def judged(image: NewImage, record: Rehearsals, earlier: Mapping[str, int], min_age: float, now: float) -> Tag:
-    """Whether an update takes an image.  ``earlier``: the images that are no longer live, each with its release."""
+def relatives(image: NewImage, record: Rehearsals, earlier: Mapping[str, int]) -> list[str]:
+    """The other indexes of the repository whose rejection or age may carry over to a new one."""
+    repository = names.split(image.new)[0]
+    groups = (earlier, dict(record.rejected), record.seen)
+    if image.new in earlier or image.new in groups[1]:
+        return []
+    own = ([other for other in group if names.split(other)[0] == repository] for group in groups)
+    return [other for group in own for other in group[-_COMPARED_MAX:] if other not in (image.new, image.old)]
+
+
+def judged(
+    image: NewImage,
+    record: Rehearsals,
+    earlier: Mapping[str, int],
+    min_age: float,
+    now: float,
+    runnable: Mapping[str, Runnable] | None = None,
+) -> Tag:
+    """Whether an update takes an image.
+
+    ``earlier``: the images that are no longer live, each with its release.  ``runnable``: what the machines would run
+    of the new image, the live one and their :func:`relatives`; without it, only their digests are compared.
+    """
+    known = runnable or {}
+    new, live = known.get(image.new, Runnable()), known.get(image.old, Runnable())
     if image.new == image.old:
         return Tag(image, "current")
-    if image.new in earlier:
-        return Tag(image, "rejected", f"release {earlier[image.new]} had it, and was rolled back or replaced")
-    if why := dict(record.rejected).get(image.new):
-        return Tag(image, "rejected", why)
-    ripe = min(record.seen.get(image.new, now), now) + min_age
-    return Tag(image, "new") if ripe <= now else Tag(image, "waiting", "it has not reached the minimum age", ripe)
+    if brings_nothing(new, live):
+        return Tag(image, "current", "only the images for other platforms have changed")
+    reasons = {name: f"release {number} had it, and was rolled back or replaced" for name, number in earlier.items()}
+    reasons = dict(record.rejected) | reasons
+    for name in (image.new, *(other for other, images in known.items() if images & (new - live))):
+        if name in reasons:
+            return Tag(image, "rejected", reasons[name], hold=record.holds.get(name))
+    same = (image.new, *(other for other, images in known.items() if new and images == new))
+    first_seen = min(now, *(record.seen.get(name, now) for name in same))
+    if (ripe := first_seen + min_age) <= now:
+        return Tag(image, "new", first_seen=first_seen)
+    return Tag(image, "waiting", "it has not reached the minimum age", ripe, first_seen)
 
 
 def noting(record: Rehearsals, tags: Sequence[Tag], now: float) -> Rehearsals:
     """The record after a search.  A digest loses its age when its tag moves on, but not when the registry is down."""
     silent = {tag.image.old.partition("@")[0] for tag in tags if tag.state == "unknown"}
     seen = {image: at for image, at in record.seen.items() if image.partition("@")[0] in silent}
-    seen |= {tag.image.new: record.seen.get(tag.image.new, now) for tag in tags if tag.state in ("new", "waiting")}
+    seen |= {
+        tag.image.new: record.seen.get(tag.image.new, tag.first_seen or now)
+        for tag in tags
+        if tag.state in ("new", "waiting")
+    }
     rejected = {tag.image.new: tag.detail for tag in tags if tag.state == "rejected"}
-    return replace(record, seen=seen, looked=now).rejecting(rejected)
+    holds = {tag.image.new: tag.hold for tag in tags if tag.hold is not None}
+    return replace(record, seen=seen, looked=now).rejecting(rejected, holds)
 
 
 def problem_of(tags: Iterable[Tag]) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 from collections.abc import Iterator
 from contextlib import closing
@@ -27,9 +28,9 @@ class Office:
     site: Site
     registry: Distribution
 
-    def publish(self, team: str, version: int) -> str:
+    def publish(self, team: str, version: int, *settings: str) -> str:
         """Push a team's ``latest``, of which the machine keeps no copy; returns the digest."""
-        changes = [f"ENV VERSION={team}-{version}"]
+        changes = [f"ENV VERSION={team}-{version}", *settings]
         with closing(self.site[1].engine()) as engine:
             engine.import_image_from_data(images.archive(images.MUSL), repository="draft", changes=changes)
             digest = self.registry.push("draft", f"{team}/web:latest")
@@ -74,6 +75,51 @@ def test_an_expired_login_fails_the_deployments_of_its_own_path(office: Office) 
     office.registry.admit("blue")
     blue.deploy("--pull")
     assert blue.read("web", "echo $VERSION") == "blue-2"
+
+
+def test_a_rebuild_for_another_platform_neither_restarts_a_service_nor_lifts_a_rejection(office: Office) -> None:
+    def publish(version: int, foreign: int) -> None:
+        office.registry.push_index("amber/web:latest", {native: digests[version], "riscv64": digests[foreign]})
+
+    def state() -> str:
+        return json.loads(amber.run(0, "update", "--check", "--json"))[0]["state"]
+
+    amber = office.project("amber")
+    office.registry.admit("amber")
+    office.log_in("amber")
+    with closing(office.site[1].engine()) as engine:
+        native = engine.version()["Arch"]
+    digests = [office.publish("amber", version) for version in range(3)]
+    publish(0, foreign=2)
+    amber.deploy()
+    publish(1, foreign=2)
+    assert state() == "new"
+    amber.deploy("--pull")
+    publish(1, foreign=0)
+    assert state() == "current"
+    assert "nothing to change" in amber.deploy("--pull")
+    amber.run(0, "rollback")
+    assert (state(), amber.read("web", "echo $VERSION")) == ("rejected", "amber-0")
+
+
+def test_no_deployment_or_rehearsal_passes_on_the_wrong_data(office: Office) -> None:
+    def write(*volumes: str) -> None:
+        service = f"image: '{HOST}/pg/web:latest', {SERVICE}, volumes: [{', '.join(volumes)}]"
+        (pg.folder / "compose.yaml").write_text(f"services:\n  web: {{{service}}}\nvolumes: {{rows: , files: }}\n")
+
+    pg, rows = office.project("pg"), "rows:/var/lib/postgresql/data"
+    office.registry.admit("pg")
+    office.log_in("pg")
+    office.publish("pg", 17, "ENV PG_MAJOR=17 PGDATA=/var/lib/postgresql/data")
+    write(rows, "files:/files")
+    pg.deploy()
+    pg.read("web", "echo alice > /files/f")
+    write(rows)
+    pg.deploy()
+    office.publish("pg", 18, "ENV PG_MAJOR=18 PGDATA=/var/lib/postgresql/18/docker", "VOLUME /var/lib/postgresql")
+    assert "leave the existing data behind in pg.rows" in pg.run(1, "deploy", "--pull", "--rehearse")
+    write(rows, "files:/files")
+    assert "was copied too" in pg.deploy("--rehearse", "--test", "web", "test -f /files/f")
 
 
 def test_the_doctors_advice_replaces_an_image_that_the_registry_has_deleted(office: Office) -> None:

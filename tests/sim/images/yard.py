@@ -30,6 +30,8 @@ class SimEngine:
         self.images: dict[str, LocalImage] = {}
         self.registry: dict[str, str] = {}
         self.asked: list[str] = []  # of the registry
+        self.indexes: dict[str, dict[str, str]] = {}  # by image: the platform of each digest
+        self.is_busy = False  # the registry refuses to send indexes
 
     def brought(self) -> list[str]:
         return list(self.pulled)
@@ -52,6 +54,11 @@ class SimEngine:
         if image not in self.registry:
             raise Failed("the registry does not answer")
         return self.registry[image]
+
+    def platforms(self, image: str, login: dict[str, str] | None) -> dict[str, str]:
+        if self.is_busy:
+            raise Failed("the registry answers with status 429")
+        return self.indexes.get(image, {})
 
 
 class Disk:

@@ -38,6 +38,7 @@ from ..app_exports import live_inventory
 from ..app_plans import AppPlan
 from ..app_records import catch_up, find_app
 from . import names, planning, sealing, supplies, targets
+from .added_volumes import AddedVolumes, find_added
 from .copying import Copy
 from .records import as_host, begin_removal, confirm, find_clone, refuse_clone, update
 
@@ -72,21 +73,24 @@ async def _create(call: Call, args: CloneArguments) -> Clone:
     await names.require_free(call, args.name, args.clone)
     record = CloneRecord(args.name, call.host.ports.rng.token()[:16], call.caller, now, now + args.ttl)
     clone = Clone(args.clone, replace(record, by_operator=call.keeps_rights))
-    return await (_of_backup(call, clone, args, guards) if args.backup else _of_source(call, clone, guards))
+    return await (_of_backup(call, clone, args, guards) if args.backup else _of_source(call, clone, args, guards))
 
 
-async def _of_source(call: Call, clone: Clone, guards: list[commands.Compare]) -> Clone:
+async def _of_source(call: Call, clone: Clone, args: CloneArguments, guards: list[commands.Compare]) -> Clone:
     source, host = clone.record.source, as_host(call)
     if find_app(call.fleet, source).deployment is not None:
         raise Failed(f"{source} is being changed; 'argosy app status {source}' shows the progress")
-    plan = await planning.of_release(host, clone, await live_inventory(host, source))
+    inventory, added = await live_inventory(host, source), AddedVolumes()
+    if args.next_release is not None:
+        added = await find_added(call, inventory.contents, replace(args.next_release, name=source))
+    plan = await planning.of_release(host, clone, inventory, added.homes)
     parts = plan.inventory.contents.parts.items()
     specs = (spec for unit, part in parts for spec in isolation.runnable(unit, part.content))
-    is_restricted = _needs_administrator(call, source, [*specs, *plan.originals.values()])
+    is_restricted = _needs_administrator(call, source, [*specs, *plan.originals.values()]) or added.has_foreign
     await planning.beside_source(host, clone, plan)
     clone = Clone(clone.name, replace(_planned(call, clone.record, plan), is_restricted=is_restricted))
     await _start(call, clone, _store(call, clone, guards), Copy(call, clone, plan))
-    return clone
+    return replace(clone, about_added=tuple(added.notes))
 
 
 async def _of_backup(call: Call, clone: Clone, args: CloneArguments, guards: list[commands.Compare]) -> Clone:

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from fleet.apps.backups import storage
 from fleet.apps.backups.manifest import Inventory
 from fleet.apps.clones import isolation, room
+from fleet.apps.clones.renaming import name_in_clone
 from fleet.apps.records import Contents
 from fleet.records import VolumeCopy
 from fleet.scheduling import placement
@@ -58,8 +59,11 @@ class Plan:
     replicated: dict[str, ReplicatedVolume] = field(default_factory=dict)
 
 
-async def of_release(call: Call, clone: Clone, inventory: Inventory) -> Plan:
-    """A plan without machines; raises :class:`Failed` if the release cannot be sealed, or data would be missing."""
+async def of_release(call: Call, clone: Clone, inventory: Inventory, added: Mapping[str, str] | None = None) -> Plan:
+    """A plan without machines; raises :class:`Failed` if the release cannot be sealed, or data would be missing.
+
+    ``added``: volumes to copy that the release does not mount, each with the name of its machine.
+    """
     source, parts = clone.record.source, inventory.contents.parts
     files = [UnitFile(name, part.content, name) for name, part in parts.items()]
     replicas = {name: part.replicas for name, part in parts.items() if part.replicas is not None}
@@ -79,11 +83,23 @@ async def of_release(call: Call, clone: Clone, inventory: Inventory) -> Plan:
             if old in saved and plan.volumes.setdefault(new, old) != old:
                 raise Failed(f"the volumes {plan.volumes[new]} and {old} would have the same name in the clone")
     await names.refuse_wider_grants(call, clone.name, {new: old.name.full for new, old in plan.originals.items()})
-    if all_volumes := tuple(sorted({volume for spec in plan.specs.values() for volume in spec.volumes})):
+    _add_volumes(plan, clone, added or {})
+    mounted = {volume for spec in plan.specs.values() for volume in spec.volumes}
+    if all_volumes := tuple(sorted(mounted.union(plan.volumes))):
         for machine, findings in (await survey_machines(call, Question(all_volumes))).answers.items():
             for volume in findings.found:  # the cluster does not know it, so it is not the clone's to delete
                 raise names.taken(clone.name, f"the volume {volume} on {call.fleet.machine_name(machine)}")
     return plan
+
+
+def _add_volumes(plan: Plan, clone: Clone, added: Mapping[str, str]) -> None:
+    homes = {machine: list(group) for machine, group in plan.inventory.volumes.items()}
+    for volume, machine in added.items():
+        copy = name_in_clone(clone.record.source, clone.name, volume)
+        if plan.volumes.setdefault(copy, volume) != volume:
+            raise Failed(f"the volumes {plan.volumes[copy]} and {volume} would have the same name in the clone")
+        homes.setdefault(machine, []).append(volume)
+    plan.inventory = replace(plan.inventory, volumes=homes)
 
 
 async def beside_source(call: Call, clone: Clone, plan: Plan) -> None:
