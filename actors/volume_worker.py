@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from fleet.apps.backups.parts import files_for
 from fleet.storage.snapshots import Snapshots, of_storage
-from fleet.volumes import backups
+from fleet.volumes import backups, host_paths
 from fleet.volumes.pauses import Pauses
 from kernel.actor import Actor, handles
 from kernel.backups import Repository, Snapshot
@@ -76,6 +76,8 @@ Action = Literal[
     "capture",
     "fork",
     "copy-snapshot",
+    "stage-live",
+    "stage-rest",
 ]
 #: The actions on the mount of a replicated volume.
 _ON_MOUNT = ("copy-live", "copy-local", "copy-staged", "copy-back", "keep", "roll-back", "put-back", "copy-snapshot")
@@ -446,6 +448,10 @@ def _execute(volumes: Volumes, step: Step) -> Progress:
     """Execute a step.  It blocks, so it runs outside the actor's thread."""
     volume, operation = step.volume, step.operation
     match step.action:
+        case "measure" if host_paths.is_copy_of_path(volume, step.copy_of):
+            return Progress(size=volumes.measure_path(step.copy_of))
+        case "stage-live" | "stage-rest":
+            volumes.copy_path(volume, operation, step.copy_of, "", step.action == "stage-live", step.stamp)
         case "measure":
             size, identity = volumes.measure(step.copy_of or volume)
             return Progress(size=size, identity=identity)
@@ -500,6 +506,9 @@ def _execute_on_mount(volumes: Volumes, storage: Replicated, step: Step, mounted
     match step.action:
         case "mount":
             return Progress(size=storage.usage(stored).used)
+        case "copy-live" | "copy-local" if host_paths.is_copy_of_path(step.volume, step.copy_of):
+            is_live = step.action == "copy-live"
+            volumes.copy_path(step.volume, step.operation, step.copy_of, storage.path(stored), is_live, step.stamp)
         case "copy-live" | "copy-local":
             volumes.copy_to(step.volume, "", storage.path(stored), is_live=step.action == "copy-live")
         case "copy-staged":

@@ -6,11 +6,15 @@ from msgspec import Struct
 
 
 class Question(Struct, frozen=True):
-    """Volumes of the engine, absolute paths, and Compose projects whose containers' mounts are wanted."""
+    """Volumes of the engine, absolute paths, and Compose projects whose containers' mounts are wanted.
+
+    ``directories``: paths that are to be copied into volumes, or have been.
+    """
 
     volumes: tuple[str, ...] = ()
     paths: tuple[str, ...] = ()
     projects: tuple[str, ...] = ()
+    directories: tuple[str, ...] = ()
 
 
 class User(Struct, frozen=True):
@@ -31,6 +35,11 @@ class Finding(Struct, frozen=True):
     #: the Compose project that has created a volume, and a digest that changes with its files
     project: str = ""
     stamp: str = ""
+    #: why a directory cannot be copied into a volume
+    obstacle: str = ""
+    #: whether this machine has copied a directory into a volume, and whether the directory has changed since
+    was_copied: bool = False
+    has_changed: bool = False
 
 
 class ComposeMount(Struct, frozen=True):

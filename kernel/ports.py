@@ -196,6 +196,16 @@ class Volumes(Protocol):
     def duplicate(self, volume: str, operation: str, source: str, stamp: str) -> None:
         """As :meth:`fetch`, from another volume of this machine, which must be unused and keep its stamp."""
 
+    def measure_path(self, path: str) -> int:
+        """The bytes in a directory of the machine, if that can be copied into a volume."""
+
+    def copy_path(self, volume: str, operation: str, path: str, mount: str, is_live: bool, stamp: str) -> None:
+        """Copy a directory of the machine to a replicated volume's ``mount``, or without one stage it for the volume.
+
+        ``is_live``: a first pass, while the directory is in use.  For the last one it must be unused, and have the
+        ``stamp`` if there is one.
+        """
+
     def capture(self, copies: Mapping[str, str], operation: str, units: tuple[str, ...]) -> None:
         """Stage one instant of volumes that are in use here; ``copies`` has the original of each prepared volume.
 

@@ -27,6 +27,7 @@ from fleet.records import (
     UNITS,
     VERSIONS,
     VOLUME_OPERATIONS,
+    VOLUMES,
     PlaceRecord,
     R,
     StateRecord,
@@ -182,6 +183,10 @@ class Releases(IndexedActor):
             steps.append(commands.put(key, operations.proceed(operation).dump()))
         key, after = key_of(APPS, name), step.record
         steps.append(commands.put(key, after.dump()) if after is not None else commands.delete(key))
+        if step.replaces_live:
+            steps.append(commands.put(release_key(name, record.current), new.dump()))
+        if record.deployment.phase is Phase.PRUNING and (conversion := newest.conversion) and conversion.pin:
+            steps.append(commands.delete(key_of(VOLUMES, conversion.machine, conversion.pin)))
         dropped = record.kept - (after.kept if after is not None else set())
         steps += [commands.delete(release_key(name, number)) for number in sorted(dropped)]
         if after is not None and after.releases[-1].failure != newest.failure:

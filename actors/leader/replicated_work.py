@@ -1,4 +1,4 @@
-"""The work of operations that read or write a replicated volume.  All of it happens on their target."""
+"""The work of operations on a replicated volume, and of copies of host paths.  All of it happens on their target."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from fleet.records import VolumeOperation, VolumePhase
 from fleet.storage import conversions
-from fleet.volumes.operations import Work
+from fleet.volumes.operations import Work, copies_path
 from kernel.ports import Room
 
 from ..volume_worker import Action, Progress
@@ -110,8 +110,36 @@ class Cloning(_ReplicatedWork):
         return replace(operation, snapshot_id=operation.snapshot)
 
 
+class _CopyingPath(VolumeWork):
+    """Copies a directory of the machine into a new volume while it is in use, and the difference once it is not."""
+
+    async def do(self, work: Work) -> VolumeOperation:
+        """Do the work; returns the operation with the results."""
+        operation = self._operation
+        if work is Work.CHECK:
+            size = (await self._step(operation.target, operation.volume, "measure")).size
+            if not operation.stored:
+                await self._prepare(operation.volume, Room(size))
+            return replace(operation, total_bytes=size)
+        for action in self._actions(work):
+            await self._step(operation.target, operation.volume, action)
+        return operation
+
+    def _actions(self, work: Work) -> tuple[Action, ...]:
+        is_replicated = bool(self._operation.stored)
+        if work is Work.COPY:
+            return ("mount", "copy-live") if is_replicated else ("stage-live",)
+        if work is Work.SWITCH:
+            return ("mount", "copy-local", "unmount") if is_replicated else ("stage-rest", "switch")
+        if is_replicated:
+            return ("unmount",)
+        return ("clean",) if self._operation.phase is VolumePhase.DONE else ("discard",)
+
+
 def work_of(operation: VolumeOperation) -> type[VolumeWork]:
     """What carries an operation out."""
+    if copies_path(operation):
+        return _CopyingPath
     if operation.conversion:
         return Replicating if operation.conversion == "replicate" else Localizing
     if operation.clone:

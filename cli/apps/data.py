@@ -23,11 +23,12 @@ from ..units.origins import origin_of
 
 
 class AdoptOptions(NamedTuple):
-    """``--adopt-from``, ``--adopt-project`` and ``--no-adopt``."""
+    """``--adopt-from``, ``--adopt-project``, ``--no-adopt`` and ``--adopt-path``."""
 
     machines: tuple[str, ...] = ()
     project: str = ""
     is_declined: bool = False
+    paths: tuple[str, ...] = ()
 
 
 class DataPlan(Struct, frozen=True):
@@ -46,6 +47,7 @@ def search_of(project: Project, imports: Mapping[str, Path], options: AdoptOptio
         imports={volume: str(folder.resolve()) for volume, folder in imports.items()},
         stamps={volume: stamp_of(str(folder)) for volume, folder in imports.items()},
         machines=options.machines,
+        paths=options.paths,
         expects_project=bool(options.project),
         placeholders=tuple(volume for volume, folder in imports.items() if not any(folder.glob("[!.]*"))),
     )
@@ -58,9 +60,9 @@ def checkout_of(project: Project) -> Checkout:
 
 
 def copy_volumes(session: ClientSession, files: list[UnitFile], copies: list[Copy]) -> None:
-    """Let the cluster copy volumes of Compose, and wait for that; exits on an error."""
+    """Let the cluster copy volumes of Compose and host paths, and wait for that; exits on an error."""
     for copy in copies:
-        warn(f"copying Compose's volume {copy.source} on {copy.machine} into {copy.volume}")
+        warn(f"copying {copy.description} into {copy.volume}")
         command = volume_verbs.IMPORT(files, copy.volume, 0, copy.machine, copy.source, copy.stamp)
         row = volume_progress.follow(session, volume_progress.read(session.call(command)))
         if row.phase != "done":

@@ -16,7 +16,7 @@ from fleet.apps.project import Note, Project, ProjectError, check_name, scoped
 from fleet.apps.records import Reading
 from fleet.unitfile.names import FILE_SUFFIXES
 from fleet.unitfile.syntax import UnitFileError
-from fleet.version import GUARDS_DATA, VERSION, is_older
+from fleet.version import CONVERTS_PATHS, GUARDS_DATA, VERSION, is_older
 
 from ..files.imports import import_folders, imports_of
 from ..files.secret_versions import pin_secrets
@@ -183,6 +183,8 @@ def prepare(
     """
     if (adopt.machines or adopt.project) and (older := older_machines(session)):  # an older host would ignore them
         die(f"--adopt-from and --adopt-project need Argosy {GUARDS_DATA}; upgrade {', '.join(older[:5])}", FAILED)
+    if adopt.paths and (older := machines_lacking(session, CONVERTS_PATHS)):
+        die(f"--adopt-path needs Argosy {CONVERTS_PATHS}; upgrade {', '.join(older[:5])}", FAILED)
     shipment, sources = Shipment(project.name), dict[str, str]()
     files = fix_images(
         session,
@@ -220,7 +222,7 @@ def prepare(
             dropped_choices=project.dropped_choices,
         )
 
-    if not dry_run and not values and not imports and not search.project:
+    if not dry_run and not values and not imports and not search.project and not search.paths:
         return release(is_plan=False), _lines(kept)
     planned = release(is_plan=True)
     data = DataPlan() if dry_run else msgspec.convert(session.call(app_verbs.PLAN.of(planned)), DataPlan)

@@ -58,6 +58,8 @@ _RELEASE_COLUMNS: show.Columns = [
 def _origin(release: dict[str, Any]) -> str:
     if backup := release.get("backup"):  # hosts before 0.4.0 have no such key
         return f"from backup {backup[:8]}"
+    if path := release.get("converts"):
+        return f"moves {path} into a volume"
     if undone := release.get("undoes"):
         return f"rollback to {release['restores']}, with the data from before {undone}"
     return f"rollback to {release['restores']}" if release["restores"] else ""
@@ -147,6 +149,12 @@ def adopt_options(command: Callable[..., Any]) -> Callable[..., Any]:
             shell_complete=complete.machines,
             help="Adopt existing data only from this machine; repeatable.",
         ),
+        click.option(
+            "--adopt-path",
+            multiple=True,
+            metavar="DIR",
+            help="Copy this host path into a volume, and mount that in this and all later releases; repeatable.",
+        ),
     ):
         command = option(command)
     return command
@@ -157,7 +165,10 @@ def _adopt_choice(choices: dict[str, Any]) -> AdoptOptions:
     from ..apps.data import AdoptOptions
 
     chosen = AdoptOptions(
-        choices.pop("adopt_from", ()), choices.pop("adopt_project", ""), choices.pop("no_adopt", False)
+        choices.pop("adopt_from", ()),
+        choices.pop("adopt_project", ""),
+        choices.pop("no_adopt", False),
+        choices.pop("adopt_path", ()),
     )
     if chosen.project and chosen.is_declined:
         die("--adopt-project and --no-adopt exclude each other", USAGE)

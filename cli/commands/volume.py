@@ -157,14 +157,40 @@ def volume_move(session: ClientSession, name: str, machine: str, source: str, no
 @answers
 @pass_session
 def volume_replicate(session: ClientSession, name: str, shared: bool, size: str, no_block: bool) -> Answer:
-    """Convert a local volume to a replicated one, which survives the loss of its machine.
+    """Convert a local volume or a host path to a replicated volume, which survives the loss of its machine.
 
     Most data is copied while its units run; they are stopped while the copy is compared and completed. If that fails,
     they start again with the local data. Synced writes, such as database commits, are slower on a replicated volume.
+
+    NAME can be an absolute path that an application mounts. The whole application is then stopped for the last pass,
+    and all its later releases mount the volume instead. The directory is kept. Without replicated storage, the path
+    becomes a local volume, which can be backed up and cloned.
     """
     row = volume_progress.read(session.call(volume_verbs.REPLICATE(name, shared, _bytes(size) if size else 0)))
     _warn_of(row)
-    return _begun(row) if no_block else _ended(volume_progress.follow(session, row), [f"{name} is replicated"])
+    if no_block:
+        return _begun(row)
+    if row.path:
+        return _follow_path(session, row)
+    return _ended(volume_progress.follow(session, row), [f"{name} is replicated"])
+
+
+def _follow_path(session: ClientSession, row: OperationRow) -> Answer:
+    """Wait for the copy of a host path, and for the release that starts the application again."""
+    from ..apps.progress import follow
+
+    row, application = volume_progress.follow(session, row), row.volume.partition(".")[0]
+    release = follow(session, application, row.release, is_quiet=True)
+    if row.phase == "failed":
+        return _ended(replace(row, summary=release["reason"] if row.canceled else row.summary), [])
+    lines = [
+        f"{application} now mounts the {'replicated' if row.is_replicated else 'local'} volume {row.volume}",
+        f"{row.path} on {row.machine} is kept, but no longer used; delete it when you have a backup of the volume",
+    ]
+    if release["state"] == "failed":
+        error = f"{application} has failed with the volume: {release['reason']}; see 'argosy app status {application}'"
+        return Answer(msgspec.to_builtins(row), *lines, error=error, status=FAILED)
+    return _ended(row, lines)
 
 
 @volume.command("localize")

@@ -17,6 +17,7 @@ from ..compose import folders
 from ..records import VolumePhase
 from ..scheduling.placement import Placements, lasting_refusal
 from ..unitfile.spec import UnitSpec
+from ..volumes import host_paths
 from .data_search import Copy, Search
 from .precautions import Precautions
 from .project import scoped
@@ -64,6 +65,11 @@ class _Candidate(NamedTuple):
     project: str = ""  # of Compose, if the data would be copied
 
     @property
+    def is_directory(self) -> bool:
+        """Whether it is the host path that the volume replaces."""
+        return host_paths.is_copy_of_path(self.use.source, self.source)
+
+    @property
     def what(self) -> str:
         if self.source.startswith("/"):
             return self.source
@@ -94,7 +100,9 @@ def question(search: Search, wanted: Sequence[Use], untied: Sequence[Use] = ()) 
     wanted = [*wanted, *untied]
     volumes = sorted({use.source for use in wanted if not use.is_path})
     volumes += [f"{project}_{key}" for project in search.projects for key in keys]
-    return Question(tuple(volumes), tuple(sorted({use.source for use in wanted if use.is_path})), search.projects)
+    paths = sorted({use.source for use in wanted if use.is_path})
+    directories = sorted({host_paths.path_of(use.source) for use in wanted} - {""})
+    return Question(tuple(volumes), tuple(paths), search.projects, tuple(directories))
 
 
 class Adopter:
@@ -176,6 +184,8 @@ class Adopter:
         named: dict[str, list[tuple[Use, str]]] = {}
         for use in wanted:
             named.setdefault(use.source, []).append((use, ""))
+            if path := host_paths.path_of(use.source):
+                named.setdefault(path, []).append((use, ""))
             for project in self._search.projects if use.source in self._search.keys else ():
                 named.setdefault(f"{project}_{self._search.keys[use.source]}", []).append((use, project))
         for machine, answer in self._survey.answers.items():
@@ -195,6 +205,8 @@ class Adopter:
                 place = units.get((self._search.services.get(mount.service, ""), mount.replica), ""), mount.target
                 if (finding := answer.found.get(mount.source)) is None or finding.is_empty:
                     continue
+                if place in new and host_paths.path_of(new[place].source):
+                    continue  # it is known by its path
                 if place in new:
                     yield _Candidate(new[place], mount.source, machine, finding, mount.project)
                 elif place not in kept and (not mount.source.startswith("/") or place in untied):
@@ -206,6 +218,8 @@ class Adopter:
     def _may_adopt(self, one: _Candidate) -> bool:
         """Whether a candidate counts; the plan names those with data that do not."""
         volume, warnings = one.use.source, self._result.warnings
+        if one.is_directory:
+            return self._may_copy_directory(one)
         if not one.project:
             return not (one.finding.is_empty and self._is_own(one.use))
         if one.finding.is_empty:
@@ -221,6 +235,20 @@ class Adopter:
             warnings.append(f"{volume} starts without the data in {self._where(one)}; {how}")
         else:
             return True
+        return False
+
+    def _may_copy_directory(self, directory: _Candidate) -> bool:
+        if directory.finding.is_empty:
+            return False
+        volume = directory.use.source
+        if not self._state.volumes.copies(volume):
+            return True
+        if directory.finding.has_changed and self._search.project:  # as when Compose has run again since
+            self._result.refusals.append(
+                f"{self._where(directory)} has changed since it was copied into {volume}; --no-adopt keeps that copy. "
+                f"To copy it again, first delete all volumes of the application with 'argosy app remove "
+                f"{self._application} --volumes'"
+            )
         return False
 
     def _miss_folder(self, one: _Candidate) -> None:
@@ -268,6 +296,7 @@ class Adopter:
         if len(self._result.refusals) > refused:
             return
         expects_data = candidates or not all(map(self._is_own, wanted))
+        expects_data = expects_data or any(host_paths.path_of(use.source) for use in wanted)
         if expects_data and not machine:
             machine = next((one for one in self._search.machines if not self._obstacle(group, one)), "")
         taken = {one.use.source: one for one in candidates if one.machine == machine}
@@ -326,12 +355,22 @@ class Adopter:
         result, volume = self._result, one.use.source
         if self._state.volumes.copies(volume):
             return
-        if one.project or not self._is_own(one.use):
+        if one.project or one.is_directory or not self._is_own(one.use):
             result.adopted.append(self._where(one))
+        if one.use.is_path and one.finding.was_copied and not one.finding.is_empty and not self._search.machines:
+            result.refusals.append(
+                f"{self._where(one)} was copied into a volume earlier, and lacks what was written to that; "
+                f"'--adopt-from {self._name(one.machine)}' uses the directory all the same"
+            )
         if volume in self._search.required and volume.startswith(scoped(self._application, "")):
             why = "it is external, but named like the application's own"
             result.warnings.append(f"'app remove --volumes' would delete {self._where(one)}: {why}")
-        if one.project:
+        if one.is_directory and one.finding.obstacle:
+            result.refusals.append(f"{self._where(one)} cannot become a volume: {one.finding.obstacle}")
+        elif one.is_directory:
+            result.copies.append(Copy(volume, one.source, self._name(one.machine), one.finding.stamp))
+            result.notes.append(f"{self._where(one)} is copied into {volume}, and kept")
+        elif one.project:
             result.copies.append(Copy(volume, one.source, self._name(one.machine), one.finding.stamp))
             result.notes.append(f"{self._where(one)} is copied into {volume}, and kept; --no-adopt starts without it")
         else:
@@ -345,6 +384,8 @@ class Adopter:
             self._result.refusals.append(f"{text}. Let it run there, or confirm another machine with --adopt-from")
 
     def _miss(self, use: Use, machine: str) -> None:
+        if path := host_paths.path_of(use.source):
+            self._result.warnings.append(f"no data was found in {path}, so the volume {use.source} starts empty")
         if self._is_own(use):
             return
         result = self._result
@@ -359,7 +400,7 @@ class Adopter:
 
     def _check_users(self, one: _Candidate) -> None:
         for user in one.finding.users:
-            if one.source.startswith("/") and (one.use.only_reads_path or not user.writes):
+            if one.source.startswith("/") and not one.is_directory and (one.use.only_reads_path or not user.writes):
                 continue
             if user.is_running and self._search.is_preview:
                 self._result.warnings.append(
@@ -370,7 +411,7 @@ class Adopter:
                 how = "stop it first, for example with 'docker compose stop'"
                 self._result.refusals.append(f"the container {user.name} uses {self._where(one)}; {how}")
             else:
-                (self._result.warnings if one.project else self._result.refusals).append(
+                (self._result.warnings if one.project or one.is_directory else self._result.refusals).append(
                     f"the container {user.name} starts again whenever Docker restarts, and then uses "
                     f"{self._where(one)}; run 'docker update --restart=no {user.name}' there"
                 )

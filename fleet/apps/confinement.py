@@ -24,6 +24,7 @@ from ..unitfile.dialect import Dialect, unmarked
 from ..unitfile.files import WRITABLE
 from ..unitfile.spec import UnitSpec
 from ..unitfile.syntax import Setting
+from ..volumes import host_paths
 from ..volumes.writers import dumped_volume
 from .project import scoped
 
@@ -260,7 +261,7 @@ def _of_unit(application: str, unit: str, text: str, stored: str, units: Collect
         for power in _powers(spec.container or ContainerSpec()):
             return f"only administrators can give a container {power} of its machine"
         kept = set(_foreign(application, parser.load_shared(unit, stored), ())) if stored else set()
-        kept.update(_ports(spec) if is_restored else ())
+        kept.update((*_ports(spec), *_path_volumes(spec)) if is_restored else ())
         found = [one for one in _foreign(application, spec, units) if one not in kept]
     return f"{found[0]} does not belong to {application}: an administrator deploys it" if found else ""
 
@@ -273,10 +274,18 @@ def _foreign(application: str, spec: UnitSpec, units: Collection[str], with_alia
     yield from _ports(spec)
     resources = named_resources(spec, inner, with_aliases)
     yield from (kind.format(name) for kind, name in resources if not name.startswith(prefix))
+    yield from _path_volumes(spec)
     if may_be_id(inner.image):
         yield f"an image whose id begins with {inner.image} (a name needs its tag, as in web:latest)"
     if spec.container is not None and ("bridge" in inner.networks or not (inner.networks or inner.private_networks)):
         yield "the engine's default network"
+
+
+def _path_volumes(spec: UnitSpec) -> Iterator[str]:
+    """The first unit that names such a volume would create it, and so replace a host path of the application."""
+    for volume in (*spec.volumes, *spec.shared_volumes):
+        if path := host_paths.path_of(volume):
+            yield f"the volume for the host path {path}"
 
 
 def _ports(spec: UnitSpec) -> Iterator[str]:

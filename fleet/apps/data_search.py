@@ -27,6 +27,8 @@ class Search(Struct, frozen=True, omit_defaults=True):
     placeholders: tuple[str, ...] = ()
     #: nothing will be copied or deployed yet, so Compose may still be running
     is_preview: bool = False
+    #: ``--adopt-path``: the host paths that become volumes
+    paths: tuple[str, ...] = ()
 
     @property
     def projects(self) -> tuple[str, ...]:
@@ -35,9 +37,15 @@ class Search(Struct, frozen=True, omit_defaults=True):
 
 
 class Copy(Struct, frozen=True):
-    """A volume of Compose that is copied into a new one before a release; ``stamp``: see ``Finding``."""
+    """A volume of Compose or a host path that is copied into a new one before a release; ``stamp``: see ``Finding``."""
 
     volume: str
     source: str
     machine: str
     stamp: str
+
+    @property
+    def description(self) -> str:
+        """The source and its machine, in words."""
+        kind = "" if self.source.startswith("/") else "Compose's volume "
+        return f"{kind}{self.source} on {self.machine}"

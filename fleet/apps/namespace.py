@@ -53,12 +53,12 @@ class Namespace:
 
     def rewrite(self, text: str) -> str:
         """A file or drop-in with the application's names."""
-        lines = re.split(r"\r\n|\n\r(?!\n)|[\r\n]", text)
+        lines = split_lines(text)
         for setting in syntax.read("", text).settings:
             if (setting.section, setting.key) == ("X-Argosy", "Replicas"):
-                _replace(lines, setting.line, "# the release has the number of replicas")
+                replace_line(lines, setting.line, "# the release has the number of replicas")
             elif setting.value and (value := self._value(setting)) != setting.value:
-                _replace(lines, setting.line, f"{setting.key}={value}")
+                replace_line(lines, setting.line, f"{setting.key}={value}")
         return re.sub(r"(?m)^\[(\S+) (\S+\.pod)\]$", rf"[\1 {self._application}-\2]", "\n".join(lines))
 
     def additions(self, name: str, text: str, default_network: str) -> str:
@@ -190,7 +190,12 @@ def _inside_quotes(word: str, change: Callable[[str], str]) -> str:
     return change(word)
 
 
-def _replace(lines: list[str], number: int, line: str) -> None:
+def split_lines(text: str) -> list[str]:
+    """The lines of a unit file, as the parser numbers them."""
+    return re.split(r"\r\n|\n\r(?!\n)|[\r\n]", text)
+
+
+def replace_line(lines: list[str], number: int, line: str) -> None:
     """Replace the assignment that begins in a line; its continuations become empty."""
     at, is_continued = number, lines[number - 1].rstrip().endswith("\\")
     lines[number - 1] = line

@@ -107,6 +107,14 @@ class Reading(Record, frozen=True, omit_defaults=True):
     expands_templates: bool | None = None
 
 
+class PathConversion(Record, frozen=True):
+    """The directory that a release copies into a volume, and the id of its machine."""
+
+    path: str
+    machine: str
+    pin: str  # the volume without data that has kept the units there; empty if they still need it
+
+
 class Release(Record, frozen=True, omit_defaults=True):
     """An entry in the history of an application."""
 
@@ -130,6 +138,7 @@ class Release(Record, frozen=True, omit_defaults=True):
     rehearsal: int = 0  # the number of the rehearsal that it has passed
     cause: Cause | None = None  # of the failure; hosts before 0.6.0 drop it
     is_partly_undone: bool = False  # its rollback was stopped, because the old version fails too
+    conversion: PathConversion | None = None
 
     @property
     def is_canceled(self) -> bool:
@@ -141,7 +150,7 @@ class Release(Record, frozen=True, omit_defaults=True):
     @property
     def is_proven(self) -> bool:
         """Whether its contents were live before, so that it needs neither its jobs nor canaries."""
-        return bool(self.restores or self.backup or self.clone_of)
+        return bool(self.restores or self.backup or self.clone_of or self.conversion)
 
     @property
     def undone(self) -> set[str]:

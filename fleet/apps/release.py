@@ -50,6 +50,7 @@ class Step:
     record: AppRecord | None
     edits: Sequence[Edit] = ()
     proceeds: bool = False  # the restores of a rollback may replace the data now
+    replaces_live: bool = False  # the live release gets the contents of the new one
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,15 +199,19 @@ class _Turn:
             half = replace(before, copies={volume: before.copies.get(volume, "") for volume in sorted(replaced)})
             record = fail(replace(self._record, half_restored=half), f"{why}; {HALF_RESTORED}", cause=Cause.STORAGE)
             return Step(finish(record, self._now))
+        self._deployment = replace(self._deployment, phase=Phase.ROLLING, restores=(), stopping_since=0.0)
+        if self._release.conversion is not None:  # from now on, a failure must not bring the directory back
+            return Step(self._step().record, replaces_live=True)
         # From now on, a failure must not bring the undone release back.
         self._record = replace(self._record, current=self._release.restores, half_restored=None)
-        self._deployment = replace(self._deployment, phase=Phase.ROLLING, restores=(), stopping_since=0.0)
         return self._step()
 
     def _stop_all(self) -> Step:
         self._deployment = replace(self._deployment, stopping_since=self._deployment.stopping_since or self._now)
+        # No unit may name a volume before that has its data: if the copy failed, the unit would create an empty one.
+        stopped_with = self._facts.new if self._release.conversion is None else self._facts.old
         for name in self._release.changes:
-            part, seen = self._facts.new.parts.get(name), self._own(name)
+            part, seen = stopped_with.parts.get(name), self._own(name)
             if seen.active is not None:
                 edits: list[Edit] = [Halt(name)]
             elif part is None:

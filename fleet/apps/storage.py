@@ -8,6 +8,7 @@ from typing import NamedTuple
 from ..compose import folders
 from ..container.section import VolumeSpec, named_volumes
 from ..unitfile.spec import UnitSpec
+from ..volumes import host_paths
 from ..volumes.usage import Volumes
 
 
@@ -76,9 +77,10 @@ def warnings(specs: Sequence[UnitSpec], live: Sequence[UnitSpec], volumes: Volum
     new = [use for spec in specs for use in mounts(spec) if use.source not in before]
     successors = {("", use.target): use for use in new} | {(use.unit, use.target): use for use in new}
     remaining, found = {spec.name.full for spec in specs}, []
+    replaced = set(map(host_paths.path_of, after))
     movable = {volume for spec in live for volume in spec.movable_volumes}
     for source, old in before.items():
-        if source in after:
+        if source in after or source in replaced:
             continue
         what = source if old.is_path else f"the volume {source}"
         text = f"{old.unit} leaves its data behind in {what}{_on(volumes, source)}, which is not deleted"

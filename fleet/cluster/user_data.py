@@ -29,8 +29,8 @@ NETWORK_PACKAGES = (
     "wireguard-go",
     "wireguard-tools",
 )
-#: The same, and what backups need.
-RECOMMENDED_PACKAGES = (*NETWORK_PACKAGES, "restic")
+#: The same, and what backups and copies of host paths need.
+RECOMMENDED_PACKAGES = (*NETWORK_PACKAGES, "restic", "rsync")
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,6 +7,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
+from kernel.errors import BadRequest
+
 from ..apps.project import scoped
 from ..apps.storage import mounts
 from ..records import StorageChoice
@@ -80,6 +82,16 @@ def choose(volume: str, users: Sequence[UnitSpec], cluster: StorageCluster | Non
     line = next(iter(asked(volume, users)), VolumeStorage(volume))
     sync = syncs(line, cluster) and (line.sync is not None or not holds_database(volume, users))
     return StorageChoice("shared" if line.kind == "shared" else "block", line.size, sync)
+
+
+def for_conversion(
+    volume: str, users: Sequence[UnitSpec], cluster: StorageCluster | None, is_shared: bool, size: int
+) -> StorageChoice:
+    """As :func:`choose`, with the options of ``volume replicate``; raises :class:`BadRequest`."""
+    if is_shared and holds_database(volume, users):
+        raise BadRequest(f"{volume} holds a database, which two servers could then open; leave out --shared")
+    choice = choose(volume, users, None if is_shared else cluster)
+    return replace(choice, kind="shared" if is_shared else choice.kind, size=size or choice.size)
 
 
 def for_new(volume: str, users: Users, cluster: StorageCluster | None = None) -> StorageChoice | None:

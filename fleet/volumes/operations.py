@@ -2,7 +2,7 @@
 
     move:     checking -> stopping -> copying  -> switching -> done
     restore:  checking -> copying  -> stopping -> switching -> done
-    import:   as a restore of a volume that no machine has, but from a client, or from another volume of the target
+    import:   as a restore of a volume that no machine has, but from a client, or from a volume or path of the target
     replicate, localize:  restores in place from one kind of storage to the other; the second in the order of a move
 
 New data is written to a staging directory or a clone, and old data is deleted only after ``done``, or kept.  Every
@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from ..records import VOLUME_UNITS_MAX, VolumeCopy, VolumeOperation, VolumePhase
 from ..sizes import format_size
 from ..storage import snapshots
-from . import old_copies
+from . import host_paths, old_copies
 from .usage import contains
 
 #: The maximum number of concurrent operations, and of volumes in one operation.
@@ -122,14 +122,23 @@ def awaits_client(operation: VolumeOperation) -> bool:
     return operation.kind == "import" and operation.phase is COPYING and not operation.copy_of
 
 
+def copies_path(operation: VolumeOperation) -> bool:
+    """Whether it is an import from a directory of its machine."""
+    return host_paths.is_copy_of_path(operation.volume, operation.copy_of)
+
+
 def is_waiting(operation: VolumeOperation) -> bool:
     """Whether its data is staged, and waits for the other volumes of its application."""
     return operation.is_staged and operation.phase is COPYING
 
 
 def proceed(operation: VolumeOperation) -> VolumeOperation:
-    """A restore that no longer waits.  It repeats its copy, which only confirms that the data is staged."""
-    return replace(operation, is_held=False, is_staged=False)
+    """A restore that no longer waits.  It repeats its copy, which only confirms that the data is staged.
+
+    The copy of a directory goes on to its last pass instead, because its units are stopped by now.
+    """
+    phase = STOPPING if copies_path(operation) else operation.phase
+    return replace(operation, phase=phase, is_held=False, is_staged=False)
 
 
 def received(operation: VolumeOperation, size: int, is_staged: bool, now: float) -> VolumeOperation:
@@ -363,8 +372,10 @@ def activity(operation: VolumeOperation) -> str:
     """A description of an operation's current phase."""
     if is_waiting(operation):
         return f"waiting for the rest of {operation.application}"
+    if operation.phase is SWITCHING and (operation.conversion == "replicate" or copies_path(operation)):
+        return "comparing and completing the copy"
     if operation.phase is SWITCHING and is_copying(operation):
-        return "comparing and completing the copy" if operation.conversion else "writing to the replicated storage"
+        return "writing to the replicated storage"
     return {
         STOPPING: "stopping the units",
         SWITCHING: "putting the data in place",

@@ -17,7 +17,7 @@ from ..records import STORAGE_ID, VolumeCopy, VolumeOperation, VolumePhase
 from ..storage.volumes import ReplicatedVolume
 from ..unitfile import names
 from ..unitfile.spec import DIRECTORY_ROOTS, UnitSpec
-from . import old_copies
+from . import host_paths, old_copies
 
 #: The parent of state directories.
 STATE_ROOT = DIRECTORY_ROOTS["state"]
@@ -89,6 +89,7 @@ class Volumes:
         self._operations_on: dict[str, list[VolumeOperation]] = {}  # by machine
         self._all_operations: list[VolumeOperation] = []
         self._outdated: dict[tuple[str, str], str] = {}  # by volume and machine: the old copy that still has its name
+        self._with_path_volumes: set[str] = set()  # applications that have had one; it spares all others a search
         #: the active replicated volumes
         self.replicated: dict[str, ReplicatedVolume] = {}
         #: the volumes that are marked as replicated for 0.3.0, each with the units that its marker lists
@@ -98,6 +99,7 @@ class Volumes:
         """Set the record of a replicated volume, or remove it (None)."""
         if record is not None and record.is_active:
             self.replicated[volume] = record
+            self._note_path_volume(volume)
         else:
             self.replicated.pop(volume, None)
 
@@ -157,6 +159,7 @@ class Volumes:
                 del self._homes[volume, unit]
         if copy is not None:
             copies[machine] = copy
+            self._note_path_volume(volume)
             self._homes.update(dict.fromkeys(((volume, unit) for unit in copy.units), machine))
         if not copies:
             del self._copies[volume]
@@ -239,7 +242,7 @@ class Volumes:
 
     def refusal(self, spec: UnitSpec, machine: str) -> str:
         """Why a unit may not run on a machine: its data is elsewhere, or is being written; empty if it may."""
-        if why := self._replicated_refusal(spec):
+        if why := self._replicated_refusal(spec) or self._stale_refusal(spec):
             return why
         for volume in spec.volumes:
             if self.deletes_original(volume, machine):
@@ -256,6 +259,19 @@ class Volumes:
             if why := self._busy(volume, machine):
                 return f"its volume {volume} {why}"
         return ""
+
+    def _stale_refusal(self, spec: UnitSpec) -> str:
+        """No release mounts a directory that a volume has replaced, but a unit can be given such a file by hand."""
+        if spec.application not in self._with_path_volumes:
+            return ""
+        for path in host_paths.mounted_by(spec):
+            if (volume := host_paths.volume_of(spec.application, path)) in self._copies or volume in self.replicated:
+                return f"it mounts {path}, whose data has moved to the volume {volume}; deploy the application again"
+        return ""
+
+    def _note_path_volume(self, volume: str) -> None:
+        if host_paths.path_of(volume):
+            self._with_path_volumes.add(volume.partition(".")[0])
 
     def deletes_original(self, volume: str, machine: str) -> bool:
         """Whether a machine still deletes what was replicated.  A unit would lose its mount with that directory."""

@@ -45,6 +45,7 @@ class SimVolumes(Volumes):
         self._storage = storage or SimStorage()
         self._repositories = repositories if repositories is not None else {}
         self._streams: dict[str, _Stream] = {}
+        self._copied: dict[str, bytes] = {}  # by path, what it had when it was copied
 
     def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         call_later(self._machine, work, done, lambda _: STEP_S / 2)
@@ -95,14 +96,34 @@ class SimVolumes(Volumes):
         self._data[f"{operation}:{volume}:new"] = self._backup(repository, snapshot)
 
     def search(self, cluster: str, question: Question) -> Findings:
-        names = [name for name in (*question.volumes, *question.paths) if name in self._data]
+        names = [name for name in (*question.volumes, *question.paths, *question.directories) if name in self._data]
         prefixes = tuple(f"{project}_" for project in question.projects)
         return Findings(
-            {one: Finding(self.measure(one)[1], not self._data[one], stamp=self._data[one].hex()) for one in names},
+            {name: self._finding(name) for name in names},
             others=tuple(
                 one for one, data in self._data.items() if data and one.startswith(prefixes) and one not in names
             ),
         )
+
+    def _finding(self, name: str) -> Finding:
+        data = self._data[name]
+        was_copied, has_changed = name in self._copied, self._copied.get(name, data) != data
+        identity = self.measure(name)[1]
+        return Finding(identity, not data, stamp=data.hex(), was_copied=was_copied, has_changed=has_changed)
+
+    def measure_path(self, path: str) -> int:
+        return self.measure(path)[0]
+
+    def copy_path(self, volume: str, operation: str, path: str, mount: str, is_live: bool, stamp: str) -> None:
+        data = self._data[path]
+        if stamp and data.hex() != stamp:
+            raise VolumeError(f"{path} was changed meanwhile")
+        if not mount:
+            self._data[f"{operation}:{volume}:new"] = data
+        elif not self._storage.write(self._machine.name, self._mounted(mount), data):
+            raise VolumeError("rsync: Input/output error")
+        if not is_live:
+            self._copied[path] = data
 
     def compare(self, volume: str, mount: str, tree: bytes, seconds: float) -> bytes:
         raise VolumeError(f"volume {volume}: a simulated volume has no files")

@@ -35,7 +35,7 @@ from ..backup.mirror import TREE
 from ..containers import engine_volumes, folders
 from ..containers.engine import Engine, EngineUnavailable, Refused
 from ..restic import layout
-from . import restic, traffic
+from . import host_paths, restic, traffic
 from .attributes import set_attributes
 from .duplicates import copy_folder
 from .mounted import copy_live, copy_rest, mirror
@@ -149,7 +149,7 @@ class MachineVolumes:
         self._loop = loop
         self._streams: dict[str, _Stream] = {}
         self._fetches: dict[str, _Fetch] = {}  # by volume
-        self._arrived: dict[tuple[str, str], frozenset[bytes]] = {}  # results of live copies, by volume and mount
+        self._arrived: dict[tuple[str, str], frozenset[bytes]] = {}  # of live copies, by volume and destination
         self._locks: dict[str, threading.RLock] = {}  # by volume
         self._threads = ThreadPoolExecutor(2 * STREAMS_MAX, "volumes")
 
@@ -318,7 +318,7 @@ class MachineVolumes:
 
     def search(self, cluster: str, question: Question) -> Findings:
         try:
-            return search(self._engine, cluster, question)
+            return search(self._engine, cluster, question, self._base)
         except (OSError, EngineUnavailable, Refused) as error:
             raise VolumeError(str(error)) from None
 
@@ -347,6 +347,38 @@ class MachineVolumes:
                 raise VolumeError(f"volume {source} was changed meanwhile; stop what writes to it, and try again")
             fetch.is_sealing = True
             staging.seal(part)
+
+    def measure_path(self, path: str) -> int:
+        with _reported(path):
+            return host_paths.measure(path, self._base)
+
+    def copy_path(self, volume: str, operation: str, path: str, mount: str, is_live: bool, stamp: str) -> None:
+        with self._fetching(volume) as fetch, _reported(volume), ExitStack() as stack:
+            staging = None if mount else stack.enter_context(self._staging(volume, operation))
+            if staging is not None and staging.is_complete:
+                return
+            target = mount if staging is None else f"{path_of(staging.folder)}/{staging.resume()}"
+            arrived = self._arrived.pop((volume, operation), frozenset())
+            if is_live:
+                self._remember((volume, operation), copy_live(path, target, fetch.reached))
+                return
+            host_paths.check_unused(self._engine, path)
+            stamp = stamp or stamp_of(path)
+            copy_rest(path, target, fetch.reached, arrived)
+            host_paths.check_unused(self._engine, path)
+            if stamp_of(path) != stamp:
+                raise VolumeError(f"{path} was changed meanwhile; stop what writes to it, and try again")
+            if staging is not None:
+                fetch.is_sealing = True
+                staging.seal(staging.resume())
+            if self._base is not None:
+                host_paths.note_copy(self._base, path, stamp)
+
+    def _remember(self, key: tuple[str, str], arrived: frozenset[bytes]) -> None:
+        """Keep the result of a live copy for its last pass."""
+        self._arrived[key] = arrived
+        for oldest in list(self._arrived)[:-_LIVE_COPIES_MAX]:
+            self._arrived.pop(oldest, None)
 
     def capture(self, copies: Mapping[str, str], operation: str, units: tuple[str, ...]) -> None:
         if self._base is None:
@@ -380,9 +412,7 @@ class MachineVolumes:
             self._refuse_missing(volume)
             source, arrived = path_of(directory.folder), self._arrived.pop((volume, mount), frozenset())
             if is_live:
-                self._arrived[volume, mount] = copy_live(source, mount, fetch.reached)
-                for oldest in list(self._arrived)[:-_LIVE_COPIES_MAX]:
-                    self._arrived.pop(oldest, None)
+                self._remember((volume, mount), copy_live(source, mount, fetch.reached))
             else:
                 self._locator.check_unused(volume)
                 copy_rest(source, mount, fetch.reached, arrived)

@@ -9,10 +9,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
+from fleet.volumes.host_paths import overlap
 from kernel.findings import ComposeMount, Finding, Findings, Question, User
 
 from ..containers.engine import QUERY_S_MAX, Engine, Missing
 from ..containers.record import CLUSTER
+from . import host_paths
 from .stamps import stamp_of
 
 _PROJECT, _SERVICE, _NUMBER, _ONE_OFF = (
@@ -33,8 +37,8 @@ class _Mount(NamedTuple):
     target: str
 
 
-def search(engine: Engine, cluster: str, question: Question) -> Findings:
-    """What this machine has of what is asked for; raises the engine's errors."""
+def search(engine: Engine, cluster: str, question: Question, base: Path | None = None) -> Findings:
+    """What this machine has of what is asked for; raises the engine's errors.  ``base``: the host's directory."""
     volumes = engine.call(QUERY_S_MAX, lambda client: client.volumes())["Volumes"] or ()
     bound = {one["Name"]: _bound_folder(one.get("Options") or {}) for one in volumes}
     mounts = list(_foreign_mounts(engine, cluster, bound))
@@ -55,8 +59,12 @@ def search(engine: Engine, cluster: str, question: Question) -> Findings:
         with suppress(Missing, FileNotFoundError, NotADirectoryError):
             if name.startswith("/"):
                 found[name] = _of_path(engine, name, mounts, is_of_project=name not in question.paths)
+                found[name] = replace(found[name], was_copied=base is not None and host_paths.was_copied(base, name))
             else:
                 found[name] = _of_volume(engine, name, mounts)
+    for path in question.directories:
+        with suppress(FileNotFoundError, NotADirectoryError):
+            found[path] = _of_directory(engine, path, mounts, base)
     others = tuple(
         one["Name"]
         for one in volumes
@@ -101,6 +109,23 @@ def _of_path(engine: Engine, path: str, mounts: list[_Mount], is_of_project: boo
         return Finding(_identity(path), _is_empty(path), users, stamp=stamp_of(path) if is_of_project else "")
     except PermissionError:  # the engine is root, and may well find data there
         return Finding(f"{_boot()}:{path}", False, users)
+
+
+def _of_directory(engine: Engine, path: str, mounts: list[_Mount], base: Path | None) -> Finding:
+    """Even a container that only reads the directory, or mounts one above it, would be left with stale data."""
+    real = os.path.realpath(path)
+    users = _users(engine, [mount for mount in mounts if mount.path and overlap(mount.path, real)])
+    try:
+        return Finding(
+            _identity(path),
+            _is_empty(path),
+            users,
+            stamp=stamp_of(path),
+            obstacle=host_paths.obstacle(path, base),
+            has_changed=base is not None and host_paths.has_changed(base, path),
+        )
+    except PermissionError:
+        return Finding(f"{_boot()}:{path}", False, users, obstacle="the host is not allowed to read it")
 
 
 def _users(engine: Engine, mounts: list[_Mount]) -> tuple[User, ...]:

@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+
+from msgspec.structs import replace
 
 from fleet.apps import choices, identity, parts
 from fleet.apps.project import ProjectError
 from fleet.apps.records import APPS, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX, AppRecord, Contents, Part
-from fleet.apps.restart_with import stamped
+from fleet.apps.restart_with import as_submitted, stamped
 from fleet.unitfile import first_versions, names, parser
 from fleet.version import HAS_APPLICATIONS
+from fleet.volumes import host_paths
 from fleet.volumes.writes import second_writers
 from kernel.errors import BadRequest
 
 from ...pace import Pace
 from ...stored_units import StoredUnits
+from ..arguments import FilesArguments, UnitFile
 from ..call import Call
 from ..verbs.app import DeployArguments
+from . import path_volumes
 from .app_records import contents
 from .app_tasks import refuse_during_restore, refuse_half_restored
 from .clones import sealing, targets
@@ -52,6 +57,9 @@ async def read_files(call: Call, args: DeployArguments, is_plan: bool) -> tuple[
     refuse_half_restored(call.fleet, name)
     _refuse_many_files(len(args.files), args.size)
     call.fleet.require(HAS_APPLICATIONS)
+    adopted = path_volumes.adopted_paths(call, name, args.search.paths if args.search is not None else ())
+    paths = adopted | path_volumes.converted_paths(call.fleet, name)
+    args = replace(args, files=await path_volumes.with_volumes(call, name, args.files, paths))
     files = await check_files(call, args, is_plan)
     _refuse_foreign_units(name, files)
     record = call.fleet.find(AppRecord, APPS, name)
@@ -81,8 +89,28 @@ async def read_restored(call: Call, name: str, saved: Contents) -> Contents:
     _refuse_many_files(len(saved.parts), sum(map(len, saved.texts())) // 2)  # a deployment has added lines to them
     files = await files_of(call, saved)
     _refuse_foreign_units(name, files)
-    replicas = {unit: part.replicas for unit, part in saved.parts.items() if part.replicas is not None}
-    return _contents_of(call, files, replicas)
+    return (await read_stored(call, name, _contents_of(call, files, _replicas_of(saved))))[1]
+
+
+async def read_stored(call: Call, name: str, old: Contents) -> tuple[CheckedFiles, Contents]:
+    """An earlier release as it can run now: it gets the volumes that have replaced its host paths since."""
+    files, paths = await files_of(call, old), path_volumes.converted_paths(call.fleet, name)
+    if any(paths.intersection(host_paths.mounted_by(spec)) for spec in files.services.values() if paths):
+        return await reread(call, name, old, paths)
+    return files, old
+
+
+async def reread(call: Call, name: str, old: Contents, paths: Collection[str]) -> tuple[CheckedFiles, Contents]:
+    """A stored release with volumes in place of paths, exactly as a deployment of its project would have it."""
+    submitted = [UnitFile(unit, as_submitted(part.content), unit) for unit, part in old.parts.items()]
+    rewritten = await path_volumes.with_volumes(call, name, submitted, paths)
+    files = await check_files(call, FilesArguments(rewritten), is_plan=True)
+    files.texts.update(stamped(files.texts, files.services))
+    return files, _contents_of(call, files, _replicas_of(old))
+
+
+def _replicas_of(release: Contents) -> dict[str, int]:
+    return {unit: part.replicas for unit, part in release.parts.items() if part.replicas is not None}
 
 
 async def files_of(call: Call, old: Contents) -> CheckedFiles:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 import msgspec
 from msgspec.structs import replace
 
 from brain import commands
 from brain.commands import Compare, Operation
-from fleet.apps import adoption, precautions, storage
+from fleet.apps import adoption, path_volumes, precautions, storage
 from fleet.apps.adoption import Adopter, Adoption, Survey
 from fleet.apps.clones.records import CLONES
 from fleet.apps.data_search import Search
@@ -19,6 +21,7 @@ from fleet.storage.volumes import yielding_volume
 from fleet.unitfile import limits, parser
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import GUARDS_DATA, is_older
+from fleet.volumes import host_paths
 from kernel.errors import BadRequest, Failed
 from kernel.findings import Findings, Question
 
@@ -30,6 +33,7 @@ from ..call import Call
 from ..verbs import volume as volume_verbs
 from ..verbs.volume import SearchArguments
 from .edits import MESSAGES_MAX, is_timer
+from .path_volumes import refuse_other_units
 from .volumes import with_volumes
 
 #: Seconds for which a search waits for a machine.
@@ -46,6 +50,10 @@ async def plan_data(
     wanted, untied, survey = adoption.new_uses(specs, live), adoption.untied_uses(specs, live), Survey({})
     if is_clone := key_of(CLONES, name) in fleet.items(CLONES):
         search = None  # what it adopted would be deleted with it
+    mounted = path_volumes.paths_of(name, (volume for spec in specs for volume in spec.volumes))
+    for path in search.paths if search is not None else ():
+        if host_paths.normalized(path) not in mounted:
+            raise BadRequest(f"--adopt-path: no service mounts {path[:200]}, or only one that runs on every machine")
     if search is not None:
         search = _checked(call, name, search)
         if wanted or untied or (search.projects and not live):
@@ -57,6 +65,9 @@ async def plan_data(
     if result.adopted and call.keeps_rights:
         how = "an administrator deploys this release" + ", or --no-adopt starts without it" * bool(result.copies)
         raise Forbidden(f"only administrators can adopt data, such as {result.adopted[0]}: {how}")
+    for copy in result.copies:
+        if host_paths.is_copy_of_path(copy.volume, copy.source):
+            await refuse_other_units(call, name, copy.source, fleet.find_machine(copy.machine))
     if result.copies and (older := fleet.lacking(GUARDS_DATA)):
         result.refusals.append(
             f"copying Compose's volume {result.copies[0].source} needs Argosy {GUARDS_DATA} on every machine; "
@@ -71,6 +82,9 @@ async def plan_data(
         raise Forbidden(excess)
     shared = {volume for volume, one in {**ledger.volumes, **replication.records}.items() if one.kind == "shared"}
     result.homes = {volume: machine for volume, machine in result.homes.items() if volume not in shared}
+    result.notes += [
+        f"the volume {host_paths.volume_of(name, path)} is mounted instead of {path}" for path in sorted(mounted)
+    ]
     result.notes += limits.shortened(replication.notes, MESSAGES_MAX)
     result.warnings += replication.warnings
     result.refusals += replication.refusals
@@ -86,7 +100,7 @@ async def plan_data(
 def homes_transaction(call: Call, data: Adoption) -> tuple[list[Compare], list[Operation]]:
     """What ties the units of a release to the machines or the storage with their data, before any is placed."""
     for copy in data.copies:
-        raise Failed(f"Compose's volume {copy.source} on {copy.machine} is not copied yet; repeat 'argosy app deploy'")
+        raise Failed(f"{copy.description} is not copied yet; repeat 'argosy app deploy'")
     records = {
         key_of(VOLUMES, machine, volume): VolumeCopy(call.fleet.machine_name(machine), ()).dump()
         for volume, machine in data.homes.items()
@@ -115,10 +129,12 @@ def _checked(call: Call, name: str, search: Search) -> Search:
     return replace(search, machines=tuple(map(call.fleet.find_machine, search.machines)))
 
 
-async def survey_machines(call: Call, question: Question) -> Survey:
-    """Ask every machine with an engine."""
+async def survey_machines(call: Call, question: Question, among: Collection[str] | None = None) -> Survey:
+    """Ask every machine with an engine, or those ``among`` them."""
     fleet = call.fleet
     machines = {machine: record for machine, record in fleet.machines().items() if record.engine}
+    if among is not None:
+        machines = {machine: record for machine, record in machines.items() if machine in among}
     older = {machine for machine, record in machines.items() if is_older(record.argosy, GUARDS_DATA)}
     asked = [machine for machine in machines if machine not in older and fleet.is_alive(machine)]
     command = volume_verbs.SEARCH_HERE(question)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from fleet.apps import handover, parts, storage
+from fleet.apps import handover, parts, path_volumes, storage
 from fleet.apps.adoption import Adoption
 from fleet.apps.data_search import Search
 from fleet.apps.parts import Seen
@@ -14,6 +14,7 @@ from fleet.records import RolloutPhase, key_of
 from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements, lasting_refusal
 from fleet.unitfile import names, parser
 from fleet.version import REPAIRS_RELEASES
+from fleet.volumes import host_paths
 from fleet.volumes.usage import Volumes
 from kernel.errors import Failed
 
@@ -27,6 +28,7 @@ from . import handovers
 from .app_data import plan_data
 from .app_records import contents, unit_states, with_extras
 from .edits import CheckedFiles, is_timer, parse_related, refuse_cycles, refuse_other_names
+from .path_volumes import converted_paths
 from .route_claims import Reservation, reserve
 
 
@@ -121,6 +123,9 @@ async def draft_release(
             changes[unit] = Change.UPDATE  # it was given this file by hand, and the release takes note of that
     changes = dict.fromkeys(new.parts if stops_all else (), Change.START) | changes
     refuse_other_names(known, files)
+    replaced = converted_paths(fleet, name).union(map(host_paths.normalized, search.paths if search else ()))
+    for problem in path_volumes.stale_mounts(files.services.values(), replaced):
+        raise Failed(f"{problem}; nothing was changed")
     changing = handover.pending(new, old, seen)
     handovers.refuse_older_machines(fleet, changing)
     own = {unit for file, one in seen.items() if not one.is_foreign for unit in (file, *one.runs)}

@@ -11,7 +11,19 @@ from fleet.apps import relapses, release_history
 from fleet.apps.backups.tasks import RestoreRecord
 from fleet.apps.clones.records import CloneRecord
 from fleet.apps.data_search import Search
-from fleet.apps.records import APPS, AppRecord, Change, Checkout, Contents, Moment, Phase, Reading, Release, release_key
+from fleet.apps.records import (
+    APPS,
+    AppRecord,
+    Change,
+    Checkout,
+    Contents,
+    Moment,
+    PathConversion,
+    Phase,
+    Reading,
+    Release,
+    release_key,
+)
 from fleet.apps.rehearsals.records import REHEARSALS, Purpose
 from fleet.causes import Cause
 from fleet.records import VolumeOperation, VolumePhase, key_of
@@ -26,7 +38,7 @@ from ...leader.leader_actor import Transaction
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs.app import DeployArguments, RollbackArguments
-from .app_contents import files_of, read_deployed
+from .app_contents import files_of, read_deployed, read_stored
 from .app_data import homes_transaction
 from .app_drafts import Draft, draft_release
 from .app_plans import AppPlan, plan_of
@@ -45,6 +57,7 @@ class DataRestores:
     undoes: int
     operations: list[VolumeOperation]
     transaction: Transaction
+    conversion: PathConversion | None = None  # the operation copies a host path instead
 
 
 async def plan(call: Call, args: DeployArguments) -> AppPlan:
@@ -87,7 +100,7 @@ async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
     number = _earlier(fleet, name, record, args.to)
     old = contents(fleet, name, number)
     await require_stored(call, old.texts())
-    return await _begin(call, name, await files_of(call, old), old, restores=number)
+    return await _begin(call, name, *await read_stored(call, name, old), restores=number)
 
 
 async def cancel(call: Call, name: str) -> int:
@@ -111,7 +124,13 @@ async def cancel(call: Call, name: str) -> int:
 async def begin_with_data(call: Call, name: str, number: int, data: DataRestores) -> AppPlan:
     """Begin a release with the contents of an earlier one, which stops the application and replaces its data."""
     old = contents(call.fleet, name, number)
-    return await _begin(call, name, await files_of(call, old), old, restores=number, data=data)
+    return await _begin(call, name, *await read_stored(call, name, old), restores=number, data=data)
+
+
+async def begin_converted(call: Call, name: str, files: CheckedFiles, new: Contents, data: DataRestores) -> AppPlan:
+    """Begin a release that stops the application for the last pass over a host path, and then mounts its volume."""
+    record = find_app(call.fleet, name)
+    return await _begin(call, name, files, new, data=data, reading=record.reading_of(record.current))
 
 
 async def check_restored(call: Call, name: str, saved: Contents, volumes: Volumes) -> tuple[dict[str, str], list[str]]:
@@ -209,7 +228,9 @@ async def _begin(
         if clone is not None:
             entry = replace(entry, who=clone.who, clone_of=clone.source)
         if data is not None:
-            entry = replace(entry, undoes=data.undoes, before=_moment(data.operations))
+            entry = replace(entry, undoes=data.undoes, before=_moment(data.operations), conversion=data.conversion)
+            if data.conversion is not None:  # the operation creates the volume
+                draft.data.replication.records.pop(data.operations[0].volume, None)
         rolling_back = [unit for unit, one in draft.seen.items() if one.active is not None and not one.is_foreign]
         begun = release_history.begin(
             draft.record and relapses.noting_late(draft.record, draft.seen),

@@ -124,6 +124,7 @@ class ReleaseRow(Struct):
     rehearsal: int | None = None  # that it has passed
     cause: Cause | None = None  # of its failure, unless a host before 0.6.0 has recorded that
     is_partly_undone: bool = False  # its rollback was stopped, because the old version fails too
+    converts: str = ""  # the host path that it moves into a volume
 
 
 class AppStatus(AppRow):
@@ -260,6 +261,7 @@ def _releases(record: AppRecord) -> list[ReleaseRow]:
             one.rehearsal or None,
             one.cause,
             one.is_partly_undone,
+            one.conversion.path if one.conversion is not None else "",
         )
         for one in record.releases
     ]

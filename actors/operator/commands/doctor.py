@@ -26,7 +26,7 @@ from kernel.errors import ArgosyError
 from ...storage.access import cluster_of
 from ..arguments import Arguments
 from ..call import Call
-from ..troubles import losses, precautions, shared_names, survival
+from ..troubles import host_paths, losses, precautions, shared_names, survival
 from ..troubles.network import MEMBERS_MAX, Network
 from ..troubles.probes import probe_all
 from ..troubles.stopped import stopped_services
@@ -131,6 +131,7 @@ async def _check_units(call: Call, findings: Findings) -> None:
     findings.made(Check.UNITS, await shared_names.problems(call))
     if call.fleet.items(CLUSTER):
         findings.made(Check.UNITS, await survival.unreplicated(call))
+    await host_paths.check_originals(call, findings)
     storage = cluster_of(call.fleet.items(CLUSTER).get(CLUSTER))
     if storage is not None and storage.default_sync is None and not call.fleet.lacking(TENDS_STORAGE):
         findings.add([advice.slow_default()])

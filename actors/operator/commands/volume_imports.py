@@ -13,7 +13,7 @@ from fleet.records import VOLUME_OPERATIONS, VolumeOperation, key_of
 from fleet.storage import choices, conversions
 from fleet.unitfile import names, parser
 from fleet.version import GUARDS_DATA
-from fleet.volumes import operations, plans, usage
+from fleet.volumes import host_paths, operations, plans, usage
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...blobs.kinds import VOLUME
@@ -25,6 +25,7 @@ from ..arguments import FilesArguments
 from ..call import Call
 from ..fleet_view import view_of
 from ..verbs.volume import ImportArguments, ImportPieceArguments
+from . import path_volumes
 from .edits import check_files
 from .shipped import refuse_older_machines
 from .volume_operations import ATTEMPTS_MAX, OperationRow, begin_operation, draft_operation, require_mounter
@@ -33,16 +34,20 @@ from .volumes import refuse_busy, running_on
 
 async def begin(call: Call, args: ImportArguments) -> OperationRow:
     """Begin an import on a machine where the units of the files can run."""
+    application, copies_path = args.volume.partition(".")[0], host_paths.is_copy_of_path(args.volume, args.copy_of)
     try:
         usage.check_name(args.volume)
-        usage.check_name(args.copy_of or args.volume)
+        usage.check_name(args.volume if copies_path else args.copy_of or args.volume)
     except ValueError as error:
         raise BadRequest(str(error)) from None
     await refuse_older_machines(call, "an import")
     if args.copy_of:
         call.fleet.require(GUARDS_DATA)
     refuse_busy(running_on(call.fleet, args.volume))
-    checked = await check_files(call, FilesArguments(args.files), is_plan=True)  # ``args.size`` is that of the data
+    paths = path_volumes.converted_paths(call.fleet, application)
+    paths |= path_volumes.adopted_paths(call, application, [args.copy_of] if copies_path else [])
+    files = await path_volumes.with_volumes(call, application, args.files, paths)
+    checked = await check_files(call, FilesArguments(files), is_plan=True)  # ``args.size`` is that of the data
     specs = [
         parser.load_shared(unit.replace("@", "@1", 1), checked.texts[unit]) if names.parse(unit).is_template else spec
         for unit, spec in checked.services.items()

@@ -81,6 +81,10 @@ class OperationRow(Struct):
     advanced: float = 0.0  # changes for as long as its machine is seen at work
     may_cancel: bool = True
     dependents: tuple[str, ...] = ()  # the services that are restarted with its units
+    #: of the copy of a host path: that path, whether its volume is replicated, and the release that mounts the volume
+    path: str = ""
+    is_replicated: bool = False
+    release: int = 0
 
 
 async def move(call: Call, args: StartMoveArguments) -> OperationRow:
@@ -353,6 +357,9 @@ async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
         advanced=operation.advanced,
         may_cancel=may_cancel(operation),
         dependents=operation.dependents,
+        path=operation.copy_of if operations.copies_path(operation) else "",
+        is_replicated=operation.creates is not None,
+        release=operation.release,
     )
 
 

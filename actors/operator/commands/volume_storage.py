@@ -16,7 +16,7 @@ from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, Clients, Replicate
 from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.volume_storage import SIZE_MAX, SIZE_MIN
 from fleet.version import REPLICATES_STORAGE, TENDS_STORAGE
-from fleet.volumes import old_copies, usage, writers
+from fleet.volumes import host_paths, old_copies, usage, writers
 from fleet.volumes.kept import Kept
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -27,6 +27,8 @@ from ...volume_worker import Workers
 from ..call import Call
 from ..fleet_view import view_of
 from ..verbs.volume import ReplicateArguments, ResizeArguments, SnapshotsArguments, VolumeArguments
+from . import path_conversions
+from .path_volumes import existing_volumes
 from .volume_operations import OperationRow, begin_operation, draft_operation, draft_replicated, require_mounter
 from .volume_restores import choose_snapshot, kept_of, snapshots_of
 from .volumes import all_copies, commit_change, find_copy, refuse_busy, running_on
@@ -62,8 +64,12 @@ class SnapshotRow(Struct):
 
 
 async def replicate(call: Call, args: ReplicateArguments) -> OperationRow:
-    """Begin to convert a local volume, or find that conversion under way."""
-    fleet, volume = call.fleet, args.volume
+    """Begin to convert a local volume or a host path, or find that conversion under way."""
+    fleet, volume = call.fleet, await path_conversions.resolve(call, args.volume)
+    if args.size:
+        _check_size(args.size)
+    if host_paths.path_of(volume) and volume not in existing_volumes(fleet):
+        return await path_conversions.convert(call, replace(args, volume=volume))
     fleet.require(REPLICATES_STORAGE)
     ledger, _ = await call.read(storage_ledger.read)
     if why := ledger.creation_refusal([]):
@@ -73,8 +79,6 @@ async def replicate(call: Call, args: ReplicateArguments) -> OperationRow:
             f"{volume} is a replicated {record.kind} volume already; "
             f"to change its kind, first run 'argosy volume localize {volume}'"
         )
-    if args.size:
-        _check_size(args.size)
     if sum(name == volume for name, _ in all_copies(fleet)) > 1:
         raise Failed(f"several machines have a volume {volume}; 'argosy volume forget' all but one first")
     home, copy = find_copy(fleet, volume, "")
@@ -92,10 +96,7 @@ async def replicate(call: Call, args: ReplicateArguments) -> OperationRow:
         raise Failed(f"{volume} cannot be replicated: {why}")
     if volume not in users:
         raise Failed(f"no unit mounts {volume}; submit its unit first")
-    choice = choices.choose(volume, users[volume], None if args.shared else ledger.cluster)
-    choice = replace(choice, kind="shared" if args.shared else choice.kind, size=args.size or choice.size)
-    if args.shared and choices.holds_database(volume, users[volume]):
-        raise BadRequest(f"{volume} holds a database, which two servers could then open; leave out --shared")
+    choice = choices.for_conversion(volume, users[volume], ledger.cluster, args.shared, args.size)
     draft = replace(draft_operation(call, "restore", volume, home, home), conversion="replicate")
     require_mounter(fleet, home)
     return await begin_operation(call, conversions.creating(draft, choice))

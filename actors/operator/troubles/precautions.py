@@ -16,7 +16,7 @@ from fleet.ingress.claims import family
 from fleet.ingress.floating import INGRESS_UNITS
 from fleet.records import UNITS, VOLUMES, Desired, UnitRecord, VolumeCopy, key_of, name_in, names_in
 from fleet.storage.daemons import STORAGE_UNITS
-from fleet.troubles import advice, firewalls, unsafe_backups
+from fleet.troubles import advice, firewalls, host_paths, unsafe_backups
 from fleet.troubles.report import Problem
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
@@ -158,6 +158,9 @@ async def without_backup(call: Call, services: Services) -> tuple[list[Problem],
     for volume, machines in sorted(homes.items()):
         app = apps[volume] if is_upgraded else ""
         if len(machines) == 1 and tasks.backup_unit(app) not in services.scheduled:
+            if app and ".path-" in volume and volume in storage.path_volumes(await stored_specs(call, app)):
+                problems.append(host_paths.no_backup(volume, machines[0], app))
+                continue
             has_service = any(map(fleet.unit, (f"{backups.unit_stem(volume)}.service", tasks.backup_unit(app))))
             problems.append(advice.no_backup(volume, machines[0], has_service, app, is_replicated(fleet, volume)))
             await pace.spend(0)

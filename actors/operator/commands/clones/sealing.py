@@ -16,6 +16,7 @@ from ....pace import Pace
 from ...arguments import UnitFile
 from ...call import Call
 from ...verbs.app import DeployArguments
+from .. import path_volumes
 from ..edits import MESSAGES_MAX, CheckedFiles
 
 
@@ -37,7 +38,8 @@ async def sealed(call: Call, args: DeployArguments, source: str, origin: str) ->
     if excess := limits.of_command(len(args.files), args.size):
         raise BadRequest(excess)
     pace, texts, refusals = Pace(call.actor), dict[str, str](), dict[str, None]()
-    for file in args.files:
+    paths = path_volumes.converted_paths(call.fleet, source) | path_volumes.converted_paths(call.fleet, args.name)
+    for file in await path_volumes.with_volumes(call, origin, args.files, paths):
         unit, (text, _) = names.parse(file.name), file.merged()
         texts[unit.full] = text
         for spec in isolation.runnable(unit.full, marked(text)):
