@@ -25,6 +25,7 @@ from fleet.network.attachments import readiness
 from fleet.network.port import NetworkState
 from fleet.problem_codes import ProblemCode
 from fleet.records import PLACES, SECRETS, STATES, DistributionState, MachineRecord, PlaceRecord, key_of, name_in
+from fleet.records.machines import Devices
 from fleet.unitfile.draft import MachineSpecifiers
 from fleet.workloads import Containers
 from kernel.actor import ActorStop, Ref, handles
@@ -133,6 +134,7 @@ class Machine(StoreClient):
         self._swept = False
         self._is_resting: bool | None = None  # as last published
         self._engine_version = ""  # empty while no engine answers
+        self._devices: Devices | None = None
         self._store = StoreAccess(self, raft_ref)
         self._writer: RecordWriter = RecordWriter(self, self._store, self._record, lambda: self._lease.held)
         self._lease = MachineLease(
@@ -230,6 +232,7 @@ class Machine(StoreClient):
             cannot_write=problems.cannot_write,
             network=network,
             shuts_down=self._shutdown.has_begun,
+            devices=self._devices,
             cannot_mount=self._cannot_mount,
             distribution=self._distribution,
         )
@@ -262,10 +265,18 @@ class Machine(StoreClient):
                 logger.info("the container engine %s", f"has version {version}" if version else "does not answer")
                 self._engine_version = version
                 self._writer.changed()
+            if version:
+                await self._find_devices(containers)
             has_answered |= bool(version)
             is_missed = not version and (has_answered or bool(containers.existing()))
             self.system.problems.report("engine", ENGINE_DOWN if is_missed else "")
             await self.sleep(ENGINE_LOOK_S)
+
+    async def _find_devices(self, containers: Containers) -> None:
+        devices = await self.outcome(lambda done: containers.find_devices(lambda found: done(found, None)))
+        if devices is not None and devices != self._devices:
+            self._devices = devices
+            self._writer.changed()
 
     # -- placements -----------------------------------------------------------------------------
 

@@ -15,6 +15,7 @@ import msgspec
 
 from .causes import Cause
 from .container.arguments import ContainerRun, ImageSource
+from .records.machines import Devices
 from .service import Exit
 from .sessions import Channel, Execute
 from .unitfile.execution import Setup
@@ -194,6 +195,7 @@ class Inside:
     argv: Sequence[str]
     environment: dict[str, str]
     options: Execute = field(default_factory=Execute)  # of a session
+    hook: str = ""  # the label of the container that has the command, instead of the other fields
 
 
 class Session(Protocol):
@@ -444,6 +446,9 @@ class Containers(Runner, Protocol):
 
     def find_version(self, done: Callable[[str], None]) -> None:
         """Ask the engine for its version; ``done`` gets an empty string if there is no answer."""
+
+    def find_devices(self, done: Callable[[Devices | None], None]) -> None:
+        """Find the devices that containers can get; ``done`` gets None if the engine does not answer."""
 
     def sweep_soon(self, known: set[str]) -> None:
         """Remove containers of this machine that belong to no ``known`` unit."""

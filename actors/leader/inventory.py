@@ -127,6 +127,7 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         order.drain.since if order.drain is not None else 0.0,
         order.drain.deadline if order.drain is not None else 0.0,
         about.network,
+        devices=about.devices,
         has_store=about.role != "agent",
         shuts_down=about.shuts_down,
         cannot_mount=about.cannot_mount if about.cannot_mount is not None else "its version of Argosy is too old",

@@ -126,7 +126,7 @@ class ProcessDriver(Driver):
 
 
 class ContainerDriver(Driver):
-    """A unit whose main process is a container.  ReloadCmd= runs inside it, other commands on the machine."""
+    """A unit whose main process is a container.  ReloadCmd= and hooks run inside it, other commands on the machine."""
 
     creates_in_background: ClassVar[bool] = True
 
@@ -141,6 +141,8 @@ class ContainerDriver(Driver):
         return here.container_endpoint or here.endpoint
 
     def command(self, service: Service, action: Run, context: CommandContext) -> Process | Inside | ContainerRun:
+        if action.command.hook:
+            return Inside((), {}, hook=action.command.hook)
         is_inside = action.step.startswith("reload.") and bool(self._container.reload_cmd)
         if not is_inside and not action.step.startswith("start."):
             return self._on_machine(service, action, context)

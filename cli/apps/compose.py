@@ -7,7 +7,7 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Protocol
@@ -24,8 +24,10 @@ from fleet.compose.source import Source, unescaped
 from fleet.compose.translation import translate
 from fleet.deploy.pruning import digest
 from fleet.unitfile.names import FILE_SUFFIXES
+from fleet.unitfile.variables import NAME
 from fleet.version import VERSION
 
+from .compose_includes import Key, included_values
 from .compose_yaml import to_json
 from .disk import LocalDisk
 
@@ -58,6 +60,7 @@ class _Volume(msgspec.Struct):
 class _Service(msgspec.Struct):
     volumes: list[_Mount] = []
     environment: dict[str, str | None] = {}
+    profiles: list[str] = []
     extension: object = msgspec.field(default=None, name=EXTENSION)
 
 
@@ -131,7 +134,8 @@ def read_translator(
     if file.name.lower().endswith(FILE_SUFFIXES):
         raise ProjectError(f"{path}: expected a Compose file, or a whole folder of unit files")
     directory = file.parent.resolve()
-    command = [*find_program(), *(f"--env-file={one.resolve()}" for one in env_files)]
+    compose = find_program()
+    command = [*compose, *(f"--env-file={one.resolve()}" for one in env_files)]
     program = _Program(command, directory, str(file))
     options = [f"--file={one.parent.resolve() / one.name}" for one in named]
     unnamed = [*options]
@@ -166,6 +170,12 @@ def read_translator(
         {(key, one.target): one.extension for key, one in mounts if one.extension is not None},
         adopts_routes=bool(adopt_routes),
         written=msgspec.json.decode(to_json(written)) if b"x-argosy" in written.lower() else None,
+    )
+    own_env_files = [*env_files] or [path for path in [directory / ".env"] if path.is_file()]
+    source = dataclasses.replace(
+        source,
+        included_values=_of_includes(compose, named or [file], own_env_files, _unset(document, variables)),
+        inactive_services=_inactive_services(program, options, document) if source.inactive_profiles else {},
     )
     other_name, own_digest = usual.result(), digest([one.read_bytes() for one in named or [file] if one.is_file()])
 
@@ -222,12 +232,52 @@ def _left_out(program: _Program, config: bytes, written: bytes) -> tuple[_Docume
     as_written = program.decode(written, is_yaml=True)
     if not names:
         return as_written, {}
-    services = msgspec.json.encode({"values": {"image": "none", "environment": sorted(names)}}).decode()
+    values = _environment(program, sorted(names))
+    return as_written, {key: value for key, value in values.items() if value is not None}
+
+
+def _unset(document: _Document, variables: Mapping[str, str]) -> dict[Key, str]:
+    """The secrets and configs whose variables the project itself does not set, each with that variable."""
+    sections = {"secrets": document.secrets, "configs": document.configs}
+    return {
+        (section, key): content.environment
+        for section, contents in sections.items()
+        for key, content in contents.items()
+        if NAME.fullmatch(content.environment) and content.environment not in variables
+    }
+
+
+def _of_includes(
+    compose: list[str], files: Sequence[Path], own_env_files: Sequence[Path], wanted: Mapping[Key, str]
+) -> dict[Key, str]:
+    """The values that included projects have for these.  The including project's variables take precedence."""
+
+    def interpolate(env_files: Sequence[Path], texts: Sequence[str]) -> list[str]:
+        command = [*compose, *(f"--env-file={path.resolve()}" for path in (*env_files, *own_env_files))]
+        program = _Program(command, files[0].parent.resolve(), str(files[0]))
+        environment = {f"VALUE_{number}": text for number, text in enumerate(texts)}
+        values = _environment(program, environment)
+        return [values[name] or "" for name in environment]
+
+    return included_values(files, wanted, interpolate) if wanted else {}
+
+
+def _inactive_services(program: _Program, options: list[str], active: _Document) -> dict[str, list[str]]:
+    """The profiles of each service that is left out; none if Compose cannot read those services."""
+    try:
+        everything = program.decode(program.config([*options, "--profile=*"], ["--format", "json"])[0])
+    except ProjectError:
+        return {}
+    inactive = {name: service for name, service in everything.services.items() if name not in active.services}
+    return {name: service.profiles for name, service in inactive.items() if service.profiles}
+
+
+def _environment(program: _Program, environment: Mapping[str, str] | Sequence[str]) -> dict[str, str | None]:
+    """What Compose makes of a service's ``environment`` in the project's directory."""
+    services = msgspec.json.encode({"values": {"image": "none", "environment": environment}}).decode()
     question = f"name: values\nservices: {services}\n".encode()
     options = ["--file", "-", "--project-directory", str(program.directory)]
-    answer = program.decode(program.config(options, ["--format", "json"], question)[0])
-    values = answer.services["values"].environment
-    return as_written, {key: value for key, value in values.items() if value is not None}
+    return program.decode(program.config(options, ["--format", "json"], question)[0]).services["values"].environment
 
 
 def find_program() -> list[str]:

@@ -194,6 +194,7 @@ def prepare(
         refresh=pull,
         secrets=project.secrets,
         sources=sources,
+        build_variables=project.build_variables,
     )
     is_first = project.reading is not None and project.reading.version == FIRST_TRANSLATION
     files, kept = (

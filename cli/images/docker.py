@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Mapping
 from pathlib import Path
 
 import msgspec
@@ -35,7 +36,9 @@ class Present(msgspec.Struct, frozen=True, rename="pascal"):
     repo_tags: list[str] | None = None
 
 
-def _run(*arguments: str, folder: Path | None = None, shows_output: bool = False) -> subprocess.CompletedProcess[str]:
+def _run(
+    *arguments: str, folder: Path | None = None, shows_output: bool = False, variables: Mapping[str, str] | None = None
+) -> subprocess.CompletedProcess[str]:
     program = shutil.which("docker")
     if program is None:
         remedy = "install Docker Desktop or Colima" if sys.platform == "darwin" else "apt install docker.io"
@@ -43,7 +46,8 @@ def _run(*arguments: str, folder: Path | None = None, shows_output: bool = False
     return subprocess.run(
         [program, *arguments],
         cwd=folder,
-        env={**os.environ, "BUILDX_NO_DEFAULT_ATTESTATIONS": "1"},  # they would give each build another id
+        # Attestations would give each build another id.
+        env={**os.environ, **(variables or {}), "BUILDX_NO_DEFAULT_ATTESTATIONS": "1"},
         stdin=subprocess.DEVNULL,
         stdout=sys.stderr if shows_output else subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -103,12 +107,17 @@ def build(name: str, wanted: BuildFile, folder: Path, tags: list[str]) -> str:
         if wanted.inline:
             (Path(scratch) / "Dockerfile").write_text(wanted.inline, encoding="utf-8")
             options.append(f"--file={scratch}/Dockerfile")
-        arguments = ("build", "--force-rm", *options, "--", context)
-        done = _run(*arguments, folder=folder, shows_output=sys.stderr.isatty())
+        arguments = ("build", "--force-rm", *_load_options(), *options, "--", context)
+        done = _run(*arguments, folder=folder, shows_output=sys.stderr.isatty(), variables=wanted.variables)
         if done.returncode:
             tail = "".join(f"\n  {line}" for line in (done.stdout or "").splitlines()[-TAIL_LINES:])
             raise ImageError(f"{folder / name}: the build failed{':' * bool(tail)}{tail}")
     return image_id(tags[0])  # with BuildKit and the containerd store, --iidfile has a digest that is no id
+
+
+def _load_options() -> list[str]:
+    """Most builders of buildx leave the image in their cache unless they get this option.  The classic one lacks it."""
+    return ["--load"] if re.search(r"^\s*--load\b", _run("build", "--help").stdout, re.MULTILINE) else []
 
 
 def needed_images(name: str, wanted: BuildFile, folder: Path) -> set[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 
 import msgspec
@@ -16,6 +17,7 @@ from fleet.container import build_file, companions
 from fleet.container.words import Findings
 from fleet.images import manifest, names
 from fleet.sizes import format_size
+from fleet.unitfile.secrets import registry_of
 
 from ..session import FAILED, ClientSession, die, warn
 from . import docker
@@ -40,15 +42,16 @@ def fix_images(
     refresh: bool = False,
     secrets: Mapping[str, bytes] | None = None,
     sources: dict[str, str] | None = None,
+    build_variables: Mapping[str, str] | None = None,
 ) -> list[UnitFile]:
     """The files of an application with the digests of all images, as far as they can be found; exits on an error.
 
     Built images get tags of the application, and so do those that are in the client's engine and in no registry.  A
     stored unit keeps its digest for the tag of a registry, unless ``refresh`` or its ``Pull=`` asks for the newest.
     ``secrets``: the project's, for the arguments of builds.  ``sources`` receives, for each image that comes from the
-    client's engine, its name there.
+    client's engine, its name there.  ``build_variables``: those that the secrets of builds come from.
     """
-    builder = _Builder(session, application, dry_run, secrets or {}, files)
+    builder = _Builder(session, application, dry_run, secrets or {}, files, build_variables)
     files = [builder.built(file) for file in files]
     named = [named_images(file) for file in files]
     pins: dict[str, str] = {}
@@ -85,6 +88,7 @@ def _resolve(
     local = {one.image for one, got in answers.items() if "@" not in got.image or names.is_borrowed(got.image)}
     own = _borrow(session, application, sorted(local), found.architectures, dry_run) if local else {}
     sources |= {pinned: image for image, pinned in own.items()}
+    _warn_of_own_copies({wish: answer for wish, answer in answers.items() if wish.image in own})
     answers |= {one: Resolved(own[one.image]) for one in wanted if one.image in own}
     for one, answer in answers.items():
         if one.unit in must_be_new and answer.reason and "@" in answer.image and not names.is_reserved(answer.image):
@@ -97,6 +101,17 @@ def _resolve(
             remedy = "for failover and rollback, send it with 'argosy image push'"
             warn(f"{image} is not fixed by digest: {answer.reason}; {remedy}")
     return {one.unit: answer.image for one, answer in answers.items()}
+
+
+def _warn_of_own_copies(answers: Mapping[Wanted, Resolved]) -> None:
+    """The client's copy of an image that has a registry may be months old."""
+    reasons = {wish.image: answer.reason for wish, answer in answers.items() if wish.pull is not Pull.NEVER}
+    for image, reason in reasons.items():
+        if reason and registry_of(image) != "localhost":
+            warn(
+                f"warning: {image} is taken from this computer, and may be outdated: {reason}. The next deployment "
+                "asks its registry again; 'pull_policy: never' makes this computer the only source"
+            )
 
 
 def _borrow(
@@ -131,7 +146,9 @@ class _Builder:
         dry_run: bool,
         secrets: Mapping[str, bytes],
         files: list[UnitFile],
+        variables: Mapping[str, str] | None = None,
     ) -> None:
+        self._variables = variables or {}
         self._secrets = secrets
         self._session = session
         self._application = application
@@ -176,6 +193,7 @@ class _Builder:
             wanted = build_file.with_secrets(build_file.read(name, settings, Findings()), self._secrets)
         except ValueError as error:
             raise docker.ImageError(f"{folder / name}: {error}") from None
+        wanted = replace(wanted, variables=self._variables)
         tag, local = wanted.tags[0], wanted.tags
         if self._application:
             default = build_file.default_tag(name)

@@ -77,6 +77,7 @@ _VARYING = {
     **dict.fromkeys(_NAMING, re.compile(r"%[^i]|[$\\]")),
     "Volume": re.compile(r"%[^i]|[$\\]|^/.*%"),
     "Image": re.compile(r"[%$\\]"),
+    **dict.fromkeys(("PostStart", "PreStop"), re.compile(r"(?<!%)(%%)*%(?!%)")),  # %I could add a key to the JSON
     **dict.fromkeys(("Port", "PublishPort"), re.compile("%")),
 }
 #: Keys that cannot be checked if they have a variable that only the machine knows.
@@ -333,5 +334,6 @@ def _powers(inner: ContainerSpec) -> list[str]:
     return [
         *(f"the path {path}" for path in paths),
         *(f"the network {network}" for network in inner.networks if network not in ("none", "bridge")),
+        *(["a privileged hook, and so control"] if inner.has_privileged_hook else []),
         *(f"a {key}= with a variable" for key in sorted(inner.late_keys & _NEEDED_EARLY)),
     ]

@@ -10,6 +10,7 @@ from ..container.section import mounted_at
 from ..unitfile.spec import UnitSpec
 from ..volumes import of_images
 from .project import Note, scoped
+from .storage import mounts
 
 
 def keep(spec: UnitSpec, declared: Iterable[str], why_unknown: str = "") -> tuple[str, list[Note]]:
@@ -34,6 +35,12 @@ def keep(spec: UnitSpec, declared: Iterable[str], why_unknown: str = "") -> tupl
     if others := [path for path in paths if path not in kept]:
         text = f"its image's volume at {_shown(others)} is kept {only_here}; mount a named volume there"
         notes.append(Note(service, text, is_warning=True))
+    if not paths and not why_unknown and knows_mounts and _loses_database(spec):
+        text = (
+            "the database has no volume for its data, and its image declares none, so each restart loses the data; "
+            "mount a named volume, or a tmpfs if it is only a cache"
+        )
+        notes.append(Note(service, text, is_warning=True))
     if not kept:
         return "", notes
     stem, replica = re.sub(r"[^\w.-]", "-", service), "%i" if "@" in spec.name.full else "1"
@@ -52,6 +59,15 @@ def keep(spec: UnitSpec, declared: Iterable[str], why_unknown: str = "") -> tupl
     fate = _fate(spec, waits or spec.on_volume_loss == "wait")
     notes.append(Note(service, f"its image's VOLUME is kept ({names}){each}; {fate}"))
     return "\n".join([*lines, ""]), notes
+
+
+def _loses_database(spec: UnitSpec) -> bool:
+    """Its data directory can be configured in many ways, so any writable mount counts as that."""
+    container = spec.container
+    assert container is not None
+    writable = [use.target for use in mounts(spec) if use.writes]
+    writable += [*container.tmpfs, *container.anonymous_volumes]
+    return of_images.needs_volume(container.image, container.exec) and all(map(of_images.is_scratch, writable))
 
 
 def _fate(spec: UnitSpec, waits: bool) -> str:

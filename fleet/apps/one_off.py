@@ -30,7 +30,8 @@ _DROPPED = {
         "Unit": ".*",
         "Install": ".*",
         "Service": "Type RemainAfterExit Restart.* Exec.* Timeout(Start)?Sec RuntimeMaxSec WatchdogSec",
-        "Container": "ContainerName ServiceName HostName NetworkAlias Health.* Notify Reload.* Tty OpenStdin",
+        "Container": """
+            ContainerName ServiceName HostName NetworkAlias Health.* Notify Reload.* Tty OpenStdin PostStart PreStop""",
         "X-Fleet": "Global (X-)?Conflicts Replaces",
         "X-Argosy": """
             Service Route Announce Reachable WithdrawDelay Health.* Replicas Update MaxPerMachine MaxUnavailable Spread

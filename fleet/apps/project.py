@@ -60,6 +60,8 @@ class Project(Struct, frozen=True):
     reading: Reading | None = None
     #: the choices of the live release that it lacks on purpose
     dropped_choices: tuple[ChoiceKey, ...] = ()
+    #: the variables that the secrets of its builds come from; they stay on this computer
+    build_variables: dict[str, str] = {}
 
 
 def check_name(name: str) -> str:

@@ -2,14 +2,23 @@
 
 from __future__ import annotations
 
+import json
 import re
 
+import msgspec
+
+from ..container import devices
+from ..container.section import DeviceRequest
 from .context import Context, Unit, is_within
 from .model import Ulimit
 
 #: The engine's defaults for cpu_period, in microseconds, and for cpu_shares; and systemd's for CPUWeight=.
 _PERIOD, _SHARES, _WEIGHT = 100_000, 1024, 100
 _LABELS = {"type": "SecurityLabelType", "level": "SecurityLabelLevel", "filetype": "SecurityLabelFileType"}
+_CDI_NOTE = (
+    f"CDI devices need Docker Engine {devices.CDI_SINCE} or later, and before 28.2 its feature 'cdi'; the service "
+    "avoids machines that are known to lack the device"
+)
 _ADMINISTRATORS = "root in this container is root on its machine, so only administrators can deploy it"
 
 
@@ -17,6 +26,8 @@ def translate(context: Context, unit: Unit) -> None:
     """Add the keys about limits and privileges."""
     _limits(unit)
     _privileges(unit)
+    _devices(context, unit)
+    _gpus(context, unit)
     _namespaces(unit)
     for option in unit.service.security_opt:
         _security_option(context, unit, option)
@@ -75,13 +86,42 @@ def _privileges(unit: Unit) -> None:
     if service.read_only:
         text.add_switch("read_only", "ReadOnly", True)
         text.add("read_only", "ReadOnlyTmpfs", "no")
-    for device in service.devices:
+
+
+def _devices(context: Context, unit: Unit) -> None:
+    text = unit.text
+    for device in unit.service.devices:
         parts = device.split(":") if isinstance(device, str) else [device.source, device.target, device.permissions]
-        if parts[0].startswith("/"):
-            text.add("devices", "AddDevice", ":".join(filter(None, parts)))
-            text.warn("devices", f"the machine must have {parts[0]}; choose it with deploy.placement.constraints")
+        name = device if isinstance(device, str) else device.source
+        if devices.CDI_NAME.fullmatch(name):
+            if context.requires("0.6.0", unit, "devices"):
+                text.add("devices", "AddDevice", name)
+                text.note("devices", _CDI_NOTE)
+        elif not name.startswith("/"):
+            text.refuse("devices", f"{name} is neither a path nor a CDI device such as nvidia.com/gpu=all")
         else:
-            text.refuse("devices", f"{parts[0]} is not supported: name the device by its path")
+            text.add("devices", "AddDevice", ":".join(filter(None, parts)))
+            if devices.REPORTED.fullmatch(parts[0].rstrip("/")) and context.source.is_since("0.6.0"):
+                text.note("devices", f"the service avoids machines that are known to lack {parts[0]}")
+            else:
+                text.warn("devices", f"the machine must have {parts[0]}; choose it with deploy.placement.constraints")
+
+
+def _gpus(context: Context, unit: Unit) -> None:
+    service, text, reserved = unit.service, unit.text, "deploy.resources.reservations.devices"
+    requests = [("gpus", request) for request in service.gpus]
+    requests += [(reserved, request) for request in service.deploy.resources.reservations.devices]
+    for origin, given in requests:
+        if not context.requires("0.6.0", unit, origin):
+            continue
+        capabilities = dict.fromkeys([*given.capabilities, "gpu"] if origin == "gpus" else given.capabilities)
+        count = int(given.count) if str(given.count).isdecimal() else 0
+        request = DeviceRequest(given.driver, count, tuple(given.device_ids), tuple(capabilities), given.options)
+        text.add(origin, "DeviceRequest", json.dumps(msgspec.to_builtins(request)))
+        if given.driver == devices.CDI:
+            text.note(origin, _CDI_NOTE)
+        else:
+            text.note(origin, "the service avoids machines that are known to lack a GPU; other services may share it")
 
 
 def _namespaces(unit: Unit) -> None:

@@ -52,8 +52,8 @@ def _value(context: Context, place: Place, content: Content) -> bytes:
     value: bytes | None = content.content.encode()
     if content.file:
         value = _read(context, place, content.file)
-    elif content.environment in context.source.variables:
-        value = context.source.variables[content.environment].encode()
+    elif content.environment and (text := context.variable_of(*place)) is not None:
+        value = text.encode()
     elif content.environment:
         context.report.refuse(place, f"the variable {content.environment} is not set")
         value = None

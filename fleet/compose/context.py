@@ -109,6 +109,7 @@ class Context:
     secrets: dict[str, bytes] = field(default_factory=dict)
     secret_names: Names = field(default_factory=Names)
     imports: list[Import] = field(default_factory=list)
+    build_variables: dict[str, str] = field(default_factory=dict)
     _shippable: dict[str, bool] = field(default_factory=dict)
     #: the stored choices that no longer apply, and that the next release lacks
     dropped_choices: list[ChoiceKey] = field(default_factory=list)
@@ -118,11 +119,22 @@ class Context:
         text = self.companions[file] = UnitText(section, place, self.report)
         return text
 
+    def requires(self, version: str, unit: Unit, origin: str) -> bool:
+        """Whether the translation may use what a version has added; if not, the key is refused."""
+        if not self.source.is_since(version):
+            unit.text.refuse(origin, f"needs Argosy {version} on all machines; finish the upgrade first")
+        return self.source.is_since(version)
+
     def add_secret(self, unit: Unit, name: str, value: str) -> str:
         """Store a password of a service, and return the name of its secret."""
         secret = self.secret_names.of((unit.name, name, value), f"{unit.stem}-{name}")
         self.secrets[secret] = value.encode()
         return secret
+
+    def variable_of(self, section: str, key: str) -> str | None:
+        """The value of the variable that a secret or a config comes from; None if it is not set."""
+        name = getattr(self.model, section)[key].environment
+        return self.source.variables.get(name, self.source.included_values.get((section, key)))
 
     def relative(self, path: str) -> str:
         """An absolute path, as the unit files name it."""

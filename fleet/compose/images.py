@@ -10,7 +10,7 @@ from ..container import dockerfile
 from ..container.build_file import secret_argument
 from ..images.names import canonical
 from .context import Context, Unit
-from .model import Build
+from .model import Build, Grant
 from .passwords import Passwords, is_password
 from .source import Kind
 from .text import UnitText
@@ -134,13 +134,25 @@ def _write_build(context: Context, unit: Unit, build: Build, passwords: Password
         text.add_words("labels", "Label", [f"{name}={value}"])
     for grant in build.secrets:
         content = context.model.secrets.get(grant.source)
-        if content is None or not content.file:
-            text.refuse("secrets", f"{grant.source}: a build secret must come from a file")
+        if content is not None and content.environment:
+            _add_secret_variable(context, text, grant, content.environment)
+        elif content is None or not content.file:
+            text.refuse("secrets", f"{grant.source}: a build secret must come from a file or a variable")
         else:
             text.add_words(
                 "secrets", "Secret", [f"id={grant.target or grant.source},src={context.relative(content.file)}"]
             )
     _add_options(context, unit, build, text)
+
+
+def _add_secret_variable(context: Context, text: UnitText, grant: Grant, variable: str) -> None:
+    """Only the build gets the value: it is neither written into a file nor stored in the cluster."""
+    value = context.variable_of("secrets", grant.source)
+    if value is None:
+        text.refuse("secrets", f"{grant.source}: the variable {variable} is not set")
+    elif context.build_variables.setdefault(variable, value) != value:
+        text.refuse("secrets", f"{grant.source}: another build has a different value for {variable}; rename one")
+    text.add_words("secrets", "Secret", [f"id={grant.target or grant.source},env={variable}"])
 
 
 def _add_options(context: Context, unit: Unit, build: Build, text: UnitText) -> None:

@@ -26,7 +26,6 @@ _NO_SETTING = "units have no such setting"
 _NO_ADDRESS = (
     "a container moves between machines and cannot have a static address; remove it, and use the service's name"
 )
-_NO_GPUS = "units cannot ask for GPUs; use runtime or devices, and choose the machines with deploy.placement"
 _NO_MODELS = "Docker Model Runner is not a part of the cluster; run the model's server as a service"
 _UNRESOLVED = "this version of Compose has not resolved it; install a later one"
 _ONE_INTERFACE = "a container has one interface for all its networks"
@@ -77,24 +76,20 @@ REFUSED: _Table = {
     model.Service: {
         "env_file": _UNRESOLVED,
         "external_links": "containers outside Argosy have no DNS names in the cluster; share an external network",
-        "gpus": _NO_GPUS,
         "mac_address": _NO_ADDRESS,
         "models": _NO_MODELS,
         "provider": "it runs a Compose plugin on this computer; run what it provides as a service",
         "use_api_socket": "it would expose this computer's registry credentials; mount /var/run/docker.sock instead",
         "pre_start": "make it a service, and depend on that with service_completed_successfully",
-        **_all("post_start pre_stop", "units run no hooks inside a container; move the command to the entrypoint"),
         **_all("cpu_rt_period cpu_rt_runtime", "units have no real-time scheduling; remove it"),
     },
     model.Build: _all("privileged entitlements", "builds cannot be privileged; build the image yourself, and push it"),
     model.Resources: {
-        "devices": _NO_GPUS,
-        "generic_resources": "only CPU and memory can be reserved; choose the machines with deploy.placement",
+        "generic_resources": "only CPU and memory can be reserved; choose the machines with deploy.placement"
     },
     model.Attachment: _all("ipv4_address ipv6_address link_local_ips mac_address", _NO_ADDRESS),
     model.Mount: {"image": "images cannot be mounted; copy the files in a Dockerfile"},
     model.BindOptions: {"recursive": "bind mounts always use Docker's default; remove it"},
-    model.VolumeOptions: {"subpath": "only whole volumes are mounted; use a volume for each folder"},
     model.Content: _all("driver driver_opts template_driver", "it is for Swarm; use file or environment"),
 }
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Collection
 
 from ..deploy.rollout import PARALLEL_MAX
@@ -44,10 +45,17 @@ def translate(context: Context, unit: Unit, hider: Hider, awaited: Collection[st
 
 def _time_limit(unit: Unit) -> None:
     origin, span = f"{EXTENSION}.timeout", str(unit.service.extension.timeout)
+    _warn_of_months(unit, origin, span)
+    _warn_of_months(unit, f"{EXTENSION}.lost_after", str(unit.service.extension.lost_after))
     if span and not unit.is_job:
         unit.text.refuse(origin, "applies only to jobs, and this is a long-running service")
     elif 0 < (seconds := _seconds(unit, origin, span)) < math.inf:
         unit.text.add(origin, "Service.TimeoutStartSec", _span(seconds))
+
+
+def _warn_of_months(unit: Unit, origin: str, span: str) -> None:
+    if found := re.search(r"(?<![\d.])([\d.]+)\s*M(?![A-Za-z])", span):
+        unit.text.warn(origin, f"{found[0]} means {found[1]} months; for minutes, write {found[1]}m")
 
 
 def _seconds(unit: Unit, origin: str, span: str) -> float:

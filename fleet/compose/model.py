@@ -72,12 +72,33 @@ class Health(Struct):
     retries: int = 0
 
 
+class DeviceReservation(Struct):
+    """An entry of ``gpus``, or of ``devices`` in the reservations."""
+
+    driver: str = ""
+    count: int | str = 0  # -1 or "all" for all
+    device_ids: list[str] = []
+    capabilities: list[str] = []
+    options: dict[str, str] = {}
+
+
+class Hook(Struct):
+    """An entry of ``post_start`` or ``pre_stop``."""
+
+    command: list[str] = []
+    user: str = ""
+    working_dir: str = ""
+    environment: dict[str, str | None] = {}
+    privileged: bool = False
+
+
 class Resources(Struct):
     """Limits or reservations."""
 
     cpus: float = 0
     memory: int = 0
     pids: int = 0
+    devices: list[DeviceReservation] = []
 
 
 class ResourceRules(Struct):
@@ -180,6 +201,7 @@ class VolumeOptions(Struct):
     """Options of a mounted volume."""
 
     nocopy: bool = False
+    subpath: str = ""
 
 
 class TmpfsOptions(Struct):
@@ -287,6 +309,10 @@ class Service(Struct):
     ipc: str = ""
     uts: str = ""
     cgroup: str = ""
+    gpus: list[DeviceReservation] = []
+    # hooks
+    post_start: list[Hook] = []
+    pre_stop: list[Hook] = []
 
 
 class Network(Struct):

@@ -27,8 +27,12 @@ class Hider:
 
     def add_label(self, name: str, value: str) -> None:
         """Add a label to the unit."""
+        self._unit.text.add_words("labels", "Label", [f"{name}={self.value('labels', name, value)}"])
+
+    def value(self, origin: str, name: str, value: str) -> str:
+        """A named value, with placeholders for passwords."""
         spans = [(0, len(value))] if is_password(name, value) else self._passwords.spans(value)
-        self._unit.text.add_words("labels", "Label", [f"{name}={self._hidden('labels', value, spans)}"])
+        return self._hidden(origin, value, spans)
 
     def add_variable(self, name: str, value: str) -> None:
         """Add a variable to the unit; one with a password anywhere in it becomes a secret as a whole."""

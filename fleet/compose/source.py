@@ -90,6 +90,10 @@ class Source:
     written: object = None
     #: what options have chosen, now or for earlier releases
     choices: Sequence[Choice] = ()
+    #: by section and key, the values of secrets and configs whose variables only an included project sets
+    included_values: Mapping[tuple[str, str], str] = field(default_factory=dict)
+    #: the services that no active profile enables, each with its profiles
+    inactive_services: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
     def is_since(self, version: str) -> bool:
         """Whether the translation has the changes that this release has made to it."""

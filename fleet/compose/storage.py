@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from ..apps.data_search import Search
 from ..apps.project import Import, scoped
+from ..container.devices import SUBPATH_SINCE
 from ..files.sync import is_database_file
 from ..unitfile.files import WRITABLE
 from ..unitfile.volume_storage import KINDS
@@ -160,6 +161,8 @@ class Storage:
         for mount in self._mounts(unit.name):
             if ":" in mount.target or (mount.type == "bind" and ":" in mount.source):
                 text.refuse(_ORIGIN, f"{mount.source}:{mount.target}: a mount path cannot contain a colon")
+            elif mount.volume.subpath and not (mount.type == "volume" and mount.source in self._context.model.volumes):
+                text.refuse(_ORIGIN, f"{mount.target}: subpath is for named volumes; mount the folder itself")
             elif mount.extension and mount.source not in self._data and not (mount.type == "volume" and mount.source):
                 text.refuse(_ORIGIN, f"{mount.target}: {EXTENSION} is for named volumes, and folders that become one")
             elif mount.type == _LOCAL:
@@ -321,7 +324,19 @@ class Storage:
             self.needs[unit.name].external.update([name] if model.has_own_name(key, volume) else ())
         elif not mount.read_only:
             self.needs[unit.name].writes_remotely = True
-        _add_mount(unit, f"{name}.volume", mount, ["nocopy" * mount.volume.nocopy])
+        _add_mount(unit, f"{name}.volume", mount, ["nocopy" * mount.volume.nocopy, self._subpath(unit, mount)])
+
+    def _subpath(self, unit: Unit, mount: Mount) -> str:
+        """The option of Volume= that mounts only a part of a volume; empty for the whole."""
+        subpath = mount.volume.subpath
+        if not subpath or not self._context.requires("0.6.0", unit, _ORIGIN):
+            return ""
+        if {":", ","} & {*subpath}:
+            unit.text.refuse(_ORIGIN, f"{mount.target}: a subpath cannot contain a colon or a comma")
+        unit.text.note(
+            _ORIGIN, f"subpath needs Docker Engine {SUBPATH_SINCE} or later, and {subpath} must exist in the volume"
+        )
+        return f"subpath={subpath}"
 
     def _keep_in(self, unit: Unit, name: str, source: str) -> None:
         """Note that a service has data in a volume, and translate its ``x-argosy``."""

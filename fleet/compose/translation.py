@@ -5,7 +5,7 @@ from __future__ import annotations
 from ..apps.project import Project, check_name, name_from
 from ..container import companions
 from ..unitfile import limits, parser, secrets
-from . import confinement, contents, dumps, images, lifecycle, placement, process, schedules, source, swarm
+from . import confinement, contents, dumps, hooks, images, lifecycle, placement, process, schedules, source, swarm
 from .context import COMPLETED, HEALTHY, Context, Names, Unit, slug
 from .networking import Networks
 from .passwords import Passwords
@@ -32,6 +32,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         report.note(
             ("profiles",), f"not deployed unless you enable them with --profile: {', '.join(given.inactive_profiles)}"
         )
+    _warn_of_forgotten_profiles(context)
     _add_units(context)
     reading = swarm.apply(context)
     granted = contents.load(context)
@@ -48,6 +49,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         dumps.translate(context, unit, passwords)
         contents.translate(context, unit, granted)
         lifecycle.translate(context, unit, hider, awaited)
+        hooks.translate(context, unit, hider, unit.name in awaited)
         schedules.translate(context, unit)
         confinement.translate(context, unit)
     if given.is_since("0.4.0"):
@@ -79,8 +81,19 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         storage.search(),
         offered_routes=offered,
         reading=reading,
+        build_variables=context.build_variables,
         dropped_choices=tuple(context.dropped_choices),
     )
+
+
+def _warn_of_forgotten_profiles(context: Context) -> None:
+    """Unlike ``docker compose up``, a release removes the services that it does not have."""
+    deployed = context.source.deployed.texts if context.source.deployed is not None else {}
+    for name, profiles in sorted(context.source.inactive_services.items()):
+        unit = f"{context.application}-{slug(name)}"
+        if f"{unit}.service" in deployed or f"{unit}@.service" in deployed:
+            text = f"is removed, because its profile is not enabled; to keep it, add --profile {profiles[0]}"
+            context.report.warn(("services", name), text)
 
 
 def _depended_on(context: Context, condition: str) -> set[str]:

@@ -10,7 +10,7 @@ from typing import Any
 from ..images import logins
 from ..images.names import local_name
 from ..unitfile import legacy, secrets, variables
-from . import engine_keys, inline_secrets, mounts
+from . import devices, engine_keys, hooks, inline_secrets, mounts
 from .section import IMAGES_OWN, LOG_OPTIONS_DEFAULT, ContainerSpec, VolumeSpec, mounted_at
 
 _TMPFS_OF_READ_ONLY = ("/run", "/tmp", "/var/tmp")  # noqa: S108
@@ -133,6 +133,7 @@ def _host_config(spec: ContainerSpec, ports: dict[str, int]) -> dict[str, Any]:
             {"PathOnHost": source, "PathInContainer": target, "CgroupPermissions": rights}
             for source, target, rights in spec.devices
         ],
+        "DeviceRequests": devices.engine_requests(spec),
         "SecurityOpt": _security_options(spec),
         "ShmSize": spec.shm_size,
         "Sysctls": spec.sysctls,
@@ -293,6 +294,7 @@ def run_arguments(
     container's is missing, or cannot be a variable.
     """
     of_secrets, files = secrets.resolve(inline_secrets.others(spec), kept)
+    labels = labels | hooks.as_labels(spec, kept)
     create = create_arguments(spec, unit, environment | of_secrets, labels, ports, of_service)
     create = inline_secrets.filled(create, spec, kept)
     preparation = Preparation(

@@ -19,6 +19,9 @@ KNOWN_EARLY: dict[str, Callable[[ContainerSpec], object]] = {
     "Secret": lambda spec: spec.secrets,
     "HealthOnFailure": lambda spec: spec.health_on_failure,
     "ReloadSignal": lambda spec: spec.reload_signal,
+    "PostStart": lambda spec: spec.post_start,
+    "PreStop": lambda spec: spec.pre_stop,
+    "DeviceRequest": lambda spec: None,  # AddDevice= adds requests too, and may have variables
     "StopTimeout": lambda spec: None,  # see :func:`at_start`
 }
 NEEDED_EARLY = "is needed before the start, so its variables must be set by Environment= in [Service] alone"

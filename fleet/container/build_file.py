@@ -8,7 +8,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from ..unitfile.syntax import Setting
 from . import companion_keys, values
@@ -41,6 +41,7 @@ class BuildFile:
     file: str  # empty: the Containerfile or Dockerfile in the context
     options: list[str]
     inline: str = ""  # the text of the Dockerfile, instead of a file
+    variables: Mapping[str, str] = field(default_factory=dict, repr=False)  # for the secrets with env=
 
     @property
     def is_remote(self) -> bool:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from kernel._aliases import keep_old_names
 
 from ..unitfile.since import since
-from . import values
+from . import devices, hooks, values
 from .section import ContainerSpec
 from .writer import Writer
 
@@ -57,6 +57,9 @@ KEYS: dict[str, Callable[[ContainerSpec, str], None]] = {
     since("0.5.0", "Sealed"): _parsed("is_sealed", values.boolean),
     "HostNamespace": _host_namespace,
     "DeviceRule": lambda spec, value: spec.device_rules.append(_RULE(value)),
+    since("0.6.0", "DeviceRequest"): devices.take_request,
+    since("0.6.0", "PostStart"): lambda spec, value: hooks.take(spec.post_start, value),
+    since("0.6.0", "PreStop"): lambda spec, value: hooks.take(spec.pre_stop, value),
 }
 
 

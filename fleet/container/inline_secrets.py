@@ -7,7 +7,7 @@ none can change another setting.  Pure.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -36,6 +36,16 @@ def filled(create: dict[str, Any], spec: ContainerSpec, kept: Mapping[str, bytes
     """The request that creates a container, with the values of these secrets; raises ``ValueError``."""
     if not spec.inline_secrets:
         return create
+    fill = filler(spec, kept)
+    out = create | {key: fill(create[key]) for key in ("Cmd", "Entrypoint", "Env") if key in create}
+    out["Labels"] = create["Labels"] | dict(zip(spec.labels, fill(list(spec.labels.values())), strict=True))
+    if "Test" in create.get("Healthcheck", ()):
+        out["Healthcheck"] = create["Healthcheck"] | {"Test": fill(create["Healthcheck"]["Test"])}
+    return out
+
+
+def filler(spec: ContainerSpec, kept: Mapping[str, bytes]) -> Callable[[Iterable[str]], list[str]]:
+    """A function that puts the values of these secrets into words.  Both raise ``ValueError``."""
     wanted = [replace(secret, is_variable=False) for secret in spec.secrets if _is_inline(spec, secret)]
     texts = {secret.target: _text(secret, value) for secret, value in secrets.resolve(wanted, kept)[1]}
     added = 0
@@ -47,14 +57,7 @@ def filled(create: dict[str, Any], spec: ContainerSpec, kept: Mapping[str, bytes
             raise ValueError(f"expanded_chars_max: inline secrets add more than {EXPANDED_CHARS_MAX} characters")
         return texts.get(match[1], match[0])
 
-    def fill(words: list[str]) -> list[str]:
-        return [_PLACEHOLDER.sub(value_of, word) for word in words]
-
-    out = create | {key: fill(create[key]) for key in ("Cmd", "Entrypoint", "Env") if key in create}
-    out["Labels"] = create["Labels"] | dict(zip(spec.labels, fill(list(spec.labels.values())), strict=True))
-    if "Test" in create.get("Healthcheck", ()):
-        out["Healthcheck"] = create["Healthcheck"] | {"Test": fill(create["Healthcheck"]["Test"])}
-    return out
+    return lambda words: [_PLACEHOLDER.sub(value_of, word) for word in words]
 
 
 def _text(secret: secrets.Secret, value: bytes) -> str:

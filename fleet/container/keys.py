@@ -12,8 +12,9 @@ from collections.abc import Callable
 from typing import Any
 
 from ..unitfile import secrets, syntax
-from . import engine_keys, mounts, networks, values
-from .section import ContainerSpec
+from ..unitfile.since import since
+from . import devices, engine_keys, mounts, networks, values
+from .section import ContainerSpec, DeviceRequest
 from .values import absolute, boolean, finite, matching
 
 #: Labels with this prefix are reserved for Argosy.
@@ -191,9 +192,16 @@ def _ulimit(spec: ContainerSpec, value: str) -> str | None:
 
 
 def _device(spec: ContainerSpec, value: str) -> None:
+    if devices.CDI_NAME.fullmatch(value):
+        spec.device_requests.append(DeviceRequest(devices.CDI, device_ids=(value,)))
+        return
     spec.devices += values.device(value.removeprefix("-"))
     if value.startswith("-"):
         spec.optional_devices.append(spec.devices[-1][0])
+
+
+def _names_cdi_device(value: str) -> bool:
+    return any(devices.CDI_NAME.fullmatch(word.strip("\"'")) for word in value.split())
 
 
 def _unmasked(value: str) -> list[str]:
@@ -284,9 +292,9 @@ KEYS: dict[str, Parser] = {
     "Label": _pair("labels", label_name, needs_value=False),
     "Annotation": _annotation,
     "RunInit": _parsed("run_init", boolean),
-    "Volume": mounts.take_volume,
+    since("0.6.0", "Volume", mounts.has_subpath): mounts.take_volume,
     "Secret": _take_secret,
-    "Mount": mounts.take_mount,
+    since("0.6.0", "Mount", mounts.has_subpath): mounts.take_mount,
     "Tmpfs": mounts.take_tmpfs,
     "VolatileTmp": mounts.take_volatile_tmp,
     "ReadOnly": _parsed("read_only", boolean),
@@ -306,7 +314,7 @@ KEYS: dict[str, Parser] = {
     "Ulimit": _ulimit,
     "AddCapability": _each("add_capabilities", _one(values.capability)),
     "DropCapability": _each("drop_capabilities", _one(values.capability)),
-    "AddDevice": _device,
+    since("0.6.0", "AddDevice", _names_cdi_device): _device,
     "Sysctl": _pair(
         "sysctls", matching(r"[a-z0-9_]+(\.[A-Za-z0-9_/-]+)+", "a kernel parameter like net.core.somaxconn")
     ),

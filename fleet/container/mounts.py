@@ -18,7 +18,7 @@ _OPTIONS = ("ro", "rw", "z", "Z", "U", "nocopy", "create", *PROPAGATION)
 #: Options that say what the engine does anyway.
 _DEFAULTS = ("copy", "dev", "exec", "suid", "rbind", "cached", "delegated", "consistent", "consistency")
 #: Options of Podman that the Docker Engine lacks.
-_LACKING = "O idmap nodev noexec nosuid bind unbindable runbindable no-dereference subpath upperdir workdir".split()
+_LACKING = "O idmap nodev noexec nosuid bind unbindable runbindable no-dereference upperdir workdir".split()
 _TMPFS_OPTIONS = """
     ro rw exec noexec suid nosuid dev nodev atime noatime diratime nodiratime relatime norelatime strictatime
     nostrictatime sync async dirsync mand nomand defaults size mode uid gid nr_inodes nr_blocks mpol
@@ -34,13 +34,38 @@ _MOUNT_NAMES = {
     "tmpfs-mode": "mode",
     "bind-propagation": "propagation",
     "volume-nocopy": "nocopy",
+    "volume-subpath": "subpath",
 }
 _MOUNT_OPTIONS = {
     "bind": {"source", "target", "readonly", "rw", "propagation", "relabel", "U", "z", "Z", "bind-nonrecursive"},
-    "volume": {"source", "target", "readonly", "rw", "U", "nocopy"},
+    "volume": {"source", "target", "readonly", "rw", "U", "nocopy", "subpath"},
     "tmpfs": {"target", "readonly", "rw", "size", "mode", "U", "tmpcopyup", "notmpcopyup", "noatime", "noexec"},
 }
 _PODMANS_TYPES = ("artifact", "devpts", "glob", "image", "ramfs")
+
+
+def has_subpath(value: str) -> bool:
+    """Whether a Volume= or a Mount= mounts only a part of a volume."""
+    return re.search(r"""(:.*:|[, "']|^)(volume-)?subpath=""", value) is not None
+
+
+def _with_subpath(mount: dict[str, Any], subpath: str | None) -> dict[str, Any]:
+    """The engine makes sure that no symbolic link leads out of the volume."""
+    if subpath is None:
+        return mount
+    if "Source" not in mount or not subpath or subpath.startswith("/") or ".." in subpath.split("/"):
+        raise ValueError(f"subpath={subpath[:200]}: expected a relative path inside a named volume")
+    return mount | {"VolumeOptions": {**mount.get("VolumeOptions", {}), "Subpath": subpath}}
+
+
+def _take_part(spec: ContainerSpec, source: str, target: str, options: list[str]) -> None:
+    """A Volume= with the option ``subpath``."""
+    subpaths = [option.removeprefix("subpath=") for option in options if option.startswith("subpath=")]
+    others = {option for option in options if not option.startswith("subpath=")}
+    if not values.VOLUME_NAME.fullmatch(source) or others - {"ro", "rw", "nocopy"}:
+        raise ValueError("subpath is for named volumes, and can be combined only with ro, rw and nocopy")
+    volume = spec.volume_files.get(source) or VolumeSpec(source)
+    spec.mounts.append(_with_subpath(_volume(volume, target, "ro" in others, "nocopy" in others), subpaths[-1]))
 
 
 def take_volume(spec: ContainerSpec, value: str) -> str | None:
@@ -51,6 +76,9 @@ def take_volume(spec: ContainerSpec, value: str) -> str | None:
         return None
     target, _, written = rest.partition(":")
     options = [option for option in written.split(",") if option and option not in _DEFAULTS]
+    if any(option.startswith("subpath=") for option in options):
+        _take_part(spec, source, absolute(target), options)
+        return None
     for option in options:
         _refuse_lacking(option.partition("=")[0])
         if option not in _OPTIONS:
@@ -133,6 +161,8 @@ def _mount_options(value: str) -> tuple[str, dict[str, str]]:
             _refuse_lacking(key)
             accepted = ", ".join(sorted(_MOUNT_OPTIONS[kind]))
             raise ValueError(f"option {key!r} is not one of {accepted}, which type={kind} takes")
+    if "subpath" in options and "U" in options:
+        raise ValueError("subpath cannot be combined with U")
     if "target" not in options:
         raise ValueError("a target= is missing: type=bind,source=/on/machine,target=/in/container")
     return kind, options
@@ -154,7 +184,8 @@ def mount(value: str) -> list[dict[str, Any]]:
         source = options.get("source", "")
         if source and not values.VOLUME_NAME.fullmatch(source):
             raise ValueError(f"{source!r} is not the name of a volume")
-        return [_volume(VolumeSpec(source), target, is_read_only, _is_set(options, "nocopy"))]
+        whole = _volume(VolumeSpec(source), target, is_read_only, _is_set(options, "nocopy"))
+        return [_with_subpath(whole, options.get("subpath"))]
     if kind == "tmpfs":
         return [{"Type": kind, "Target": target, "ReadOnly": is_read_only, "TmpfsOptions": _tmpfs_options(options)}]
     propagation = options.get("propagation", "")
@@ -193,7 +224,8 @@ def take_mount(spec: ContainerSpec, value: str) -> str | None:
             raise ValueError("the Docker Engine relabels only recursive mounts whose paths have no colon")
         take_volume(spec, f"{source}:{target}:{','.join([*access, label, options.get('propagation', '')])}")
     elif source in spec.volume_files:
-        spec.mounts.append(_volume(spec.volume_files[source], target, bool(access), _is_set(options, "nocopy")))
+        whole = _volume(spec.volume_files[source], target, bool(access), _is_set(options, "nocopy"))
+        spec.mounts.append(_with_subpath(whole, options.get("subpath")))
     else:
         spec.mounts.append(found)
     return warning

@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 from typing import NamedTuple
 
 from . import engine_keys
-from .section import ContainerSpec
+from .section import ContainerSpec, DeviceRequest
 from .writer import Writer
 
 
@@ -88,6 +88,13 @@ def _controls_network(spec: ContainerSpec) -> bool:
     return is_added or {"CAP_NET_RAW", "ALL"}.isdisjoint(spec.drop_capabilities)
 
 
+def _is_for_gpu(request: DeviceRequest) -> bool:
+    """Distributions give GPUs to ordinary users.  A CDI specification of another class may grant anything."""
+    if request.driver == "cdi":
+        return all("/gpu=" in name for name in request.device_ids)
+    return "gpu" in request.capabilities
+
+
 def _all(writer: Writer, keys: str) -> dict[str, Power]:
     return dict.fromkeys(keys.split(), Power(writer))
 
@@ -124,6 +131,9 @@ KEYS: dict[str, Power] = {
     "DeviceRule": _guarded(lambda spec: spec.device_rules),
     "AddCapability": _guarded(lambda spec: {*spec.add_capabilities} - _CONTAINED_CAPABILITIES),
     "AddDevice": _guarded(lambda spec: any(not _USERS_DEVICES.fullmatch(_normal(one[0])) for one in spec.devices)),
+    "DeviceRequest": _guarded(lambda spec: not all(map(_is_for_gpu, spec.device_requests))),
+    "PostStart": Power(Writer.OPERATOR, lambda spec: any(hook.privileged for hook in spec.post_start)),
+    "PreStop": Power(Writer.OPERATOR, lambda spec: any(hook.privileged for hook in spec.pre_stop)),
     "Unmask": _guarded(lambda spec: spec.unmasked),
     "SeccompProfile": _guarded(lambda spec: spec.seccomp_profile == "unconfined"),
     "Volume": Power(Writer.OPERATOR, _mounts_system),

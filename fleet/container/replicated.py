@@ -5,11 +5,23 @@ The engine never owns such a folder, so it can neither delete the data nor subst
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Mapping
 from dataclasses import replace
+from typing import Any
 
 from ..volumes.usage import folder_of
 from .arguments import ContainerRun, MountedFolder
+
+
+def _part_of(folder: str, mount: dict[str, Any]) -> dict[str, Any]:
+    """A mount with a subpath, through a volume of the engine that only binds the folder.
+
+    A bind mount of the subpath would follow a symbolic link, which a container could point at the machine's files.
+    """
+    driver = {"Name": "local", "Options": {"type": "none", "o": "bind", "device": folder}}
+    name = f"argosy-subpath-{hashlib.sha256(folder.encode()).hexdigest()[:16]}"
+    return mount | {"Source": name, "VolumeOptions": mount["VolumeOptions"] | {"DriverConfig": driver}}
 
 
 def with_folders(run: ContainerRun, folders: Mapping[str, str]) -> ContainerRun:
@@ -31,7 +43,9 @@ def with_folders(run: ContainerRun, folders: Mapping[str, str]) -> ContainerRun:
             bind = f"{folder}:{target}:{','.join(flag for flag in flags if flag != 'nocopy') or 'rw'}"
         binds.append(bind)
     for mount in options.get("Mounts", ()):
-        if folder := take(mount.get("Source", ""), mount["Target"], not mount.get("VolumeOptions", {}).get("NoCopy")):
+        if "Subpath" in mount.get("VolumeOptions", ()) and mount["Source"] in folders:
+            mount = _part_of(folders[mount["Source"]], mount)
+        elif folder := take(mount.get("Source", ""), mount["Target"], not mount.get("VolumeOptions", {}).get("NoCopy")):
             mount = {key: value for key, value in mount.items() if key != "VolumeOptions"}
             mount |= {"Type": "bind", "Source": folder}
         mounts.append(mount)

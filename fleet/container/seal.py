@@ -33,6 +33,8 @@ def _breaches(spec: ContainerSpec) -> Iterator[tuple[str, str]]:
         yield "AddCapability", "NET_ADMIN would let it change its own firewall"
     if spec.devices:
         yield "AddDevice", f"it uses the device {spec.devices[0][0]} of its machine"
+    if spec.device_requests:
+        yield "DeviceRequest", "it uses a GPU or another device of its machine"
     if spec.runtime not in ("", "runc", "crun"):
         yield "Runtime", f"the runtime {spec.runtime} may bypass the kernel's firewall"
     if spec.seccomp_profile:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Annotated, Any
+
+from msgspec import Meta, Struct
 
 from ..unitfile import secrets
 from ..unitfile.secrets import Secret
@@ -51,6 +53,26 @@ class PrivateNetwork:
     #: it has no route to the outside
     is_internal: bool = False
     has_names: bool = True  # False: DisableDNS=
+
+
+class ContainerHook(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """A command that runs inside the container, with the keys of a hook of Compose."""
+
+    command: tuple[str, ...]
+    user: str = ""
+    working_dir: str = ""
+    environment: dict[str, str] = {}
+    privileged: bool = False
+
+
+class DeviceRequest(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """Devices that a driver of the engine chooses, with the keys of a device reservation of Compose."""
+
+    driver: str = ""
+    count: Annotated[int, Meta(ge=0, le=1024)] = 0  # 0: all, or those of ``device_ids``
+    device_ids: tuple[str, ...] = ()
+    capabilities: tuple[str, ...] = ()
+    options: dict[str, str] = {}
 
 
 @dataclass(slots=True)
@@ -170,11 +192,19 @@ class ContainerSpec:
     pod_may_use_host_network: bool = False
     #: it reaches only the members of its networks; see ``seal.py``
     is_sealed: bool = False
+    post_start: list[ContainerHook] = field(default_factory=list)
+    pre_stop: list[ContainerHook] = field(default_factory=list)
+    device_requests: list[DeviceRequest] = field(default_factory=list)
 
     @property
     def has_health(self) -> bool:
         """Whether the engine runs a health check."""
         return bool(self.health_cmd) and self.health_cmd != ["NONE"]
+
+    @property
+    def has_privileged_hook(self) -> bool:
+        """Whether a command gets all capabilities inside the container."""
+        return any(hook.privileged for hook in (*self.post_start, *self.pre_stop))
 
     def named_ports(self) -> list[str]:
         """The names of Port= that PublishPort= refers to, as written."""

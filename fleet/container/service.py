@@ -43,7 +43,8 @@ def machine_commands(spec: UnitSpec) -> list[ExecCommand]:
     """The commands of a container's unit that run on the machine, as root."""
     reload = [] if spec.container is not None and spec.container.reload_cmd else spec.exec_reload
     before = (*spec.exec_condition, *spec.exec_start_pre)
-    return [*before, *spec.exec_start_post, *reload, *spec.exec_stop, *spec.exec_stop_post]
+    commands = (*before, *spec.exec_start_post, *reload, *spec.exec_stop, *spec.exec_stop_post)
+    return [command for command in commands if not command.hook]
 
 
 def check(inner: ContainerSpec, spec: UnitSpec, settings: list[Setting], findings: Findings) -> None:

@@ -19,6 +19,14 @@ class DistributionState(Record, frozen=True):
     programs: dict[str, str] = {}  # by name, the versions of those in fleet/programs.py that are installed
 
 
+class Devices(Record, frozen=True, omit_defaults=True):
+    """What a machine can give to containers; None stands for unknown.  See ``fleet/container/devices.py``."""
+
+    paths: tuple[str, ...] | None = None
+    has_gpu: bool | None = None
+    cdi: tuple[str, ...] | None = None  # the qualified names of its CDI devices
+
+
 class MachineRecord(Record, frozen=True):
     """A machine's public record: its identity, addresses and capabilities."""
 
@@ -41,6 +49,7 @@ class MachineRecord(Record, frozen=True):
     network: str = ""  # whether containers can join the private network; see ``fleet/network/attachments.py``
     engine: bool = True  # it can have containers, or has some
     engine_version: str | None = None  # empty while no engine answers; None: its version does not report it
+    devices: Devices | None = None
     system: str = ""  # the hash of the running system image; empty on a machine without one
     system_damaged: bool = False  # a block of it does not match that hash
     problems: tuple[str, ...] = ()  # what an operator has to repair, one sentence each

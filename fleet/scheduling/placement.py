@@ -16,8 +16,10 @@ from typing import NamedTuple
 from msgspec.structs import replace
 from sortedcontainers import SortedList
 
+from ..container import devices
 from ..network import attachments
 from ..records import PlannedMove
+from ..records.machines import Devices
 from ..sizes import format_size
 from ..storage.daemons import STORAGE_UNITS
 from ..unitfile.native import needs_systemd
@@ -100,6 +102,8 @@ class Candidate:
     cannot_mount: str = ""
     #: whether it is up, but its host process does not answer
     is_stalled: bool = False
+    #: None if it does not report them
+    devices: Devices | None = None
 
     @property
     def facts(self) -> dict[str, str]:
@@ -402,8 +406,16 @@ def _rules_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str
     return (
         state.volumes.refusal(spec, machine.id)
         or _metadata_refusal(spec, machine)
+        or _device_refusal(spec, machine, state)
         or _neighbours_refusal(spec, machine, state)
     )
+
+
+def _device_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
+    """A unit that is there already stays, even while its device is unplugged."""
+    if spec.container is None or spec.name.full in state.on.get(machine.id, ()):
+        return ""
+    return devices.lack(spec.container, machine.engine_version or "", machine.devices)
 
 
 def _supervisor_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:

@@ -30,6 +30,8 @@ _TEXT = (
     "Entrypoint",
     "Health",
     "ReloadCmd",
+    "PostStart",
+    "PreStop",
     "Label",
     "Annotation",
     "Set",

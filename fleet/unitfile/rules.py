@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
-from ..container import assembly, seal, service
+from ..container import assembly, hooks, seal, service
 from ..container.section import ContainerSpec, mounted_at, volumes_by_target
 from ..scheduling import placement
 from ..volumes import of_images, usage, writers
@@ -107,6 +107,8 @@ def _finish_container(
         problems.append(("Secret", "in [X-Argosy] is for processes; a container has Secret= in [Container]"))
     if "Type" in given and spec.type not in ("exec", "notify", "oneshot"):
         problems.append(("Type", f"{spec.type} is not supported for containers: use exec, notify or oneshot"))
+    if spec.type == "oneshot" and inner.post_start:
+        problems.append(("PostStart", "is for services, since a job counts as started only when it has ended"))
     if spec.type != "oneshot":
         spec.type = "notify" if inner.notify_healthy else "exec"
     if is_readable and not problems:
@@ -126,6 +128,10 @@ def _join(inner: ContainerSpec, spec: UnitSpec) -> None:
     spec.exec_start = [ExecCommand(("container",))]
     if inner.reload_cmd:
         spec.exec_reload = [ExecCommand(tuple(inner.reload_cmd))]
+    post_start = [ExecCommand(("PostStart",), hook=label) for label in hooks.labels("post-start", inner.post_start)]
+    pre_stop = [ExecCommand(("PreStop",), True, hook=label) for label in hooks.labels("pre-stop", inner.pre_stop)]
+    spec.exec_start_post = [*post_start, *spec.exec_start_post]
+    spec.exec_stop = [*spec.exec_stop, *pre_stop]
     if spec.exec_stop or spec.exec_stop_post:
         inner.stop_commands_timeout = spec.timeout_stop_sec
     spec.timeout_stop_sec = float(inner.stop_timeout) if inner.stop_timeout >= 0 else syntax.INFINITY

@@ -33,6 +33,8 @@ class ExecCommand:
     legacy_variables: bool = False
     #: ``+``, ``!`` or ``!!``; the legacy dialect does not tell them apart, and leaves it empty
     prefix: str = ""
+    #: of PostStart= and PreStop=, which run inside a container: its label with the command
+    hook: str = ""
 
     def expand(self, environment: dict[str, str]) -> list[str]:
         """The words with ``$VAR`` (split) and ``${VAR}`` (one word) replaced."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from ..images import names
 from ..unitfile.spec import UnitSpec
@@ -25,6 +25,8 @@ _DATABASE = re.compile(
     r"(.*/)?(postgres(ql)?|postgis|pgvector|timescaledb(-ha)?|mysql(-server)?|mariadb|percona(-server)?|mongo(db)?"
     r"|couchdb|couchbase|influxdb|cassandra|scylla|neo4j|clickhouse(-server)?|arangodb|rethinkdb|minio)([:@].*)?"
 )
+#: Servers that write a file of their data unless they are told not to, but are often mere caches.
+_KEY_VALUE_STORE = re.compile(r"(.*/)?(redis(-stack(-server)?)?|valkey|keydb|dragonfly)([:@].*)?")
 _DATABASE_PATH = re.compile(
     r"(/var/lib/(postgresql|mysql|cassandra|clickhouse|influxdb2?)|/bitnami/(postgresql|mysql|mariadb|mongodb)"
     r"|/opt/couchdb/data|/var/opt/mssql|/data/db)(/.*)?"
@@ -42,6 +44,15 @@ def is_database(image: str, paths: Iterable[str]) -> bool:
     """Whether volumes at these paths are known to hold a database, for which an empty start is worse than none."""
     is_known = _DATABASE.fullmatch(image.rpartition("/")[0] if names.is_borrowed(image) else image) is not None
     return any(_DATABASE_PATH.fullmatch(path) or (is_known and not _INCIDENTAL.fullmatch(path)) for path in paths)
+
+
+def needs_volume(image: str, command: Sequence[str]) -> bool:
+    """Whether a container is known to be a server that keeps data in files."""
+    name = image.rpartition("/")[0] if names.is_borrowed(image) else image
+    if not _KEY_VALUE_STORE.fullmatch(name):
+        return _DATABASE.fullmatch(name) is not None
+    line = " ".join(word or '""' for word in command)
+    return "--appendonly yes" in line or not re.search(r"""--save (""|'')|redis-cli|sentinel""", line)
 
 
 def fate(waits: bool) -> str:

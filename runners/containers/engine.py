@@ -210,13 +210,24 @@ class Engine:
             raise
 
     def version(self) -> str:
-        """The version of the engine; a local one is asked without the library, which takes long to load."""
+        """The version of the engine."""
         if not self.base_url.startswith("unix://"):
             return self._query(lambda client: str(client.version()["Version"]))
+        return str(self._get_locally("/version", "Version")["Version"])
+
+    def info(self) -> dict[str, Any]:
+        """What ``docker info`` shows of a local engine."""
+        return self._get_locally("/info", "ServerVersion")
+
+    def _get_locally(self, path: str, required_key: str) -> dict[str, Any]:
+        """Ask a local engine without the library, which takes long to load."""
         connection = UnixConnection(self.base_url.removeprefix("unix://"))
         try:
-            connection.request("GET", "/version")
-            return str(json.loads(connection.getresponse().read())["Version"])
+            connection.request("GET", path)
+            answer: dict[str, Any] = json.loads(connection.getresponse().read())
+            if required_key not in answer:
+                raise LookupError(required_key)
+            return answer
         except (OSError, HTTPException, ValueError, LookupError, TypeError) as error:
             raise self._unavailable(error) from error
         finally:
@@ -278,12 +289,13 @@ class Engine:
                 raise
 
     def run_inside(
-        self, container: str, argv: list[str], environment: dict[str, str], seconds: float
+        self, container: str, argv: list[str], environment: dict[str, str], seconds: float, options: Execute = Execute()
     ) -> tuple[bytes, int]:
         """Run a command inside a running container; returns its output and exit status."""
 
         def work(client: Any) -> tuple[bytes, int]:
-            created = client.exec_create(container, argv, environment=environment)["Id"]
+            given = {"user": options.user, "workdir": options.workdir or None, "privileged": options.is_privileged}
+            created = client.exec_create(container, argv, environment=environment, **given)["Id"]
             output = client.exec_start(created)
             return output, int(client.exec_inspect(created)["ExitCode"] or 0)
 

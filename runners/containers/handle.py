@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from fleet.causes import Cause
+from fleet.container import hooks
 from fleet.container.arguments import ContainerRun
 from fleet.service import Exit
 from fleet.sessions import Attach, Channel, Connect, Copy, Execute
@@ -494,11 +495,18 @@ class ContainerHandle(Handle):
         if current is None:
             self._report(Failed(step, False, "its container is not running"))
             return
-        environment = {**command.environment, **self._context.variables}
+        if command.hook and command.hook not in current.labels:  # the unit's file has changed since the start
+            self._report(Failed(step, False, "its container was started without this hook"))
+            return
+        if command.hook:
+            hook = hooks.read(current.labels[command.hook])
+            options = Execute(user=hook.user, workdir=hook.working_dir, is_privileged=hook.privileged)
+            command = Inside(hook.command, hook.environment, options)
+        argv, environment = list(command.argv), {**command.environment, **self._context.variables}
         self._report(Started(step, False, 0, current.id))
         try:
             output, code = await self._calls.stream(
-                lambda: self._engine.run_inside(current.id, list(command.argv), environment, INSIDE_S_MAX)
+                lambda: self._engine.run_inside(current.id, argv, environment, INSIDE_S_MAX, command.options)
             )
         except (Refused, EngineUnavailable) as error:
             output, code = str(error).encode(), 203

@@ -18,6 +18,7 @@ from pathlib import Path
 from fleet import workloads
 from fleet.container import pods
 from fleet.container.arguments import ImageSource
+from fleet.records.machines import Devices
 from fleet.workloads import Event
 
 from ..container_guard import RECORD_FILE
@@ -26,6 +27,7 @@ from ..images.pull import ImagePull
 from ..units.kept_logs import remove_unit_folder
 from ..units.labels import unit_name
 from .bridge import MachineBridge
+from .devices import DeviceSurvey
 from .engine import ContainerState, Engine, EngineUnavailable, Refused
 from .engine_calls import EngineCalls
 from .engine_networks import StandIns
@@ -65,6 +67,7 @@ class Containers(workloads.Containers):
         self._calls = EngineCalls(self.engine, loop)
         self.bridge = MachineBridge(self._calls, base)
         self.images = HostImages(self.engine, loop, base / "images")
+        self._devices = DeviceSurvey(self.engine)
         self._stand_ins = StandIns(self.engine, cluster)
         self._context = ContainerContext(
             self._calls,
@@ -160,6 +163,15 @@ class Containers(workloads.Containers):
             done(version)
 
         self._tasks["version"] = self._loop.create_task(ask())
+
+    def find_devices(self, done: Callable[[Devices | None], None]) -> None:
+        async def ask() -> None:
+            try:
+                done(await self._calls.stream(self._devices.find))
+            except (EngineUnavailable, Refused):
+                done(None)
+
+        self._tasks["devices"] = self._loop.create_task(ask())
 
     # -- the sweep -------------------------------------------------------------------------------
 

@@ -13,6 +13,7 @@ from typing import Any
 
 import msgspec
 
+from fleet.container import devices
 from fleet.container.arguments import ContainerRun, MountedFolder
 from fleet.container.section import VolumeSpec
 from fleet.files.layout import MERGED
@@ -51,6 +52,10 @@ class Preparer:
             self._new_volumes = [volume for volume in self._wanted.owned_volumes if self._is_empty(volume.name)]
         create = dict(self._run.create)
         options = create["HostConfig"] = dict(create.get("HostConfig", {}))
+        if any("Subpath" in mount.get("VolumeOptions", ()) for mount in options.get("Mounts", ())):
+            # An older engine ignores the field, and would mount the whole volume.
+            if why := devices.engine_problem(self._engine.version(), has_subpath=True):
+                raise ValueError(why)
         if absent := {path for path in self._wanted.optional_devices if not os.path.exists(path)}:
             options["Devices"] = [device for device in options["Devices"] if device["PathOnHost"] not in absent]
         if filled := self._filled(self._wanted.scratch):  # the engine copies files to a volume, but not to a tmpfs

@@ -12,6 +12,7 @@ from pathlib import PurePath
 from typing import Any
 
 from fleet.container.arguments import ContainerRun, ImageSource
+from fleet.records.machines import Devices
 from fleet.unitfile.secrets import Secret
 from fleet.unitfile.spec import Condition
 from fleet.workloads import (
@@ -476,6 +477,10 @@ class SimContainers(SimRunner, Containers):
     def find_version(self, done: Callable[[str], None]) -> None:
         """The engine always answers."""
         self.machine.later(0.001, lambda: done("28.0.0"))
+
+    def find_devices(self, done: Callable[[Devices | None], None]) -> None:
+        """Nothing is known about them."""
+        done(None)
 
     def sweep_soon(self, known: set[str]) -> None:
         """Nothing is left behind."""

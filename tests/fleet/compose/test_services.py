@@ -163,7 +163,7 @@ def test_an_inline_dockerfile_reaches_the_build_unchanged() -> None:
         ({"networks": {"a": {"ipv4_address": "10.0.0.2"}}}, "networks.a.ipv4_address: is not supported"),
         ({"network_mode": "service:db"}, "network_mode: service:db is not supported"),
         ({"pid": "service:db"}, "pid: service:db is not supported"),
-        ({"post_start": [{"command": ["a"]}]}, "post_start: is not supported"),
+        ({"pre_start": [{"command": ["a"]}]}, "pre_start: is not supported"),
         ({"teleport": True}, "teleport: is unknown to this version of Argosy"),
         ({"x-argosy": {"routes": "a"}}, "x-argosy.routes: is unknown to this version of Argosy (did you mean route?)"),
         ({"x-argosy": "a.example.com"}, "x-argosy: expected the key 'route"),

@@ -405,7 +405,7 @@ def test_an_image_is_needed() -> None:
         ("EnvironmentFile=web.env", "whose directory is unknown"),
         ("Volume=/a:/b:O", "the Docker Engine has no such option"),
         ("Volume=/a:/b:noexec", "the Docker Engine has no such option"),
-        ("Mount=type=volume,src=vol,dst=/a,subpath=b", "the Docker Engine has no such option"),
+        ("Mount=type=volume,src=vol,dst=/a,idmap", "the Docker Engine has no such option"),
         ("Mount=type=image,target=/a", "the Docker Engine mounts bind, volume, tmpfs"),
         ("Tmpfs=/a:noswap", "the Docker Engine has no option 'noswap'"),
         ("Pod=web", "is not the name of a .pod file"),

@@ -71,3 +71,18 @@ def test_a_job_with_the_image_of_a_database_is_tied_to_nothing() -> None:
 def test_a_compose_file_can_name_an_old_copy() -> None:
     name = old_copies.of("shop.Long_" + "x" * 100, VolumeCopy("m1", ()), 0)[0].removeprefix("shop.")
     assert slug(name) == name
+
+
+@pytest.mark.parametrize(
+    ("image", "paths", "more", "warns"),
+    [
+        ("redis:8", [], "", True),
+        ("argosy.localhost/shop/local/valkey/8@sha256:" + "a" * 64, [], "Tmpfs=/tmp", True),
+        ("redis:7", ["/data"], "", False),
+        ("redis:8", [], "Volume=shop.queue:/var/lib/redis", False),
+        ("redis:8", [], 'Exec=redis-server --save "" --appendonly no', False),
+        ("nginx:1", [], "", False),
+    ],
+)
+def test_a_database_without_any_volume_gets_a_warning(image: str, paths: list[str], more: str, warns: bool) -> None:
+    assert ("the database has no volume for its data" in kept(paths, more, image)[1]) == warns

@@ -200,12 +200,16 @@ def test_a_copy_that_fails_leaves_the_service_on_its_directory(shop: Site, has_s
 
 @pytest.mark.parametrize("phase", ["copying", "switching", "done"])
 @pytest.mark.parametrize("victim", ["leader", "home"])
-def test_a_crash_at_any_step_ends_with_the_data_in_the_place_that_is_mounted(shop: Site, victim: str, phase: str) -> None:
+def test_a_crash_at_any_step_ends_with_the_data_in_the_place_that_is_mounted(
+    shop: Site, victim: str, phase: str
+) -> None:
     shop.stage.enable()
     shop.start()
     fleet = shop.stage.fleet
     operation = fleet.do("volume.replicate", volume=PATH)["id"]
-    while f'"phase":"{phase}"'.encode() not in shop.stage.live[f"/_argosy/volume-operations/{operation}".encode()].value:
+    while (
+        f'"phase":"{phase}"'.encode() not in shop.stage.live[f"/_argosy/volume-operations/{operation}".encode()].value
+    ):
         shop.stage.world.run(0.005)
     machine = fleet.leader() if victim == "leader" else shop.stage.machine("m2")
     machine.crash(power=True)
@@ -247,7 +251,9 @@ def test_doctor_reports_a_write_to_the_original(shop: Site) -> None:
 
 
 @pytest.mark.parametrize("has_storage", [True, False])
-def test_a_first_deployment_copies_the_directory_of_the_one_machine_that_has_data(shop: Site, has_storage: bool) -> None:
+def test_a_first_deployment_copies_the_directory_of_the_one_machine_that_has_data(
+    shop: Site, has_storage: bool
+) -> None:
     if has_storage:
         shop.stage.enable()
     shop.write(web=f"{MOUNT} /srv/shop/new:/new")

@@ -334,11 +334,21 @@ def test_an_image_that_only_the_client_has_is_pushed(open_yard: Open) -> None:
     assert first == f"argosy.localhost/shop/local/web/1@{yard.images()[0]['digest']}"
     yard.own["web:1"] = docker.Present("second", "linux", "amd64")
     second = deployed(yard, "web:1")
-    assert second != first and yard.engines["m1"].asked == ["web:1"]
+    assert second != first
     del yard.own["web:1"]
     yard.push(names.borrowed("shop", "web:1"), OTHER)  # as an operator of the application can
     assert deployed(yard, "web:1") == second
     assert [deployed(yard, image) for image in ("web:2", "arm:1")] == ["web:2", "arm:1"]
+
+
+def test_the_clients_copy_stands_in_with_a_warning_until_the_registry_answers(open_yard: Open, capsys) -> None:
+    yard, digest = open_yard(1), digest_of(b"1")
+    yard.own = {"web:1": docker.Present("old", "linux", "amd64")}
+    stand_in = deployed(yard, "web:1")
+    assert "web:1 is taken from this computer, and may be outdated" in capsys.readouterr().err
+    yard.engines["m1"].registry = {"web:1": digest}
+    assert deployed(yard, "web:1", "Pull=never") == stand_in and "outdated" not in capsys.readouterr().err
+    assert deployed(yard, "web:1") == f"web:1@{digest}"
 
 
 def test_an_operator_cannot_pass_an_image_off_as_an_administrators(open_yard: Open) -> None:

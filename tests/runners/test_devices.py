@@ -1,0 +1,29 @@
+"""What a machine reports of its devices."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+from fleet.records.machines import Devices
+from runners.containers.devices import DeviceSurvey
+
+
+def survey(root: Path, dev_type: str, **info: Any) -> DeviceSurvey:
+    for name in ("proc/self", "dev/dri"):
+        (root / name).mkdir(parents=True, exist_ok=True)
+    (root / "proc/self/mounts").write_text(f"udev /dev {dev_type} rw 0 0\n")
+    return DeviceSurvey(SimpleNamespace(base_url=f"unix://{root}/engine.sock", info=lambda: info), root)
+
+
+def test_devices_are_reported_as_they_are_plugged_in(tmp_path: Path) -> None:
+    machine = survey(tmp_path, "devtmpfs", ServerVersion="20.10.24+dfsg1")
+    assert machine.find() == Devices(("/dev/dri",), has_gpu=False, cdi=())
+    for name in ("dri/renderD128", "nvidiactl", "loop7"):
+        (tmp_path / "dev" / name).touch()
+    assert machine.find() == Devices(("/dev/dri", "/dev/dri/renderD128", "/dev/nvidiactl"), has_gpu=True, cdi=())
+
+
+def test_nothing_is_known_in_a_container_or_of_an_engine_that_does_not_list_cdi_devices(tmp_path: Path) -> None:
+    assert survey(tmp_path, "tmpfs", ServerVersion="26.1.5", CDISpecDirs=[str(tmp_path / "cdi")]).find() == Devices()
