@@ -6,6 +6,8 @@ with data: see ``fleet/apps/release.py``.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
 from brain import commands
@@ -113,7 +115,7 @@ def _require_settled(call: Call, application: str, record: AppRecord, parts: lis
         raise Failed(f"some units of {application} are missing; run 'argosy app deploy' first")
 
 
-def _home(call: Call, application: str, path: str, users: list[UnitSpec]) -> str:
+def _home(call: Call, application: str, path: str, users: Sequence[UnitSpec]) -> str:
     """The id of the machine whose directory the units use."""
     fleet, pin = call.fleet, path_volumes.pin_of(application, path)
     machines = {machine for volume, machine in all_copies(fleet) if volume == pin}
