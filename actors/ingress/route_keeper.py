@@ -15,6 +15,7 @@ from brain.store import Item
 from fleet.apps.records import APPS, AppRecord, owner_of
 from fleet.ingress.claims import MARK, Claim, claims_of, record_of
 from fleet.ingress.records import CONFIG, ROUTES, RouteRecord
+from fleet.ingress.routes import tcp_port
 from fleet.records import UNITS, Desired, key_of, name_in
 from kernel._aliases import keep_old_names
 from kernel.actor import Ref
@@ -149,7 +150,8 @@ class RouteKeeper(LeaderActor):
         item = self.items(ROUTES).get(key)
         current = RouteRecord.load(item.value) if item is not None else None
         if route not in self._by_route:
-            if current is not None and (app := current.service.partition(".")[2]) in self._deploying:
+            app = current.service.partition(".")[2] if current is not None else ""
+            if app in self._deploying and not tcp_port(route):  # a container may be about to publish that port
                 self._unclaimed.setdefault(app, set()).add(route)
                 return None
             return commands.delete(key) if item is not None else None

@@ -17,7 +17,7 @@ from ..unitfile.secrets import secret_of
 from .certificates import names_for
 from .records import RouteRecord, Tls
 from .route_options import NO_OPTIONS, RouteOptions
-from .routes import ROUTES_MAX
+from .routes import ROUTES_MAX, TLS, host_of, is_stream
 
 #: What the text of every file with a route contains; other files need not be parsed.
 MARK = "Route"
@@ -95,6 +95,7 @@ def conflict(held: Iterable[Claim], new: Iterable[Claim], updated: Collection[st
     ``updated``: units that get new files by a rollout.  Until it ends they hold their old routes against all but
     their own family, whose service may change.
     """
+    held, new = list(held), list(new)
     holders: dict[str, dict[tuple[str, str], Claim]] = {}
     for claim in held:
         yields_to = family(claim.unit) if claim.unit in updated else ""
@@ -111,6 +112,20 @@ def conflict(held: Iterable[Claim], new: Iterable[Claim], updated: Collection[st
         others.setdefault((claim.service, ""), claim)
     if len(holders) > max(before, ROUTES_MAX):
         return f"routes_max: a cluster has at most {ROUTES_MAX} routes"
+    return _shadowed([claim for claim in held if claim.unit not in updated], new)
+
+
+def _shadowed(held: list[Claim], new: list[Claim]) -> str:
+    """A host name's TLS is either passed through, or terminated by the ingress for all its paths."""
+    passed = {claim.route.removeprefix(TLS): claim for claim in (*held, *new) if claim.route.startswith(TLS)}
+    added = set(new) if passed else set()
+    for claim in (*new, *held) if passed else ():
+        other = passed.get(host_of(claim.route))
+        if other is not None and claim.tls is not Tls.NONE and not added.isdisjoint((claim, other)):
+            return (
+                f"Route={other.route} of {other.unit} would get the HTTPS requests for Route={claim.route} of "
+                f"{claim.unit}; remove one of the routes, or choose another host name"
+            )
     return ""
 
 
@@ -161,9 +176,13 @@ def unprotected(before: Iterable[Claim], after: Collection[Claim]) -> Claim | No
 
 def _covering(route: str) -> Iterator[str]:
     """The routes that may get the requests of a route, beginning with the one that the ingress prefers."""
-    host, *segments = route.split("/")
+    if route.startswith(TLS):
+        yield from (TLS + name for name in names_for(route.removeprefix(TLS)))
+    host, *segments = route.removeprefix(TLS).split("/")
     for name in names_for(host):
         yield from ("/".join((name, *segments[:count])) for count in range(len(segments), -1, -1))
+    if not is_stream(route):
+        yield TLS + names_for(host)[1]
 
 
 def _protections(claim: Claim) -> set[tuple[str, object]]:

@@ -13,12 +13,12 @@ from functools import lru_cache
 
 from kernel.host_port import join_host_port
 
-from . import enforcement, listeners, request_log, route_rules, waiting_room
+from . import enforcement, listeners, passthrough, request_log, route_rules, waiting_room
 from .address import Address
 from .certificates import names_for
 from .proxy import Layout, Server, short_digest
 from .route_options import H2C, NO_OPTIONS, PROXY
-from .routes import CHALLENGES, ROUTES_MAX, WILDCARD, host_of, tcp_port
+from .routes import CHALLENGES, ROUTES_MAX, WILDCARD, host_of, is_stream, tcp_port
 
 CONFIG, HTTP_MAP, HTTPS_MAP, CERTIFICATE_LIST = "haproxy.cfg", "http.map", "https.map", "certificates.list"
 #: The self-signed certificate for host names that have no other.
@@ -29,6 +29,8 @@ JAIL = "jail"
 #: The backend of requests that match no route, and what the names of the routes' backends begin with.
 UNROUTED, ROUTE_PREFIX = "unrouted", "route:"
 TCP_PREFIX = f"{ROUTE_PREFIX}tcp_"
+#: What the names of the backends begin with that forward connections instead of requests.
+STREAM_PREFIXES = (TCP_PREFIX, f"{ROUTE_PREFIX}tls_")
 #: The frontends that clients connect to.
 FRONTENDS = ("http", "https")
 #: An empty ACL file, and the command that tells a worker through it that its next stop is a reload.
@@ -133,7 +135,7 @@ def use_server(backend: str, server: Server) -> str:
     A TCP route reuses no connections, and has no waiting room.
     """
     name = f"{backend}/{server_name(server)}"
-    doubts = ("state drain", "health down") if server.is_lost and not backend.startswith(TCP_PREFIX) else ()
+    doubts = ("state drain", "health down") if server.is_lost and not backend.startswith(STREAM_PREFIXES) else ()
     return "; ".join([f"enable health {name}", *(f"set server {name} {one}" for one in (*doubts, "state ready"))])
 
 
@@ -160,7 +162,7 @@ def certificate_list(hosts: Mapping[str, str]) -> str:
 
 def maps(layout: Layout) -> dict[str, str]:
     """The map files, which lead from the longest matching location to a backend."""
-    routes = {route: has_tls for route, has_tls in layout.routes.items() if not tcp_port(route)}
+    routes = {route: has_tls for route, has_tls in layout.routes.items() if not is_stream(route)}
     named = set(map(host_of, routes))
     kept = {f"{host}/": UNROUTED for host in named if names_for(host)[1] in named}  # from a wildcard
     secure = kept | {f"{route}/": backend_name(route) for route in routes}
@@ -172,6 +174,7 @@ def maps(layout: Layout) -> dict[str, str]:
         if listeners.has_proxies(layout.front):  # which may redirect the ACME server to HTTPS
             secure |= challenges
     files = {HTTP_MAP: plain, HTTPS_MAP: secure, route_rules.PATHS_MAP: route_rules.paths(layout), _FLAGS: {}}
+    files[passthrough.MAP] = passthrough.entries(layout, backend_name)
     return {
         name: "".join(f"{location} {backend}\n" for location, backend in sorted(entries.items(), reverse=True))
         for name, entries in files.items()
@@ -206,13 +209,16 @@ def _routes_part(
                 *(f"  {rule}" for rule in listeners.connection_rules(layout.front)),
                 f"  default_backend {backend}",
             ]
+        if is_stream(route):
             lines = list(route_rules.tcp_rules(options))
         else:
             lines = list(route_rules.path_rules(layout, route)) if host_of(route) in divided else []
             lines += route_rules.http_rules(layout, route)
             lines.append(hold + _PROTOCOLS[options.protocol] + ("" if backend in held else " disabled"))
         lines += [f"server {_definition(server)}" for server in sorted(servers.get(backend, ()))]
-        (tcp if port else http).append("\n  ".join([f"backend {backend}", *lines]))
+        (tcp if is_stream(route) else http).append("\n  ".join([f"backend {backend}", *lines]))
+    if passthrough.is_used(layout):
+        tcp.append(passthrough.sections(layout, _binds(machine, machine.https), _in_jail(machine, passthrough.SOCKET)))
     return "\n".join([*http, *tcp, ""])
 
 
@@ -244,6 +250,7 @@ def _by_scheme() -> str:
 
 def _frontend(scheme: str, binds: str, map_file: str, layout: Layout) -> str:
     front = layout.front
+    misdirected = f"\n{passthrough.misdirected_rules()}" if scheme == "https" and passthrough.is_used(layout) else ""
     return f"""\
 frontend {scheme}
 {binds}
@@ -251,7 +258,7 @@ frontend {scheme}
 {listeners.visitor_rules(front, scheme)}
 {request_log.rules()}
 {_COUNT_STREAMS}
-{_locate(layout)}
+{_locate(layout)}{misdirected}
   # req.hdr() would take the last value of a list, and the unit perhaps another, or what follows an @.
   use_backend several-hosts if {{ req.fhdr(host) -m sub , @ }}
 {listeners.TO_ALIVE}
@@ -265,7 +272,11 @@ frontend {scheme}
 def _fixed_part(machine: Machine, layout: Layout, description: str) -> str:
     confinement = f"  user {machine.user}\n  group {machine.user}\n  chroot {JAIL}\n" if machine.user else ""
     owner = f" user {machine.user}" if machine.user else ""
-    tls = _binds(machine, machine.https, f"ssl crt-list {CERTIFICATE_LIST} alpn h2,http/1.1")
+    tls_options = f"ssl crt-list {CERTIFICATE_LIST} alpn h2,http/1.1"
+    # The socket is always there, because a replaced worker may still have handshakes to hand over.
+    tls = f"  bind unix@{JAIL}/{passthrough.SOCKET} mode 600{owner} accept-proxy {tls_options}"
+    if not passthrough.is_used(layout):
+        tls += f"\n{_binds(machine, machine.https, tls_options)}"
     return f"""\
 # Written by Argosy; changes are overwritten.
 global

@@ -44,6 +44,7 @@ _REFUSALS = {
     "secret": "the secret with the route's passwords is missing or unusable",
     "guesses": "the client has sent too many wrong passwords",
     "rate": "the client has exceeded the route's rate limit",
+    "misdirected": "the host name is passed through, but the handshake named another",
     "path": "the path is ambiguous, and could evade a route's protection",
 }
 _LOCAL = {"unrouted": "no route has this host name and path", "challenges": "not a token of ACME"}

@@ -1,4 +1,4 @@
-"""``Route=HOST[/PATH][,OPTION...]`` or ``Route=tcp:PORT[,OPTION...]``: what the ingress sends to a unit.
+"""``Route=HOST[/PATH]``, ``tcp:PORT`` or ``tls:HOST``, each with ``[,OPTION...]``: what the ingress sends to a unit.
 
 Host names and paths are limited to characters that have no meaning in HAProxy's files and commands.
 """
@@ -24,8 +24,11 @@ HOST_CHARS_MAX, PATH_CHARS_MAX = 253, 200
 CHALLENGES = "/.well-known/acme-challenge"
 #: What the names of TCP routes begin with, and those that stand for any one label.
 TCP, WILDCARD = "tcp:", "*."
+#: What the name of a route begins with whose TLS connections are passed through to the unit.
+TLS = "tls:"
 #: The options that are read here, and the empty name, which stands for the host and path.
-NAMES = ("port", "tls", since("0.4.0", "", when=lambda location: location.startswith((TCP, "*"))))
+NAMES = ("port", "tls", since("0.4.0", "", when=lambda location: location.startswith((TCP, "*"))), since("0.6.0", "", when=lambda location: location.startswith(TLS)),)
+_HTTPS_PORT = "443"
 _FORM = "HOST[/PATH][,OPTION...]"
 #: A comma in the value of an option is doubled.
 _OPTION = re.compile(r",((?:[^,]|,,)*)")
@@ -39,7 +42,7 @@ _SHOWN_CHARS_MAX = 80
 class Route(NamedTuple):
     """One route of a unit."""
 
-    host: str  # in lower case; also ``*.example.com`` or ``tcp:2222``
+    host: str  # in lower case; also ``*.example.com``, ``tcp:2222`` or ``tls:example.com``
     path: str = ""  # begins with a slash and does not end with one; empty for the whole host
     port: str = ""  # a name or a number; empty: the unit's first
     tls: Tls = Tls.DEFAULT
@@ -53,7 +56,7 @@ class Route(NamedTuple):
     @property
     def is_extended(self) -> bool:
         """Whether it needs Argosy 0.4.0."""
-        return self.options != NO_OPTIONS or self.host.startswith((TCP, WILDCARD))
+        return self.options != NO_OPTIONS or self.host.startswith((TCP, TLS, WILDCARD))
 
 
 def host_of(name: str) -> str:
@@ -64,6 +67,11 @@ def host_of(name: str) -> str:
 def tcp_port(name: str) -> int:
     """The port in the name of a TCP route; 0 for any other."""
     return int(name.removeprefix(TCP)) if name.startswith(TCP) else 0
+
+
+def is_stream(name: str) -> bool:
+    """Whether the ingress forwards the connections of a route without reading requests."""
+    return name.startswith((TCP, TLS))
 
 
 def joined(words: Iterable[str]) -> str:
@@ -85,6 +93,8 @@ def parse(text: str) -> Route:
     location, words = text.partition(",")[0], _words(text)
     if "://" in location:
         raise ValueError(f"{_shown(location)} is a URL: write {_FORM}, without a scheme")
+    if location.startswith(TLS):
+        return _passed_through(location.removeprefix(TLS), words)
     is_tcp = location.startswith(TCP)
     given = _options(
         words, ("port", *route_options.TCP_KEYS) if is_tcp else (*filter(None, NAMES), *route_options.KEYS)
@@ -100,6 +110,20 @@ def parse(text: str) -> Route:
     if options.redirect.lower().rpartition("://")[2] == route.host and not options.strips_prefix:
         raise ValueError(f"redirect= leads back to {route.name}; HTTP is redirected to HTTPS without it")
     return route
+
+
+def _passed_through(location: str, words: list[str]) -> Route:
+    accepted = ("port", *route_options.TCP_KEYS)
+    keys = (word.partition("=")[0] for word in words)
+    needs_requests = [key for key in keys if key in (*NAMES, *route_options.KEYS) and key and key not in accepted]
+    if "/" in location.removesuffix("/") or needs_requests:
+        raise ValueError(
+            f"{needs_requests[0] if needs_requests else 'a path'} cannot apply to {_shown(location)}: the ingress does "
+            "not see the requests of a route whose TLS it passes through; configure that in the service's own proxy"
+        )
+    given = _options(words, accepted)
+    port = _port(given["port"][0]) if "port" in given else _HTTPS_PORT
+    return Route(TLS + _host(location.removesuffix("/"), Tls.DEFAULT), "", port, Tls.NONE, route_options.read(given, True))
 
 
 def _shown(text: str) -> str:
@@ -126,7 +150,7 @@ def _tcp(text: str) -> str:
     if not re.fullmatch(rf"{TCP}[1-9][0-9]{{0,4}}", text) or tcp_port(text) > PORT_MAX:
         raise ValueError(f"{_shown(text)} is not {TCP}PORT with a number from 1 to {PORT_MAX}")
     if tcp_port(text) in (80, 443):
-        raise ValueError(f"{text}: the ingress already uses that port for HTTP; write a route with a host name")
+        raise ValueError(f"{text}: the ingress already uses that port for HTTP; write a route with a host name, or {TLS}HOST")
     return text
 
 

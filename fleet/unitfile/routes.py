@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 
 from msgspec.structs import replace
 
@@ -43,8 +44,19 @@ def finish(spec: UnitSpec) -> list[tuple[str, str]]:
         spec.ports = [(IMPLIED_PORT, int(first) if first.isdigit() else 0)]
     names = [name for name, _ in spec.ports]
     known = f"it has {', '.join(names)}" if names else "a number names a port inside the container"
-    return [
+    return _bypassed(spec.routes) + [
         ("Route", f"port={route.port}: the unit has no such Port=; {known}")
         for route in spec.routes
         if route.port and not route.port.isdigit() and route.port not in names
     ]
+
+
+def _bypassed(own: Sequence[routes.Route]) -> list[tuple[str, str]]:
+    """Inside a connection that is passed through, a client can ask for any path, and for any host name of that port."""
+    for passed in (route for route in own if route.host.startswith(routes.TLS)):
+        for other in own:
+            is_same_port = other.host.startswith(routes.TLS) and other.port == passed.port
+            is_reached = is_same_port or routes.TLS + other.host == passed.host
+            if is_reached and not other.options.protections.items() <= passed.options.protections.items():
+                return [("Route", f"{passed.name} would bypass the protection of {other.name}; give both the same")]
+    return []

@@ -40,7 +40,7 @@ def read(control: Control, backends: Iterable[str] = ("-1",), old_worker: int = 
     }
     streams = dict(_STREAM_COUNT.findall(control.ask(f"show table {haproxy.STREAMS}", old_worker))) if counts else {}
     busy = {server for server, count in counts.items() if count > int(streams.get(haproxy.stream_key(*server), 0))}
-    busy = {server for server in busy if not server[0].startswith(haproxy.TCP_PREFIX)}
+    busy = {server for server in busy if not server[0].startswith(haproxy.STREAM_PREFIXES)}
     return Open(busy, counts.keys() - busy)
 
 

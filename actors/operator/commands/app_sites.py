@@ -12,7 +12,7 @@ from fleet.ingress.floating import FLOATING, Floating
 from fleet.ingress.front import FRONT, Front
 from fleet.ingress.listeners import has_proxies
 from fleet.ingress.records import CONFIG, SERVING, Tls
-from fleet.ingress.routes import host_of
+from fleet.ingress.routes import TLS, host_of, is_stream
 from fleet.records import name_in
 from kernel import host_port
 
@@ -30,7 +30,9 @@ async def sites_of(call: Call, units: Iterable[str]) -> list[Site]:
     """The HTTP routes of these units."""
     records = {family(unit): record for unit in units if (record := call.fleet.unit(unit)) is not None}
     claims = [claim for unit, record in records.items() for claim in claims_of(unit, record.content)]
-    routes = sorted({claim.route: claim.tls for claim in claims if not claim.route.startswith("tcp:")}.items())
+    passed = {claim.route.removeprefix(TLS) for claim in claims if claim.route.startswith(TLS)}
+    terminated = {claim.route: claim.tls for claim in claims if not is_stream(claim.route)}
+    routes = sorted((terminated | dict.fromkeys(passed, Tls.DEFAULT)).items())
     if not routes:
         return []
     is_enabled, is_direct, floating, serving = await call.read(_read, linearizable=False)
@@ -48,6 +50,8 @@ async def sites_of(call: Call, units: Iterable[str]) -> list[Site]:
         scheme, port, usual = ("http", http, 80) if tls is Tls.NONE else ("https", https, 443)
         url = f"{scheme}://{host}{f':{port}' * (port != usual)}{route.removeprefix(host) or '/'}"
         state, detail = _certificate(certificates.get(host)) if tls is not Tls.NONE else ("none", "")
+        if route in passed:
+            state, detail = "passthrough", ""
         if not is_enabled:
             state, detail = "none", "it is not served until you run 'argosy ingress enable'"
         sites.append(Site(url, host, state, detail, compared))

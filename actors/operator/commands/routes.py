@@ -10,7 +10,7 @@ from fleet.ingress import offers
 from fleet.ingress.certificates import CERTIFICATES, CertificateRecord, Source, names_for
 from fleet.ingress.claims import Claim, record_of
 from fleet.ingress.records import CONFIG, ROUTES, SERVING, IngressConfig, RouteRecord, Tls
-from fleet.ingress.routes import host_of
+from fleet.ingress.routes import TLS, host_of
 from fleet.ingress.servers import target
 from fleet.records import ENDPOINTS, UNITS, EndpointRecord, key_of, name_in
 from fleet.version import KNOWS_NEW_KEYS
@@ -176,7 +176,9 @@ def _row(
                 problems.append(
                     f"{endpoint.unit} is unreachable: add PublishPort=, or run 'argosy network enable' and restart it"
                 )
-    tls = record.tls or (Tls.ACME if config is not None and config.acme else Tls.INTERNAL)
+    tls: str = record.tls or (Tls.ACME if config is not None and config.acme else Tls.INTERNAL)
+    if route.startswith(TLS):
+        tls = "passthrough"
     host, used = host_of(route), sum(bool(one.address) and not one.withdrawn for one in instances)
     return RouteRow(
         route, host, route.removeprefix(host) or "/", record.service, tls, "disabled", used, instances, [], problems

@@ -74,7 +74,7 @@ class Site(Struct):
 
     url: str
     host: str
-    certificate: str  # acme, operator, internal, pending, none, or the state of one that needs attention
+    certificate: str  # acme, operator, internal, passthrough, pending, none, or the state of one that needs attention
     detail: str  # what keeps a browser from showing it
     addresses: list[str]  # of the ingresses; none if visitors come by way of others
     dns: str = ""  # the client adds what is wrong with the name
