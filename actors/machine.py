@@ -235,6 +235,7 @@ class Machine(StoreClient):
             devices=self._devices,
             cannot_mount=self._cannot_mount,
             distribution=self._distribution,
+            ingress_ports=tuple(self._ports.proxy.open_ports()) if self._ports.proxy is not None else (),
         )
 
     @handles(DistributionState)
@@ -259,7 +260,11 @@ class Machine(StoreClient):
         A machine needs no engine: a silent one is a problem only if it has answered before, or has containers.
         """
         has_answered = False
+        lacks_emulator = self._identity.lacks_emulator()
         while True:
+            if self._identity.lacks_emulator() != lacks_emulator:  # one was installed or removed
+                lacks_emulator = not lacks_emulator
+                self._writer.changed()
             version = await self.outcome(lambda done: containers.find_version(lambda found: done(found, None)))
             if version != self._engine_version:
                 logger.info("the container engine %s", f"has version {version}" if version else "does not answer")

@@ -88,6 +88,7 @@ LOGS_IN_BY_PATH = Feature("0.5.0", Scope.ALL, "a login for a path of a registry"
 CLONES_APPLICATIONS = Feature("0.5.0", Scope.ALL, "a clone of an application")
 DEPLOYS_TO_CLONES = Feature("0.6.0", Scope.ALL, "'app deploy --clone'")
 CONVERTS_PATHS = Feature("0.6.0", Scope.ALL, "turning a host path into a volume")
+STORES_CHOICES = Feature("0.6.0", Scope.ALL, "an option that is stored with an application, such as --route")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

@@ -12,7 +12,7 @@ from fleet.cluster import cloud
 from kernel.boot_record import SlotImage
 from kernel.host_port import join_host_port
 from kernel.ports import Slots
-from runners.machine.facts import architecture, os_release, systemd_version, tasks_max
+from runners.machine.facts import architecture, lacks_emulator, os_release, systemd_version, tasks_max
 from runners.slots.loader import running_hash
 
 from .config import HostConfig
@@ -55,6 +55,7 @@ def machine_identity(
         memory=os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"),
         tasks=tasks_max(),
         architecture=architecture(),
+        lacks_emulator=lacks_emulator,
         kernel=os.uname().release,
         release=os_release(),
         systemd=systemd_version(),

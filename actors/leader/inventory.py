@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from sys import intern
 
 from brain.store import Item
+from fleet.apps.records import APPS, AppRecord
 from fleet.cluster.leases import LEASE_S
 from fleet.cluster.stalls import STALLS
 from fleet.records import (
@@ -132,7 +133,17 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         shuts_down=about.shuts_down,
         cannot_mount=about.cannot_mount if about.cannot_mount is not None else "its version of Argosy is too old",
         is_stalled=key_of(STALLS, machine) in items(STALLS),
+        ingress_ports=about.ingress_ports,
+        lacks_emulator=about.lacks_emulator,
     )
+
+
+def note_platforms(state: Placements, key: bytes, item: Item | None) -> None:
+    """Take the platforms of images from the record of an application."""
+    if item is not None and b'"platforms"' in item.value:
+        state.image_platforms[name_in(APPS, key)] = AppRecord.load(item.value).platforms
+    else:
+        state.image_platforms.pop(name_in(APPS, key), None)
 
 
 def placements(items: Items, specs: Mapping[str, UnitSpec | None], now: float) -> Placements:
@@ -162,4 +173,6 @@ def placements(items: Items, specs: Mapping[str, UnitSpec | None], now: float) -
     for key, item in items(REPLICATED).items():
         found.volumes.set_replicated(name_in(REPLICATED, key), ReplicatedVolume.load(item.value))
     found.volumes.set_operations(volume_operations(items))
+    for key, item in items(APPS).items():
+        note_platforms(found, key, item)
     return found

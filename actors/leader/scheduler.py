@@ -20,6 +20,7 @@ from itertools import chain
 from typing import Any, ClassVar, get_args
 
 from brain.store import Item
+from fleet.apps.records import APPS
 from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LARGE_FLEET, LEASE_S
 from fleet.cluster.stalls import STALLS
 from fleet.records import (
@@ -135,6 +136,7 @@ class Scheduler(LeaderActor):
         CLUSTER,
         SNAPSHOTS,
         STALLS,
+        APPS,
     )
     STANDS_BY: ClassVar[bool] = True
 
@@ -227,6 +229,8 @@ class Scheduler(LeaderActor):
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """Keep the view up to date; the leader examines the units that a change affects."""
         touched = self._view.update(key) if self._view is not None else set()
+        if key.startswith(APPS):  # its platforms matter only to the units that the release stores afterwards
+            return
         self._recent.extend(touched)
         if not self.active:
             self._arm()

@@ -9,6 +9,7 @@ from itertools import chain, islice
 
 from brain.commands import Operation
 from brain.store import Item
+from fleet.apps.records import APPS
 from fleet.cluster.stalls import STALLS
 from fleet.records import (
     ALIVE,
@@ -46,7 +47,7 @@ from fleet.volumes.usage import asked_for
 from ..replica.window import scan
 from ..stored_units import StoredUnits, template_of, unit_record
 from .handovers import Handovers
-from .inventory import Items, Setbacks, candidate, placements, volume_operations
+from .inventory import Items, Setbacks, candidate, note_platforms, placements, volume_operations
 
 #: Seconds between two searches for machines to avoid: those that were lost repeatedly, or on which a unit failed.
 AVOIDED_POLL_S = 1.0
@@ -255,7 +256,9 @@ class ViewIndex:
             return set()
         if key.startswith((MACHINES, ALIVE, ORDERS, STALLS)):
             return self._update_machine(key.rpartition(b"/")[2].decode())
-        if key.startswith(MOVES):
+        if key.startswith(APPS):
+            note_platforms(self.placements, key, self._items(APPS).get(key))
+        elif key.startswith(MOVES):
             self._setbacks.update(key, self._items(MOVES).get(key))
             self._avoided_polled_at = 0.0
         elif key.startswith(DONE):

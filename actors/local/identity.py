@@ -45,6 +45,8 @@ class Identity:
     manages_network: bool = False
     #: while this version is on trial: the one that the machine may roll back to, and announces instead
     trial_from: str = ""
+    #: whether it is known to run only the programs of its own architecture
+    lacks_emulator: Callable[[], bool] = lambda: False
 
     def specifiers(self, boot_id: str) -> MachineSpecifiers:
         """What specifiers and percentages in unit files stand for on this machine."""
@@ -76,5 +78,6 @@ class Identity:
             engine=bool(engine_version) or has_containers,
             engine_version=engine_version,
             manages_network=self.manages_network,
+            lacks_emulator=self.lacks_emulator(),
             reads_compact=not is_older(argosy, _READS_COMPACT),
         )

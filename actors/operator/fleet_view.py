@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 
 from brain.store import Item
+from fleet.apps.records import APPS
 from fleet.records import MACHINES, MOVES, PLACES, STATES, UNITS, VOLUMES, VolumeCopy, key_of, name_in, names_in
 from fleet.scheduling.members import keep
 from fleet.scheduling.placement import Placements
@@ -71,6 +72,8 @@ class FleetView:
         for key, item in fleet.items(REPLICATED).items():
             state.volumes.set_replicated(name_in(REPLICATED, key), ReplicatedVolume.load(item.value))
         state.volumes.set_operations(inventory.volume_operations(fleet.items))
+        for key, item in fleet.items(APPS).items():
+            inventory.note_platforms(state, key, item)
 
     async def _read_machines(self) -> None:
         fleet, state, setbacks = self._fleet, self.state, inventory.Setbacks({})

@@ -16,7 +16,7 @@ from fleet.apps.project import Note, Project, ProjectError, check_name, scoped
 from fleet.apps.records import Reading
 from fleet.unitfile.names import FILE_SUFFIXES
 from fleet.unitfile.syntax import UnitFileError
-from fleet.version import CONVERTS_PATHS, GUARDS_DATA, VERSION, is_older
+from fleet.version import CONVERTS_PATHS, GUARDS_DATA, STORES_CHOICES, VERSION, is_older, refusal
 
 from ..files.imports import import_folders, imports_of
 from ..files.secret_versions import pin_secrets
@@ -52,6 +52,8 @@ def load(
     try:
         name = check_name(name) if name else ""
         project = _project(path, name, profiles, files, env_files, session, adopt_routes, changes)
+        if session is not None and changes.added and (older := machines_lacking(session, STORES_CHOICES)):
+            die(refusal(STORES_CHOICES, older), FAILED)
         if session is not None and changes.removed:
             project = _without_choices(session, project, changes)
         if session is not None and adopt_routes is None and project.offered_routes:
@@ -84,8 +86,8 @@ def _project(
             f"{path}: {'--profile' if profiles else '--env-file'} is for Compose files, and this folder has none"
         )
     if changes.added:
-        kind = changes.added[0].kind
-        raise ProjectError(f"{path}: an option can choose a {kind} only for a Compose file; write it in the unit file")
+        chosen = f"{changes.added[0].kind} {changes.added[0].subject}"
+        raise ProjectError(f"{path}: '{chosen}' can be stored only for a Compose file; edit the unit files instead")
     project = read_folder(path, name)
     if session is not None and not machines_lacking(session, app_verbs.DEPLOYED_SINCE):
         deployed = read_deployed(session, project.name)

@@ -45,6 +45,13 @@ _SCHEDULE_COLUMNS: show.Columns = [
     ("RESULT", "result"),
     ("NEXT RUN", lambda row: row["next"] and show.stamp(row["next"])),
 ]
+_ROUTE_COLUMNS: show.Columns = [
+    ("ROUTE", "route"),
+    ("SERVICE", "service"),
+    ("PORT", "port"),
+    ("FROM", lambda row: "--route" if row["is_stored"] else "file"),
+    ("OPTIONS", lambda row: ",".join(row["options"])),
+]
 _RELEASE_COLUMNS: show.Columns = [
     ("RELEASE", "release"),
     ("TIME", lambda row: show.stamp(row["began"])),
@@ -105,6 +112,18 @@ def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
     command = click.option("--profile", "profiles", multiple=True, help="A Compose profile to enable.")(command)
     text = "Create routes from Traefik labels, or remove the routes that were created from them."
     command = click.option("--adopt-routes/--no-adopt-routes", default=None, help=text)(command)
+    for flag, name, metavar, text in (
+        ("--no-omit", "included", "SERVICE", "Run a service again that --omit has left out."),
+        ("--omit", "omitted", "SERVICE", "Leave out a service, such as Traefik, in this and later deployments."),
+        ("--no-route", "removed_routes", "ROUTE", "Remove a route that --route has stored."),
+        (
+            "--route",
+            "routes",
+            "SERVICE=ROUTE",
+            "Give a service a route, like web=shop.example.com or db=tcp:5432, in this and later deployments.",
+        ),
+    ):
+        command = click.option(flag, name, multiple=True, metavar=metavar, help=text)(command)
     for names, text in (
         (("--env-file", "env_files"), "Read the variables for the Compose file from this file instead of .env."),
         (
@@ -177,10 +196,22 @@ def _adopt_choice(choices: dict[str, Any]) -> AdoptOptions:
 
 def _changes(choices: dict[str, Any]) -> Changes:
     """Take the options whose effect is stored with the application out of a command's arguments."""
-    from fleet.apps.choices import Changes, Choice, ChoiceKey
+    from fleet.apps import stored_routes
+    from fleet.apps.choices import Changes, Choice, ChoiceKey, Kind
 
     added: list[Choice] = []
     removed: list[ChoiceKey] = []
+    for option in choices.pop("routes", ()):
+        try:
+            added.append(stored_routes.choice_of(option))
+        except ValueError as error:
+            die(f"--route {show.cell(option[:200])}: {error}", USAGE)
+    removed += map(stored_routes.key_of, choices.pop("removed_routes", ()))
+    added += (Choice(Kind.OMISSION, service) for service in choices.pop("omitted", ()))
+    removed += ((Kind.OMISSION.value, service) for service in choices.pop("included", ()))
+    keys = [*(choice.key for choice in set(added)), *set(removed)]
+    for kind, subject in {key for key in keys if keys.count(key) > 1}:
+        die(f"two options concern the {kind} {subject}; give only one", USAGE)
     return Changes(tuple(added), tuple(removed))
 
 
@@ -375,12 +406,25 @@ def _relapse(row: dict[str, Any]) -> str:
     return f"the old release {row['live']} fails too ({row['relapse']}). {row['way_back']}"
 
 
+def _verdict(survival: dict[str, Any]) -> Iterator[str]:
+    """Each obstacle with its remedy, and then the answer."""
+    is_checked = survival.get("is_capacity_checked")
+    capacity = "the other machines have enough capacity" if is_checked else "spare capacity is not checked"
+    reasons = "; ".join(survival["reasons"]) or capacity
+    for obstacle in survival.get("obstacles", ()):  # hosts before 0.6.0 name none
+        yield f"obstacle: {show.cell(obstacle['reason'])}"
+        yield f"  {show.cell(': '.join(filter(None, (obstacle['remedy'], obstacle['fix']))))}"
+    yield show.cell(f"Survives the loss of any one machine: {survival['answer']} ({reasons})")
+
+
 def _show_plan(plan: dict[str, Any]) -> None:
     for warning in plan["warnings"]:
         warn(warning)
     changed = [row for row in plan["rows"] if row["change"] != "none"]
     for note in plan.get("notes", ()):
         click.echo(note)
+    for line in _verdict(plan["survival"]) if plan.get("survival") else ():
+        click.echo(line)
     if not changed:
         click.echo(f"nothing to change: {plan['app']} has release {plan['release']}")
         return
@@ -453,19 +497,31 @@ def app_status(session: ClientSession, name: str) -> Answer:
     found = sites.checked(session, status.get("sites", []))
     status["sites"], urls = to_builtins(found), [*sites.lines(found), ""] if found else []
     tables = Table([status], _APP_COLUMNS), Table(status["services"], SERVICE_COLUMNS)
-    instances, verdict = Table(status["instances"], show.UNIT_USAGE_COLUMNS), []
-    if survival := status.get("survival"):
-        capacity = (
-            "the other machines have enough capacity"
-            if survival.get("is_capacity_checked")
-            else "spare capacity is not checked"
-        )
-        reasons = "; ".join(survival["reasons"]) or capacity
-        verdict = ["", f"Survives the loss of any one machine: {survival['answer']} ({reasons})"]
+    instances = Table(status["instances"], show.UNIT_USAGE_COLUMNS)
+    verdict = ["", *_verdict(status["survival"])] if status.get("survival") else []
     schedules: list[Table | str] = (
         [Table(status["schedules"], _SCHEDULE_COLUMNS), ""] if status.get("schedules") else []
     )
     return Answer(status, tables[0], "", tables[1], "", *urls, *schedules, instances, *verdict)
+
+
+@app.command("routes")
+@click.argument("name", metavar="APP", shell_complete=complete.applications)
+@lists
+@pass_session
+def app_routes(session: ClientSession, name: str) -> Answer:
+    """List the routes of an application's live release.
+
+    A route from `deploy --route` is stored with the application, until `deploy --no-route` removes it.
+    """
+    from fleet.apps import stored_routes
+
+    from ..apps.deployed import read_deployed
+
+    if (deployed := read_deployed(session, name)) is None:
+        die(f"{show.cell(name)} has no live release; 'argosy app list' shows the applications", FAILED)
+    rows = to_builtins(stored_routes.listed(name, deployed.texts))
+    return Answer(rows, Table(rows, _ROUTE_COLUMNS))
 
 
 @app.command("releases")

@@ -24,15 +24,14 @@ class Kind(StrEnum):
     """What a choice is about."""
 
     ROUTE = "route"
-    PATH = "path"
-    LEFT_OUT = "left-out"
+    OMISSION = "omission"
 
 
 class Choice(Struct, frozen=True, order=True):
     """One choice, in the names of the Compose file.  Its kind may be one that only a later version knows."""
 
     kind: str
-    subject: str  # the name of a route, a path, or a service that is left out
+    subject: str  # the name of a route, or of a service that is left out
     service: str = ""
     value: str = ""
 

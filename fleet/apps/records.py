@@ -231,6 +231,8 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
     half_restored: Moment | None = None
     #: the images of failed and canceled releases, each with the reason; the newest last.  Hosts before 0.6.0 drop them
     failed_images: tuple[tuple[str, str], ...] = ()
+    #: by image of the live and the newest release, the platforms that it is available for; hosts before 0.6.0 drop it
+    platforms: dict[str, tuple[str, ...]] = {}
 
     @property
     def kept(self) -> set[int]:

@@ -59,7 +59,7 @@ class Unit:
     is_job: bool
     replicas: int | None  # None: it is no template
     pod: UnitText | None = None  # if it shares its network with other services
-    has_adopted_routes: bool = False  # from Traefik's labels
+    has_adopted_routes: bool = False  # from Traefik's labels, or from --route
 
     @property
     def network_text(self) -> UnitText:

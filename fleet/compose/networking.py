@@ -125,11 +125,7 @@ def _ports(unit: Unit) -> None:
         _explain_address(unit, port)
     text.add("expose", "ExposeHostPort", *service.expose)
     if runs:
-        text.note(
-            "ports",
-            "are published on whichever machine runs the service; to reach it through the ingress, add a route in "
-            f"{EXTENSION}",
-        )
+        text.note("ports", "are published on whichever machine runs the service")
     if (unit.replicas or 0) > 1 and any(published for _, published, _ in runs):
         text.warn("ports", f"each of the {unit.replicas} replicas needs a machine of its own to publish these ports")
 
@@ -142,9 +138,8 @@ def _published(unit: Unit, port: Port) -> int:
         return 0
     if match[2]:
         unit.text.note("ports", f"only the first port of {port.published} is used")
-    if match[1] in _INGRESS_PORTS and port.protocol == "tcp":
-        remedy = f"to use the ingress, replace the port with a route in {EXTENSION}"
-        unit.text.warn("ports", f"{match[1]} cannot be published on a machine that runs the ingress; {remedy}")
+    if match[1] in _INGRESS_PORTS and port.protocol == "tcp" and unit.replicas != 0:
+        unit.text.warn("ports", f"{match[1]} cannot be published on a machine that runs the ingress")
     return int(match[1])
 
 
@@ -167,7 +162,8 @@ def _explain_address(unit: Unit, port: Port) -> None:
         return
     if address.is_loopback:
         unit.text.warn(
-            "ports", f"{address} is reachable only from the machine that runs the service; add a route instead"
+            "ports",
+            f"{address} is reachable only from the machine that runs the service; see '--route {unit.name}=HOST'",
         )
     elif not address.is_unspecified:
         unit.text.warn("ports", f"the machine must have {address}; choose it with deploy.placement.constraints")

@@ -11,7 +11,7 @@ def form(context: Context) -> set[str]:
     """Put the services that share a network into pods; returns those that have the network of another."""
     guests = set()
     for unit in context.units.values():
-        owner = _owner(context, unit)
+        owner = owner_of(context, unit)
         if owner is unit:
             continue
         guests.add(unit.name)
@@ -21,7 +21,7 @@ def form(context: Context) -> set[str]:
     return guests
 
 
-def _owner(context: Context, unit: Unit) -> Unit:
+def owner_of(context: Context, unit: Unit) -> Unit:
     """The service whose network a service has: itself, unless it names one that is deployed."""
     owner, seen = unit, set[str]()
     while owner.service.network_mode.startswith(_PREFIX):

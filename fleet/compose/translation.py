@@ -5,7 +5,21 @@ from __future__ import annotations
 from ..apps.project import Project, check_name, name_from
 from ..container import companions
 from ..unitfile import limits, parser, secrets
-from . import confinement, contents, dumps, hooks, images, lifecycle, placement, process, schedules, source, swarm
+from . import (
+    confinement,
+    contents,
+    dumps,
+    hooks,
+    images,
+    lifecycle,
+    omissions,
+    placement,
+    process,
+    routing,
+    schedules,
+    source,
+    swarm,
+)
 from .context import COMPLETED, HEALTHY, Context, Names, Unit, slug
 from .networking import Networks
 from .passwords import Passwords
@@ -33,12 +47,15 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
             ("profiles",), f"not deployed unless you enable them with --profile: {', '.join(given.inactive_profiles)}"
         )
     _warn_of_forgotten_profiles(context)
+    omissions.scale_to_zero(context)
     _add_units(context)
+    omissions.record(context)
     reading = swarm.apply(context)
     granted = contents.load(context)
     texts = (context.secrets.get(secret, b"") for (section, _), secret in granted.items() if section == "secrets")
     passwords = Passwords(context.model, [text.decode(errors="replace") for text in texts])
     offered = adoption.translate(context)
+    routing.translate(context)
     networks, storage, awaited = Networks(context), Storage(context, passwords), _depended_on(context, HEALTHY)
     for unit in context.units.values():
         hider = process.Hider(context, unit, passwords)

@@ -27,6 +27,7 @@ class LocalImage(Struct, frozen=True):
     volumes: tuple[str, ...] = ()  # the paths that it declares with VOLUME
     data_format: dict[str, str] = {}  # the variables that state a database's major version and data path
     c_library: str = ""  # of PostgreSQL, whose text indexes depend on it: the distribution that provides it
+    platforms: tuple[str, ...] = ()  # only of an image in a registry: those that it is available for, if it says so
 
 
 class Layers(Protocol):
@@ -90,6 +91,10 @@ class EngineImages(Protocol):
         The result is empty if the registry lacks the image, or cannot be reached without the engine.  Raises ``Failed``
         if the registry is overloaded.
         """
+
+    def find_in_registry(self, image: str, login: dict[str, str] | None) -> LocalImage:
+        """That digest, with the image's platforms."""
+        return LocalImage(self.registry_digest(image, login))
 
 
 class Download(Protocol):

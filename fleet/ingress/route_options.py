@@ -80,7 +80,9 @@ def read(given: Mapping[str, Sequence[str]], is_tcp: bool) -> RouteOptions:
     one = {key: values[0] for key, values in given.items()}
     protocol = PROXY if is_tcp else H2C
     if one.get("protocol", protocol) != protocol:
-        raise ValueError(f"protocol= is {H2C} for a route with a host name, and {PROXY} for a TCP port or TLS passthrough")
+        raise ValueError(
+            f"protocol= is {H2C} for a route with a host name, and {PROXY} for a TCP port or TLS passthrough"
+        )
     if "redirect" in one and not _TARGET.fullmatch(one["redirect"]):
         raise ValueError(f"redirect={one['redirect'][:80]!r} is neither a host name nor a URL without a query")
     return RouteOptions(

@@ -27,7 +27,12 @@ TCP, WILDCARD = "tcp:", "*."
 #: What the name of a route begins with whose TLS connections are passed through to the unit.
 TLS = "tls:"
 #: The options that are read here, and the empty name, which stands for the host and path.
-NAMES = ("port", "tls", since("0.4.0", "", when=lambda location: location.startswith((TCP, "*"))), since("0.6.0", "", when=lambda location: location.startswith(TLS)),)
+NAMES = (
+    "port",
+    "tls",
+    since("0.4.0", "", when=lambda location: location.startswith((TCP, "*"))),
+    since("0.6.0", "", when=lambda location: location.startswith(TLS)),
+)
 _HTTPS_PORT = "443"
 _FORM = "HOST[/PATH][,OPTION...]"
 #: A comma in the value of an option is doubled.
@@ -123,7 +128,9 @@ def _passed_through(location: str, words: list[str]) -> Route:
         )
     given = _options(words, accepted)
     port = _port(given["port"][0]) if "port" in given else _HTTPS_PORT
-    return Route(TLS + _host(location.removesuffix("/"), Tls.DEFAULT), "", port, Tls.NONE, route_options.read(given, True))
+    return Route(
+        TLS + _host(location.removesuffix("/"), Tls.DEFAULT), "", port, Tls.NONE, route_options.read(given, True)
+    )
 
 
 def _shown(text: str) -> str:
@@ -150,7 +157,9 @@ def _tcp(text: str) -> str:
     if not re.fullmatch(rf"{TCP}[1-9][0-9]{{0,4}}", text) or tcp_port(text) > PORT_MAX:
         raise ValueError(f"{_shown(text)} is not {TCP}PORT with a number from 1 to {PORT_MAX}")
     if tcp_port(text) in (80, 443):
-        raise ValueError(f"{text}: the ingress already uses that port for HTTP; write a route with a host name, or {TLS}HOST")
+        raise ValueError(
+            f"{text}: the ingress already uses that port for HTTP; write a route with a host name, or {TLS}HOST"
+        )
     return text
 
 

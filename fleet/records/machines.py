@@ -59,6 +59,8 @@ class MachineRecord(Record, frozen=True):
     shuts_down: bool = False  # from the beginning of an orderly shutdown until its host is back
     cannot_mount: str | None = None  # why it cannot mount replicated volumes; None: its version does not know them
     distribution: DistributionState | None = None  # None: its host cannot reboot it
+    ingress_ports: tuple[int, ...] = ()  # where its ingress listens on all addresses, if it runs one
+    lacks_emulator: bool = False  # it is known to run only the programs of its own architecture
 
 
 class AliveRecord(Record, frozen=True):

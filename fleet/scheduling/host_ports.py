@@ -31,6 +31,11 @@ class HostPort:
         return str(self.number) if self.protocol == "tcp" else f"{self.number}/{self.protocol}"
 
 
+def is_unbound(address: str) -> bool:
+    """Whether a port with this address is open on all addresses of its machine."""
+    return address in _ALL
+
+
 def first_conflict(mine: list[HostPort], theirs: list[HostPort]) -> HostPort | None:
     """The first of one unit's ports that conflicts with one of another unit's."""
     if not theirs:

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from sortedcontainers import SortedList
 
 from ..container import devices
+from ..ingress.records import UNIT as _INGRESS
 from ..network import attachments
 from ..records import PlannedMove
 from ..records.machines import Devices
@@ -26,8 +27,8 @@ from ..unitfile.native import needs_systemd
 from ..unitfile.spec import UnitSpec
 from ..volumes.neighbours import Neighbours
 from ..volumes.usage import Links, Volumes
-from . import globs
-from .host_ports import first_conflict, fixed_ports
+from . import globs, platforms
+from .host_ports import HostPort, first_conflict, fixed_ports
 from .load import Load
 from .members import Members, keep
 from .specs import Specs
@@ -104,6 +105,10 @@ class Candidate:
     is_stalled: bool = False
     #: None if it does not report them
     devices: Devices | None = None
+    #: where its ingress listens, if it runs one
+    ingress_ports: tuple[int, ...] = ()
+    #: whether it is known to run only the programs of its own architecture
+    lacks_emulator: bool = False
 
     @property
     def facts(self) -> dict[str, str]:
@@ -141,6 +146,8 @@ class Placements:
     _loads: dict[str, Load] = field(default_factory=dict)
     #: computed on first use
     _neighbours: Neighbours | None = None
+    #: by application and image, the platforms that the image is known to be available for
+    image_platforms: dict[str, dict[str, tuple[str, ...]]] = field(default_factory=dict)
 
     def rules(self, unit: str) -> UnitSpec | None:
         """A unit's spec, perhaps with the name of another instance."""
@@ -337,6 +344,8 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
         return why or _pod_departure(spec, machine, state)
     return (
         attachments.refusal(spec, machine.network)
+        or platform_refusal(spec, machine, state)
+        or _ingress_refusal(spec, machine, state)
         or room_refusal(spec, machine, state)
         or _expected_refusal(spec, machine, state)
         or _pod_refusal(spec, machine, state)
@@ -348,6 +357,21 @@ def lasting_refusal(spec: UnitSpec, machine: Candidate, volumes: Volumes) -> str
     alone = Placements(volumes=volumes)
     rules = replace(spec, machine_of=[], volumes=volumes.fixed(spec), volume_storage=[])
     return _rules_refusal(rules, machine, alone) or room_refusal(spec, machine, alone)
+
+
+def platform_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
+    """Why a machine is known to be unable to run a unit's image, or that of a container in its pod."""
+    for member in (spec, *state.in_pod(spec)) if machine.lacks_emulator and spec.container is not None else ():
+        if why := platforms.refusal(member, machine.architecture, state.image_platforms):
+            return why
+    return ""
+
+
+def _ingress_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
+    if spec.container is None or not spec.container.publish or _INGRESS not in state.on.get(machine.id, ()):
+        return ""
+    taken = first_conflict(fixed_ports(spec), [HostPort(number) for number in machine.ingress_ports])
+    return f"port {taken} is used by the ingress" if taken is not None else ""
 
 
 def _pod_departure(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
@@ -661,6 +685,8 @@ def preempt(spec: UnitSpec, state: Placements) -> Eviction:
     found: list[tuple[int, int, Eviction]] = []
     for machine, candidate in state.machines.items():
         if candidate.draining or _rules_refusal(spec, candidate, state) or not room_refusal(spec, candidate, state):
+            continue
+        if platform_refusal(spec, candidate, state) or _ingress_refusal(spec, candidate, state):
             continue
         is_closed = candidate.cannot_write or candidate.shuts_down or candidate.is_stalled
         if is_closed and not state.volumes.is_home(spec, machine):

@@ -133,8 +133,14 @@ class PulledImages(EngineImages):
         )
 
     def registry_digest(self, image: str, login: dict[str, str] | None) -> str:
-        def ask(client: Any) -> str:
-            return str(client.inspect_distribution(image, login or {})["Descriptor"]["digest"])
+        return self.find_in_registry(image, login).digest
+
+    def find_in_registry(self, image: str, login: dict[str, str] | None) -> LocalImage:
+        def ask(client: Any) -> LocalImage:
+            found = client.inspect_distribution(image, login or {})
+            platforms = (f"{entry.get('os')}/{entry.get('architecture')}" for entry in found.get("Platforms") or ())
+            known = sorted(set(platforms) - {"unknown/unknown"})  # that stands for an attestation
+            return LocalImage(str(found["Descriptor"]["digest"]), platforms=tuple(known))
 
         return _reported(lambda: self._engine.call(QUERY_S_MAX, ask))
 

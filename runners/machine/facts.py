@@ -19,6 +19,8 @@ _ARCHITECTURES = {
 }
 #: Exists while systemd is the init system (sd_booted(3)).
 _BOOTED = Path("/run/systemd/system")
+#: The interpreters that the kernel starts for foreign programs (Documentation/admin-guide/binfmt-misc.rst).
+_INTERPRETERS = Path("/proc/sys/fs/binfmt_misc")
 #: Files that limit the number of tasks; the last one exists in a container.
 _TASK_LIMITS = ("/proc/sys/kernel/pid_max", "/proc/sys/kernel/threads-max", "/sys/fs/cgroup/pids.max")
 #: Seconds that systemctl may take to print its version.
@@ -28,6 +30,15 @@ _SYSTEMCTL_S_MAX = 5.0
 def architecture() -> str:
     """The architecture as systemd names it: x86-64, arm64."""
     return _ARCHITECTURES.get(platform.machine(), platform.machine())
+
+
+def lacks_emulator(interpreters: Path = _INTERPRETERS) -> bool:
+    """Whether the kernel is known to have no interpreter for ELF programs; False if its list is not mounted here."""
+    try:
+        entries = {path.name: path.read_text() for path in interpreters.iterdir() if path.name != "register"}
+    except (OSError, ValueError):
+        return False
+    return "status" in entries and not any("magic 7f454c46" in entry for entry in entries.values())
 
 
 def os_release() -> tuple[tuple[str, str], ...]:

@@ -11,7 +11,7 @@ from fleet.apps.data_search import Search
 from fleet.apps.parts import Seen
 from fleet.apps.records import APPS, APPS_MAX, AppRecord, Change, Contents, Part, Phase
 from fleet.records import RolloutPhase, key_of
-from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements, lasting_refusal
+from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements, lasting_refusal, platform_refusal
 from fleet.unitfile import names, parser
 from fleet.version import REPAIRS_RELEASES
 from fleet.volumes import host_paths
@@ -29,6 +29,7 @@ from .app_data import plan_data
 from .app_records import contents, unit_states, with_extras
 from .edits import CheckedFiles, is_timer, parse_related, refuse_cycles, refuse_other_names
 from .path_volumes import converted_paths
+from .registry_answers import platforms_of
 from .route_claims import Reservation, reserve
 
 
@@ -48,6 +49,8 @@ class Draft:
     machines: dict[str, list[str]] = field(default_factory=dict)
     data: Adoption = field(default_factory=Adoption)
     room: storage_ledger.StoredLedger | None = None
+    #: by image of this release and of the live one, the platforms that it is known to be available for
+    platforms: dict[str, tuple[str, ...]] = field(default_factory=dict)
 
     @property
     def is_new(self) -> bool:
@@ -138,10 +141,11 @@ async def draft_release(
     stopping = changes.keys() if stops_all else {one.giver for one in changing}
     waits = parts.order(new, changes, seen, stops_all or record is None or not record.current, stopping)
     given = [unit for unit in waits if changes[unit] in (Change.CREATE, Change.UPDATE) and not is_timer(unit)]
-    machines = await _qualified(call, {unit: new.parts[unit] for unit in given}, volumes)
+    platforms = await platforms_of(call, (new, old), record.platforms if record is not None else {})
+    machines = await _qualified(call, {unit: new.parts[unit] for unit in given}, volumes, {name: platforms})
     room = await call.read(storage_ledger.read, linearizable=False)
     data = await plan_data(call, name, new, old, search, room.ledger) if changes else Adoption()
-    return Draft(name, record, revision, new, seen, changes, reservation, waits, machines, data, room)
+    return Draft(name, record, revision, new, seen, changes, reservation, waits, machines, data, room, platforms)
 
 
 def _refuse_during_deployment(fleet: FleetMirror, name: str, record: AppRecord | None, new: Contents) -> None:
@@ -158,14 +162,20 @@ def _refuse_during_deployment(fleet: FleetMirror, name: str, record: AppRecord |
         raise Failed(f"{busy} deployed; wait for it, or cancel it with 'argosy app rollback {name} --no-block'")
 
 
-async def _qualified(call: Call, given: Mapping[str, Part], volumes: Volumes | None) -> dict[str, list[str]]:
+async def _qualified(
+    call: Call, given: Mapping[str, Part], volumes: Volumes | None, platforms: dict[str, dict[str, tuple[str, ...]]]
+) -> dict[str, list[str]]:
     """The machines that could take a unit of each part; raises :class:`Failed` if one has none, whatever else runs."""
     found, pace = dict[str, list[str]](), Pace(call.actor)
     snapshot = placements(call.fleet.items, {}, call.wall()) if given else Placements()
     snapshot.volumes = volumes or snapshot.volumes
+    snapshot.image_platforms = platforms
     for name, part in given.items():
         spec = parser.load_shared(part.units[0] if part.units else name.replace("@.", "@1."), part.content)
-        refusals = {m: lasting_refusal(spec, one, snapshot.volumes) for m, one in sorted(snapshot.machines.items())}
+        refusals = {
+            m: lasting_refusal(spec, one, snapshot.volumes) or platform_refusal(spec, one, snapshot)
+            for m, one in sorted(snapshot.machines.items())
+        }
         found[name] = [machine for machine, why in refusals.items() if not why]
         if refusals and not found[name] and (part.units or not names.parse(name).is_template):
             reasons = sorted(set(refusals.values()))

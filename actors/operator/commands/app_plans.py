@@ -15,6 +15,7 @@ from fleet.volumes import partitions
 from ...pace import Pace
 from ..call import Call
 from ..troubles import shared_names
+from ..troubles.survival import Survival
 from .app_drafts import Draft
 from .edits import CheckedFiles
 from .plans import DIFF_LINES_MAX, PlanRow, predict
@@ -34,6 +35,8 @@ class AppPlan(Struct, frozen=True):
     homes: dict[str, str] = {}
     #: the volumes of which it takes a snapshot first
     snapshots: tuple[str, ...] = ()
+    #: whether it would survive the loss of any one machine; only ``app.plan`` judges that
+    survival: Survival | None = None
 
 
 async def plan_of(
@@ -63,7 +66,13 @@ async def plan_of(
         owner = {unit: name for name, part in draft.new.parts.items() if name in draft.changes for unit in part.units}
         gone = [unit for name in draft.changes if name not in draft.new.parts for unit in draft.seen[name].runs]
         placed = [PlanRow(unit, "update") for unit in owner]
-        await predict(call, [*placed, *(PlanRow(unit, "destroy") for unit in gone)], files, draft.data.homes)
+        await predict(
+            call,
+            [*placed, *(PlanRow(unit, "destroy") for unit in gone)],
+            files,
+            draft.data.homes,
+            {draft.name: draft.platforms},
+        )
         for one in placed:
             row = rows[owner[one.unit]]
             row.machine = ",".join(sorted({*row.machine.split(","), one.machine} - {""}))

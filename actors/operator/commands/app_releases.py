@@ -37,11 +37,13 @@ from ...leader.inventory import volume_operations
 from ...leader.leader_actor import Transaction
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..troubles import survival
 from ..verbs.app import DeployArguments, RollbackArguments
 from .app_contents import files_of, read_deployed, read_stored
 from .app_data import homes_transaction
 from .app_drafts import Draft, draft_release
 from .app_plans import AppPlan, plan_of
+from .app_ports import refuse_collisions
 from .app_records import catch_up, contents, find_app, passed_rehearsal, unchanged
 from .app_tasks import refuse_during_restore, refuse_half_restored
 from .edits import EDIT_TRIES, CheckedFiles
@@ -63,13 +65,11 @@ class DataRestores:
 async def plan(call: Call, args: DeployArguments) -> AppPlan:
     """Show what ``app.deploy`` would change."""
     files, new = await read_deployed(call, args, is_plan=True)
-    return await plan_of(
-        call,
-        await draft_release(call, args.name, files, new, args.search),
-        files,
-        no_snapshot=args.no_snapshot,
-        is_backed_up=bool(args.backed_up),
-    )
+    draft = await draft_release(call, args.name, files, new, args.search)
+    await refuse_collisions(call, draft)
+    answer = await plan_of(call, draft, files, no_snapshot=args.no_snapshot, is_backed_up=bool(args.backed_up))
+    verdict = await survival.of_release(call, args.name, new, draft.data.replication.records, draft.platforms)
+    return replace(answer, survival=verdict)
 
 
 async def deploy(call: Call, args: DeployArguments) -> AppPlan:
@@ -207,6 +207,8 @@ async def _begin(
         if not replaces_data:
             refuse_half_restored(call.fleet, name)
         draft = await draft_release(call, name, files, new, search, stops_all=data is not None)
+        if not restores and request is None:  # a way back must stay open
+            await refuse_collisions(call, draft)
         answer = await plan_of(
             call, draft, files, bool(restores), no_snapshot or replaces_data, bool(backed_up), not replaces_data
         )
@@ -251,7 +253,7 @@ async def _begin(
         if data is not None:
             work = replace(work, restores=tuple(one.id for one in data.operations))
             guards, steps = guards + data.transaction[0], steps + data.transaction[1]
-        begun = replace(begun, checkout=checkout or begun.checkout, deployment=work)
+        begun = replace(begun, checkout=checkout or begun.checkout, deployment=work, platforms=draft.platforms)
         guards += [commands.modified_at(key, draft.revision)]
         guards += draft.room.guards if draft.room is not None and draft.data.replication.records else []
         steps += [commands.put(key, begun.dump()), commands.put(release_key(name, draft.number), new.dump())]

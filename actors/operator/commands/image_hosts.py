@@ -71,7 +71,7 @@ async def find(call: Call, args: FindArguments) -> LocalImage | None:
     if not args.in_registry:
         return await _work(call, lambda images: images.engine.find(args.image))
     login = await _login(call, args.image)
-    return await _work(call, lambda images: LocalImage(images.engine.registry_digest(args.image, login)))
+    return await _work(call, lambda images: images.engine.find_in_registry(args.image, login))
 
 
 async def platforms(call: Call, args: FindArguments) -> dict[str, str]:

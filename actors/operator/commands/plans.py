@@ -346,9 +346,16 @@ def _about_kept(units: StoredUnits, verdict: pruning.Verdict, group: str, is_old
     return [f"--prune: {text}"]
 
 
-async def predict(call: Call, rows: list[PlanRow], files: CheckedFiles, homes: Mapping[str, str] | None = None) -> None:
+async def predict(
+    call: Call,
+    rows: list[PlanRow],
+    files: CheckedFiles,
+    homes: Mapping[str, str] | None = None,
+    platforms: Mapping[str, dict[str, tuple[str, ...]]] | None = None,
+) -> None:
     """Note in each row where its unit will run, by the scheduler's own rules; ``homes``: machines of new volumes."""
     async with view_of(call) as view:
+        view.state.image_platforms.update(platforms or {})
         for volume, machine in (homes or {}).items():
             view.state.volumes.set(volume, machine, VolumeCopy(call.fleet.machine_name(machine), ()))
         await _predict(call.fleet, rows, files, view.state, Pace(call.actor))

@@ -1,35 +1,49 @@
 """Tells whether an application survives the loss of any one machine.
 
-It judges voters, volumes and pinned units; and, unless the cluster is large, whether other machines have the capacity.
+It judges the voters, and what ties each unit to its machine.  Unless the cluster is large, it also checks whether
+other machines have the capacity, and could get and run the images.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Literal
 
 from msgspec import Struct
 
 from fleet.apps.clones.records import CLONES
-from fleet.apps.records import APPS, AppRecord
+from fleet.apps.records import APPS, AppRecord, Contents
 from fleet.cluster.stalls import STALLS
+from fleet.ingress.records import SERVING
 from fleet.records import UNITS, key_of, name_in
+from fleet.scheduling.placement import Placements
 from fleet.scheduling.reserve import stranded
+from fleet.storage.cluster import CLUSTER
 from fleet.storage.status import STATUS
+from fleet.troubles.obstacles import Obstacle, ObstacleKind, of_container
 from fleet.troubles.report import Check, Problem, some
 from fleet.troubles.trouble import argosy
+from fleet.unitfile import parser
+from fleet.unitfile.limits import shortened
+from fleet.unitfile.spec import UnitSpec
 
 from ...leader.storage_ledger import mounters
 from ...pace import Pace
 from ...storage.access import status_of
 from ..call import Call
 from ..commands.app_records import contents
+from ..commands.ingress import items_below
+from ..commands.snapshots import take_part
 from ..commands.volumes import is_replicated
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
+from . import image_obstacles
 
 #: With more units or machines, the loss of each machine is not played through.
 _UNITS_MAX, _MACHINES_MAX = 1000, 100
+#: The most obstacles and reasons in an answer.
+_OBSTACLES_MAX, _REASONS_MAX = 100, 10
+_ADD_MACHINE = argosy("machine", "add", "USER@HOST")
 
 
 class Survival(Struct, frozen=True):
@@ -38,26 +52,34 @@ class Survival(Struct, frozen=True):
     answer: Literal["yes", "no", "unknown"] = "unknown"
     reasons: tuple[str, ...] = ()
     is_capacity_checked: bool = False
+    #: each reason with its remedy; if the answer is no, also what would leave it unknown
+    obstacles: tuple[Obstacle, ...] = ()
 
 
 class _Ties:
-    """What ties units to machines."""
+    """What ties units to machines.  ``replicated``: the volumes that a planned release creates in the storage."""
 
-    def __init__(self) -> None:
+    def __init__(self, fleet: FleetMirror, replicated: Collection[str] = ()) -> None:
+        self._fleet = fleet
+        self._replicated = replicated
+        self.specs: list[UnitSpec] = []
         self.local: set[str] = set()  # volumes
         self.chosen: set[str] = set()  # those of them that their files want to be local
         self.pinned: set[str] = set()  # units
         self.unjudged: set[str] = set()
         self.needs_storage = False
 
-    def add(self, fleet: FleetMirror, unit: str) -> None:
-        if (spec := fleet.stored_units().spec(unit)) is None:
+    def add(self, unit: str, spec: UnitSpec | None) -> None:
+        if spec is None:
             self.unjudged.add(unit)
             return
-        replicated = {volume for volume in spec.volumes if is_replicated(fleet, volume)}
+        self.specs.append(spec)
+        replicated = {
+            volume for volume in spec.volumes if volume in self._replicated or is_replicated(self._fleet, volume)
+        }
         self.needs_storage |= bool(replicated)
         self.local |= set(spec.volumes) - replicated
-        self.chosen.update(one.volume for one in spec.volume_storage if one.kind == "local")
+        self.chosen.update(choice.volume for choice in spec.volume_storage if choice.kind == "local")
         if spec.is_global:
             self.chosen.update(spec.volumes)
         elif spec.on_volume_loss == "start-empty":
@@ -70,60 +92,149 @@ class _Ties:
 
 async def _ties(call: Call, units: Iterable[str]) -> _Ties:
     """Of the instances without volumes, one stands for all that have its file."""
-    ties, pace, seen = _Ties(), Pace(call.actor), set[tuple[str, str]]()
+    ties, pace, seen = _Ties(call.fleet), Pace(call.actor), set[tuple[str, str]]()
     for unit in units:
         if not unit.endswith(".service") or unit.endswith("@.service") or (record := call.fleet.unit(unit)) is None:
             continue
         if (file := (unit.partition("@")[0], record.hash)) not in seen or call.fleet.homes_of(unit):
             seen.add(file)
-            ties.add(call.fleet, unit)
+            ties.add(unit, call.fleet.stored_units().spec(unit))
             await pace.spend(len(record.content))
     return ties
 
 
 async def of_units(call: Call, units: Iterable[str], checks_capacity: bool = True) -> Survival:
-    """The answer for the units of an application."""
+    """The answer for the units of an application.  Only with ``checks_capacity`` are machines and images examined."""
     units = list(units)
     if call.fleet.is_outdated:
         return Survival("unknown", ("the cluster has no leader",))
-    ties, voters = await _ties(call, units), list((await call.status()).voters)
-    if reasons := tuple(_obstacles(call.fleet, ties, voters)):
-        return Survival("no", reasons)
-    is_small = len(call.fleet.items(UNITS)) <= _UNITS_MAX and len(call.fleet.machines()) <= _MACHINES_MAX
-    if checks_capacity and is_small and (why := await _shortage(call, set(units))):
-        return Survival("no", (why,), True)
-    if ties.unjudged:
-        return Survival("unknown", (f"check that a second machine meets the constraints of {some(ties.unjudged)}",))
-    return Survival("yes", (), checks_capacity and is_small)
+    ties = await _ties(call, units)
+    found = list(_of_cluster(call.fleet, ties, list((await call.status()).voters)))
+    is_examined = checks_capacity and _is_small(call.fleet)
+    machines = await _machines(call) if is_examined else Placements()
+    found += image_obstacles.of_platforms(ties.specs, machines)
+    is_capacity_checked = is_examined and not found
+    if is_capacity_checked:
+        found += await _shortage(call, set(units))
+    return _verdict(ties, found + await _of_services(call, ties, machines), is_capacity_checked)
 
 
-async def _shortage(call: Call, units: set[str]) -> str:
-    """The first loss after which one of these units would run nowhere; empty if there is none."""
+async def of_release(
+    call: Call, name: str, release: Contents, replicated: Collection[str], platforms: dict[str, tuple[str, ...]]
+) -> Survival:
+    """The answer for a planned release, without a check of the capacity."""
+    ties, pace = _Ties(call.fleet, replicated), Pace(call.actor)
+    for file, part in release.parts.items():
+        is_started_later = not part.units and "@" not in file  # as by a timer
+        for unit in ([file] if is_started_later else part.units) if file.endswith(".service") else ():
+            ties.add(unit, spec := parser.load_shared(unit, part.content))
+            await pace.spend(len(part.content))
+            if not spec.volumes:
+                break
+    machines = await _machines(call) if _is_small(call.fleet) else Placements()
+    machines.image_platforms[name] = platforms
+    found = list(_of_cluster(call.fleet, ties, list((await call.status()).voters)))
+    found += image_obstacles.of_platforms(ties.specs, machines)
+    return _verdict(ties, found + await _of_services(call, ties, machines), is_capacity_checked=False)
+
+
+def _is_small(fleet: FleetMirror) -> bool:
+    return len(fleet.items(UNITS)) <= _UNITS_MAX and len(fleet.machines()) <= _MACHINES_MAX
+
+
+async def _machines(call: Call) -> Placements:
+    """The live machines, without their units."""
+    return await take_part(call, call.fleet.machines(), ())
+
+
+def _verdict(ties: _Ties, found: list[Obstacle], is_capacity_checked: bool) -> Survival:
+    """``reasons`` names all obstacles of some kinds in one sentence."""
+    summaries = {
+        ObstacleKind.LOCAL_VOLUME: f"not replicated: {some(ties.local)}",
+        ObstacleKind.PINNED: f"pinned to a machine: {some(ties.pinned)}",
+    }
+    certain = [obstacle for obstacle in found if obstacle.is_certain]
+    reasons = list(dict.fromkeys(summaries.get(obstacle.kind, obstacle.reason) for obstacle in certain or found))
+    obstacles = tuple(dict.fromkeys((*certain, *found)))[:_OBSTACLES_MAX]
+    answer: Literal["yes", "no", "unknown"] = "no" if certain else "unknown" if found else "yes"
+    return Survival(answer, tuple(shortened(reasons, _REASONS_MAX)), is_capacity_checked, obstacles)
+
+
+async def _shortage(call: Call, units: set[str]) -> list[Obstacle]:
+    """The first loss after which one of these units would run nowhere, if there is one."""
     async with view_of(call) as view:
         state, pace = view.state, Pace(call.actor)
         for machine in sorted({machine for unit in units for machine in state.where.get(unit, ())}):
             await pace.count(len(state.on[machine]) * len(state.machines))
             for unit, why in stranded(machine, units, state).items():
-                return f"without {state.machines[machine].name}, no machine can run {unit}: {why}"
-    return ""
+                reason = f"without {state.machines[machine].name}, no machine can run {unit}: {why}"
+                remedy = "Make room on another machine, or add one"
+                return [Obstacle(ObstacleKind.CAPACITY, unit, reason, remedy, _ADD_MACHINE)]
+    return []
 
 
-def _obstacles(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[str]:
-    voting = [one for one in voters if fleet.is_alive(one) and key_of(STALLS, one) not in fleet.items(STALLS)]
+def _of_cluster(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[Obstacle]:
+    """What keeps the cluster from moving the units."""
+    voting = [voter for voter in voters if fleet.is_alive(voter) and key_of(STALLS, voter) not in fleet.items(STALLS)]
     if 2 * (len(voting) - 1) <= len(voters):
-        yield "the cluster would lose its quorum if a voter failed"
-    usable = {machine for machine in fleet.machines() if fleet.is_alive(machine) and not fleet.orders(machine).drain}
-    if len(usable) < 2 <= sum(map(fleet.is_alive, fleet.machines())):
-        yield "no second machine accepts units, because the others are drained"
-    if ties.local:
-        yield f"not replicated: {some(ties.local)}"
-    if ties.pinned:
-        yield f"pinned to a machine: {some(ties.pinned)}"
+        reason = "the cluster would lose its quorum if a voter failed"
+        if len(voting) < len(voters):
+            yield Obstacle(ObstacleKind.QUORUM, "", reason, "Bring the other voters back", argosy("doctor"))
+        else:
+            yield Obstacle(ObstacleKind.QUORUM, "", reason, "Add machines until there are three voters", _ADD_MACHINE)
+    alive = list(filter(fleet.is_alive, fleet.machines()))
+    drained = sorted(fleet.machine_name(machine) for machine in alive if fleet.orders(machine).drain)
+    if len(alive) - len(drained) < 2 <= len(alive):
+        reason = "no second machine accepts units, because the others are drained"
+        yield Obstacle(
+            ObstacleKind.DRAINED, "", reason, "Let one take units again", argosy("machine", "undrain", drained[0])
+        )
+    for volume in sorted(ties.local):
+        yield _local_volume(volume, volume in ties.chosen, has_storage=CLUSTER in fleet.items(CLUSTER))
+    for unit in sorted(ties.pinned):
+        remedy = "Remove its node.hostname constraint or MachineID=, and deploy again"
+        yield Obstacle(ObstacleKind.PINNED, unit, f"{unit} is pinned to a machine", remedy)
     if ties.needs_storage:
+        fix = argosy("storage", "status")
         if not (status := status_of(fleet.items(STATUS).get(STATUS))).survives_a_loss:
-            yield f"the storage is not healthy: {status.reason}"
+            yield Obstacle(
+                ObstacleKind.STORAGE, "", f"the storage is not healthy: {status.reason}", "See what it waits for", fix
+            )
         if len(mounters(fleet.items)) < 2:
-            yield "no second machine can mount replicated volumes"
+            reason = "no second machine can mount replicated volumes"
+            yield Obstacle(ObstacleKind.STORAGE, "", reason, "See what the machines lack", argosy("doctor"))
+
+
+def _local_volume(volume: str, is_chosen: bool, has_storage: bool) -> Obstacle:
+    fix = argosy("volume", "replicate", volume)
+    if not has_storage:
+        fix = f"{argosy('storage', 'enable')} && {fix}"
+    remedy = "If its data matters, replicate it" if is_chosen else "Replicate it"
+    return Obstacle(ObstacleKind.LOCAL_VOLUME, volume, f"{volume} is not replicated", remedy, fix)
+
+
+async def _of_services(call: Call, ties: _Ties, machines: Placements) -> list[Obstacle]:
+    """What the units would lose if they moved."""
+    found = [obstacle for spec in ties.specs for obstacle in of_container(spec)]
+    if any(spec.routes for spec in ties.specs):
+        found += await _of_ingress(call)
+    if machines.machines:
+        found += await image_obstacles.of_sources(call, ties.specs, machines)
+    if ties.unjudged:
+        reason = f"check that a second machine meets the constraints of {some(ties.unjudged)}"
+        fix = argosy("machine", "list")
+        found.append(
+            Obstacle(ObstacleKind.CONSTRAINT, min(ties.unjudged), reason, "Compare the metadata", fix, is_certain=False)
+        )
+    return found
+
+
+async def _of_ingress(call: Call) -> list[Obstacle]:
+    serving = await call.read(lambda store: len(items_below(store, SERVING)), linearizable=False)
+    if serving != 1 or len(call.fleet.machines()) == 1:
+        return []
+    reason = "only one machine runs the ingress, which serves its routes"
+    return [Obstacle(ObstacleKind.INGRESS, "", reason, "See why the others do not", argosy("ingress", "list"))]
 
 
 async def unreplicated(call: Call) -> list[Problem]:

@@ -40,7 +40,7 @@ def _candidates(context: Context) -> dict[str, list[Candidate]]:
     for name, labels in enabled.items():
         unit = context.units[name]
         if is_traefik(unit.service):
-            unit.text.note("labels", "Traefik itself gets no route; where the ingress replaces it, give it 'scale: 0'")
+            unit.text.note("labels", f"Traefik itself gets no route; '--omit {name}' leaves it out")
         elif unit.service.extension.route:
             unit.text.note("labels", f"Traefik labels are ignored because {EXTENSION}.route is set")
         else:

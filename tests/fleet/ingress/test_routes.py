@@ -17,7 +17,7 @@ from fleet.ingress.servers import target
 from fleet.ingress.settings import check_settings
 from fleet.ingress.table import RouteTable
 from fleet.records import EndpointRecord, NamedPort, PortMapping
-from fleet.unitfile import parser, readings
+from fleet.unitfile import first_versions, parser, readings
 from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.syntax import UnitFileError
 
@@ -142,3 +142,21 @@ def test_a_change_of_one_endpoint_leaves_the_other_routes_untouched() -> None:
     after = table.servers()
     assert (len(before["a"]), after["a"], list(table.withdrawn)) == (1, frozenset(), [b"a"])
     assert after["b"] is before["b"]
+
+
+def test_a_route_that_is_passed_through_needs_the_new_version_and_owns_its_host_name() -> None:
+    assert routes.parse("tls:Shop.Test.") == Route("tls:shop.test", "", "443", Tls.NONE)
+    needed = {version for version, _ in first_versions.needs_of_file("a.service", f"{HEAD}Route=tls:a.test")}
+    assert needed == {"0.6.0"}
+    passed = Claim("tls:a.test", "own", Tls.NONE, "own.service")
+    terminated = Claim("a.test/api", "api", Tls.DEFAULT, "api.service")
+    assert "would get the HTTPS requests" in claims.conflict([passed], [terminated])
+    assert "would get the HTTPS requests" in claims.conflict([terminated], [passed])
+    assert not claims.conflict([terminated._replace(tls=Tls.NONE)], [passed])
+    assert not claims.conflict([terminated], [passed], updated=["api.service"])
+
+
+@pytest.mark.parametrize("protected", ["tls:a.b.test", "a.b.test"])
+def test_removing_a_protected_route_must_not_lead_to_an_open_wildcard_that_is_passed_through(protected: str) -> None:
+    removed = Claim(protected, "own", Tls.NONE, "own.service", routes.parse("a.test,allow=10.0.0.0/8").options)
+    assert claims.unprotected([removed], [Claim("tls:*.b.test", "any", Tls.NONE, "any.service")]) == removed

@@ -90,6 +90,16 @@ NGINX = Image(
     {"Cmd": ["nginx", "-g", "daemon off;"], "ExposedPorts": {"80/tcp": {}}, "StopSignal": "SIGQUIT"},
     folders=("run",),
 )
+CADDY = Image(
+    "caddy:2",
+    "caddy",
+    {
+        "Cmd": ["caddy", "run", "--config", "/etc/caddy/Caddyfile", "--adapter", "caddyfile"],
+        "Env": [_PATH, "XDG_CONFIG_HOME=/config", "XDG_DATA_HOME=/data"],
+        "ExposedPorts": {"80/tcp": {}, "443/tcp": {}, "443/udp": {}},
+    },
+    folders=("config", "data"),
+)
 #: The base of ``examples/shop/app``, with the packages that its Dockerfile would install.
 DJANGO = Image("debian:12-slim", "gunicorn python3-django python3-psycopg2 python3-redis python3-rq")
 

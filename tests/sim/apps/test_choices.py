@@ -14,7 +14,7 @@ from .shop import Shop, arguments, service
 ROUTE = Choice(Kind.ROUTE, "shop.test", "web", "shop.test,port=80")
 
 
-@pytest.mark.parametrize("choice", [ROUTE, Choice(Kind.PATH, '/opt/50% "off"\n$HOME\\'), Choice("later", "a", "", "b")])
+@pytest.mark.parametrize("choice", [ROUTE, Choice("path", '/opt/50% "off"\n$HOME\\'), Choice("later", "a", "", "b")])
 def test_a_choice_is_read_as_it_was_written(choice):
     assert choices.read([f"[X-Argosy]\n{choice.line}\n"]) == [choice]
 

@@ -29,6 +29,7 @@ class SimEngine:
         self.is_short = False
         self.images: dict[str, LocalImage] = {}
         self.registry: dict[str, str] = {}
+        self.available_for: dict[str, tuple[str, ...]] = {}  # the platforms of the images in the registry
         self.asked: list[str] = []  # of the registry
         self.indexes: dict[str, dict[str, str]] = {}  # by image: the platform of each digest
         self.is_busy = False  # the registry refuses to send indexes
@@ -59,6 +60,9 @@ class SimEngine:
         if self.is_busy:
             raise Failed("the registry answers with status 429")
         return self.indexes.get(image, {})
+
+    def find_in_registry(self, image: str, login: dict[str, str] | None) -> LocalImage:
+        return LocalImage(self.registry_digest(image, login), platforms=self.available_for.get(image, ()))
 
 
 class Disk:

@@ -1,0 +1,268 @@
+"""Gives services the routes that ``--route`` has chosen, and offers routes for the ports that stay published."""
+
+from __future__ import annotations
+
+import re
+
+from ..apps import stored_routes
+from ..apps.choices import Choice, Kind
+from ..container.database_ports import exposed_database
+from ..ingress import routes
+from ..ingress.route_options import PROXY
+from ..scheduling.host_ports import is_unbound
+from . import pods
+from .context import Context, Unit
+from .model import EXTENSION, Port
+from .omissions import service_named
+from .traefik.entry_points import HTTP, HTTPS, is_traefik
+
+_ORIGIN = "--route"
+_SSH = 22
+#: The most ports that a message lists.
+_SHOWN_MAX = 5
+_INGRESS_ADDRESS = (
+    "the service then sees the ingress's address instead of the client's, unless it accepts the PROXY protocol and "
+    f"the route has ',protocol={PROXY}'"
+)
+
+
+def translate(context: Context) -> None:
+    """Add the chosen routes to the units, and take the publications that they replace out of the model."""
+    replaced: dict[str, list[Port]] = {}  # by service; every route must see all ports of the file
+    for choice in context.source.choices:
+        if choice.kind == Kind.ROUTE and (unit := _unit_for(context, choice)):
+            owner = pods.owner_of(context, unit)
+            try:
+                replaced.setdefault(owner.name, []).extend(_Router(context, unit, owner, choice).add())
+            except ValueError as error:
+                unit.text.refuse(_ORIGIN, f"{error}{_how_to_remove(context, choice)}")
+    for unit in context.units.values():
+        _warn_about_first_port(unit)
+        _unpublish(unit, replaced.get(unit.name, []))
+        _offer(unit)
+
+
+def _unit_for(context: Context, choice: Choice) -> Unit | None:
+    if unit := context.units.get(service_named(context, choice.service)):
+        return unit
+    problem = f"there is no service {choice.service[:80]!r} for {choice.subject}; there are {', '.join(context.units)}"
+    if context.source.inactive_profiles:
+        problem += f", and those of the profiles {', '.join(context.source.inactive_profiles)}"
+    context.report.refuse((_ORIGIN,), problem + _how_to_remove(context, choice))
+    return None
+
+
+def _how_to_remove(context: Context, choice: Choice) -> str:
+    deployed = context.source.deployed
+    if deployed is None or choice not in deployed.choices:
+        return ""
+    return f". The application has stored this route: --route replaces it, and '--no-route {choice.subject}' removes it"
+
+
+class _Router:
+    """Applies one choice.  ``owner``: the service whose network, and so whose ports, the unit has."""
+
+    def __init__(self, context: Context, unit: Unit, owner: Unit, choice: Choice) -> None:
+        self._context = context
+        self._unit = unit
+        self._owner = owner
+        self._choice = choice
+        self._route = routes.parse(choice.value)
+        parts = routes.parts_of(choice.value)[1:]
+        self._options = [(key, value) for key, value in parts if key != "port"]
+        self._ports = [port for port in owner.service.ports if port.protocol == "tcp"]
+
+    def add(self) -> list[Port]:
+        """Write the route, and return the publications that it replaces; raises ``ValueError``."""
+        unit, route = self._unit, self._route
+        if (mode := self._owner.service.network_mode) not in ("", "default"):
+            raise ValueError(f"a route needs the private network, and network_mode is {mode}")
+        if unit.is_job:
+            raise ValueError("a job cannot have a route")
+        if route.name in _names_in_file(unit):
+            raise ValueError(f"{EXTENSION}.route has {route.name} too")
+        unit.record(self._choice)
+        unit.has_adopted_routes = True
+        if route.name.startswith(routes.TCP):
+            return self._forward()
+        port = self._given_port() or self._own_tls_port() or self._only_port()
+        if route.name.startswith(routes.TLS) or port in self._targets_of(HTTPS):
+            return self._pass_through(port)
+        self._write(route.name, port, self._options)
+        unit.text.note(_ORIGIN, f"{route.name} leads to port {port}; later deployments keep this route")
+        return self._publications(port)
+
+    def _forward(self) -> list[Port]:
+        name = self._route.name
+        published = [port.target for port in self._ports if port.published == str(routes.tcp_port(name))]
+        port = self._given_port() or next(iter(published), 0) or self._only_port()
+        self._refuse_widening(port)
+        self._write(name, port, self._options)
+        text = f"port {routes.tcp_port(name)} of every ingress machine leads to port {port}"
+        self._unit.text.note(_ORIGIN, f"{text}; later deployments keep this route")
+        self._explain_address()
+        if (database := exposed_database("", port)) and not self._route.options.allow:
+            self._unit.text.warn(_ORIGIN, f"{name} opens {database} to the network; ',allow=RANGE' restricts it")
+        return self._publications(port)
+
+    def _pass_through(self, port: int) -> list[Port]:
+        unit, host = self._unit, self._choice.subject
+        self._refuse_widening(port)
+        self._write(routes.TLS + host, port, self._options)
+        text = f"TLS for {host} is passed through to port {port}, so the service needs its own certificate"
+        replaced = self._publications(port, "udp") + self._publications(port)
+        if plain := next((target for target in self._targets_of(HTTP) if self._publications(target)), 0):
+            options = [(key, value) for key, value in self._options if key != "protocol"]
+            self._write(host, plain, [("tls", "none"), *options])
+            text += f"; HTTP, including ACME challenges, goes to port {plain}"
+            replaced += self._publications(plain)
+        unit.text.note(_ORIGIN, f"{text}; later deployments keep this route")
+        self._explain_address()
+        if is_traefik(unit.service):
+            remedy = f"'--adopt-routes --omit {unit.name}' lets the ingress replace it"
+            unit.text.warn(_ORIGIN, f"Traefik's Docker provider sees only the containers of its own machine; {remedy}")
+        return replaced
+
+    def _write(self, location: str, port: int, options: list[tuple[str, str]]) -> None:
+        words = (f"{key}={value}" if value else key for key, value in options)
+        text = routes.joined([location, f"port={port}", *words])
+        routes.parse(text)  # the options may not suit a route that is passed through
+        self._unit.text.add_words(_ORIGIN, "X-Argosy.Route", [text])
+
+    def _explain_address(self) -> None:
+        if self._route.options.protocol != PROXY:
+            self._unit.text.warn(_ORIGIN, f"{self._choice.subject} is forwarded: {_INGRESS_ADDRESS}")
+
+    def _publications(self, target: int, protocol: str = "tcp") -> list[Port]:
+        """Those of a container's port on all addresses."""
+        ports = self._owner.service.ports
+        return [
+            port for port in ports if (port.target, port.protocol) == (target, protocol) and is_unbound(port.host_ip)
+        ]
+
+    def _refuse_widening(self, target: int) -> None:
+        bound = [port.host_ip for port in self._ports if port.target == target]
+        if bound and not self._publications(target):
+            raise ValueError(
+                f"the file binds port {target} to {bound[0]}, and the route would open it on every ingress machine; if "
+                "you want that, remove the address from the file"
+            )
+
+    def _targets_of(self, number: int) -> list[int]:
+        """The container's ports that are published under a well-known number, and then that number itself."""
+        return [*(port.target for port in self._ports if port.published == str(number)), number]
+
+    def _own_tls_port(self) -> int:
+        """The port of a service that terminates TLS itself, unless the route asks for the ingress's certificate."""
+        published = self._targets_of(HTTPS)
+        if self._route.name.startswith(routes.TLS):
+            return published[0]
+        return published[0] if len(published) > 1 and not self._route.tls else 0
+
+    def _given_port(self) -> int:
+        given = dict(routes.parts_of(self._choice.value)).get("port", "")
+        if given and not given.isdigit():
+            raise ValueError(f"port={given} is not the number of a port in the container")
+        meant = [port.target for port in self._ports if given and port.published == given]
+        if meant and int(given) not in self._candidates():
+            raise ValueError(
+                f"port= names a port in the container, and {given} is the machine's; write port={meant[0]}"
+            )
+        return int(given or 0)
+
+    def _candidates(self) -> list[int]:
+        return sorted({port.target for port in self._ports} | _exposed(self._unit) | _exposed(self._owner))
+
+    def _only_port(self) -> int:
+        """The port that the file leaves no doubt about, or else the one that the live release uses."""
+        candidates, name = self._candidates(), self._route.name
+        is_tcp = name.startswith(routes.TCP)
+        suitable = [port for port in candidates if is_tcp or not (port == _SSH or exposed_database("", port))]
+        if len(candidates) == 1 and suitable:
+            return candidates[0]
+        if (live := self._live_port()) in candidates:
+            return live
+        if not candidates:
+            port = routes.tcp_port(name) or HTTP
+            self._unit.text.warn(_ORIGIN, f"the file names no port, so {name} leads to {port}; ',port=N' changes that")
+            return port
+        example = f"--route {self._unit.name}={name},port={suitable[0] if suitable else 'N'}"
+        raise ValueError(f"choose the port for {name}, as in '{example}'; the file names {_listed(candidates)}")
+
+    def _live_port(self) -> int:
+        deployed = self._context.source.deployed
+        if deployed is None or self._choice not in deployed.choices:
+            return 0
+        live = stored_routes.listed(self._context.application, deployed.texts)
+        ports = {route.route: int(route.port) for route in live if route.port.isdigit()}
+        return ports.get(routes.TLS + self._choice.subject) or ports.get(self._choice.subject, 0)
+
+
+def _exposed(unit: Unit) -> set[int]:
+    """The TCP ports in ``expose``; a range counts as its two ends."""
+    found = (re.fullmatch(r"(\d{1,5})(?:-(\d{1,5}))?(?:/tcp)?", entry) for entry in unit.service.expose)
+    return {int(number) for match in found if match for number in match.groups() if number}
+
+
+def _listed(ports: list[int]) -> str:
+    return ", ".join(map(str, ports[:_SHOWN_MAX])) + (" and more" if len(ports) > _SHOWN_MAX else "")
+
+
+def _in_file(unit: Unit) -> list[str]:
+    given = unit.service.extension.route
+    return [given] if isinstance(given, str) else given
+
+
+def _names_in_file(unit: Unit) -> set[str]:
+    return {text.partition(",")[0].lower() for text in _in_file(unit)}
+
+
+def _warn_about_first_port(unit: Unit) -> None:
+    """A route in the file that names no port leads to the first published one, as it always has."""
+    targets = list(dict.fromkeys(port.target for port in unit.service.ports if port.protocol == "tcp"))
+    for text in _in_file(unit) if len(targets) > 1 else ():
+        if "port" not in dict(routes.parts_of(text)) and not text.startswith(routes.TLS):
+            problem = f"{text.partition(',')[0]} leads to {targets[0]}, the first of the ports {_listed(targets)}"
+            unit.text.warn(f"{EXTENSION}.route", f"{problem}; choose one with ',port=N'")
+
+
+def _unpublish(unit: Unit, replaced: list[Port]) -> None:
+    kept = [port for port in unit.service.ports if port not in replaced]
+    if replaced and _has_route_without_port(unit):
+        unit.text.refuse(
+            f"{EXTENSION}.route", "--route changes the published ports, so each route here needs ',port=N'"
+        )
+    for port in (port for port in unit.service.ports if port in replaced):
+        written = f"{port.published}:{port.target}".lstrip(":")
+        if port.protocol == "udp":
+            unit.text.note("ports", f"{written}/udp is no longer published: the ingress does not forward HTTP/3")
+        else:
+            unit.text.note("ports", f"{written} is no longer published, because that would bypass its route")
+    unit.service.ports = kept
+
+
+def _has_route_without_port(unit: Unit) -> bool:
+    """Such a route would follow the first port that is still published, which may be that of ssh."""
+    return any("port" not in dict(routes.parts_of(text)) and not text.startswith(routes.TLS) for text in _in_file(unit))
+
+
+def _offer(unit: Unit) -> None:
+    """Name the options with which a service's ports would follow it."""
+    service = unit.service
+    if service.network_mode not in ("", "default") or unit.is_job or unit.is_global or unit.replicas == 0:
+        return
+    ports = (port for port in service.ports if port.protocol == "tcp" and is_unbound(port.host_ip))
+    numbers = list(dict.fromkeys(int(port.published) for port in ports if port.published.isdigit()))
+    if HTTPS in numbers or HTTP in numbers:
+        effect = "passes its TLS through" if HTTPS in numbers else "serves it with HTTPS"
+        offer = f"with '--route {unit.name}=HOST', the ingress {effect}"
+        if is_traefik(service):
+            offer = f"with '--adopt-routes --omit {unit.name}', the ingress replaces Traefik"
+        unit.text.note("ports", offer)
+    if others := [number for number in numbers if number not in (0, HTTP, HTTPS)]:
+        options = " ".join(f"--route {unit.name}=tcp:{number}" for number in others[:_SHOWN_MAX])
+        unit.text.note(
+            "ports",
+            f"'{options}' makes {_listed(others)} answer on every ingress machine; {_INGRESS_ADDRESS}. "
+            f"For HTTPS, use '--route {unit.name}=HOST'",
+        )

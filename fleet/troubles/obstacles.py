@@ -1,0 +1,122 @@
+"""What keeps an application from surviving the loss of a machine, and what removes each obstacle.  Pure."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator
+from enum import StrEnum
+
+from msgspec import Struct
+
+from ..container.powers import machine_paths
+from ..container.section import ContainerSpec
+from ..scheduling.host_ports import HostPort, fixed_ports, is_unbound, tcp_targets
+from ..unitfile.spec import UnitSpec
+from .trouble import argosy
+
+_ENGINE_SOCKETS = ("docker.sock", "containerd.sock", "podman.sock")
+#: The cluster does not know the options with which a project is deployed, such as ``--profile``.
+_USUAL = " (add your usual options)"
+#: Devices that every machine has.
+_COMMON_DEVICES = re.compile(r"/dev/(null|zero|full|u?random|fuse|net/tun|shm|log|kmsg|tty)")
+#: Trees that every machine has, with contents of its own.
+_SYSTEM_PATHS = re.compile(
+    r"/|/etc/(localtime|timezone|machine-id|os-release|hostname|hosts|resolv\.conf|passwd|group|ssl/certs.*)"
+    r"|/(proc|sys|dev|run|var/run|var/log|var/lib/docker|lib|usr|tmp)(/.*)?"
+)
+
+
+class ObstacleKind(StrEnum):
+    """Scripts match these values, so they never change."""
+
+    QUORUM = "quorum"
+    DRAINED = "drained"
+    LOCAL_VOLUME = "local-volume"
+    PINNED = "pinned"
+    STORAGE = "storage"
+    CAPACITY = "capacity"
+    CONSTRAINT = "constraint"
+    INGRESS = "ingress"
+    PUBLISHED_PORT = "published-port"
+    HOST_NETWORK = "host-network"
+    ENGINE_SOCKET = "engine-socket"
+    DEVICE = "device"
+    HOST_PATH = "host-path"
+    IMAGE = "image"
+    PLATFORM = "platform"
+
+
+class Obstacle(Struct, frozen=True):
+    """One reason why the answer is not yes."""
+
+    kind: ObstacleKind
+    subject: str  # the unit, volume or image; empty for the cluster
+    reason: str
+    remedy: str  # it is printed with a colon, followed by ``fix``
+    fix: str = ""  # the command; empty if only a change of the application's files helps
+    is_certain: bool = True  # False: Argosy cannot tell, so the answer is at best unknown
+
+
+def of_container(spec: UnitSpec) -> Iterator[Obstacle]:
+    """What a container has of its machine, apart from volumes.  A global unit has that on every machine."""
+    if spec.container is None or spec.is_global:
+        return
+    unit, service = spec.name.template or spec.name.full, _service(spec)
+    yield from _published_ports(spec, spec.container, unit, service)
+    if "host" in spec.container.networks and not spec.is_job:
+        reason = f"{service} uses the machine's network, so any port that it opens changes its address in a failover"
+        remedy = "Unless it only connects to others, remove network_mode, and give it a route"
+        yield Obstacle(ObstacleKind.HOST_NETWORK, unit, reason, remedy, is_certain=False)
+    mounts = {posixpath.normpath(path): is_written for path, is_written in machine_paths(spec.container)}
+    devices = {device[0] for device in spec.container.devices} | {path for path in mounts if path.startswith("/dev/")}
+    for device in sorted(device for device in devices if not _COMMON_DEVICES.fullmatch(device)):
+        reason = f"{service} uses the device {device}"
+        remedy = "Check that a second machine has the same device"
+        yield Obstacle(ObstacleKind.DEVICE, unit, reason, remedy, is_certain=False)
+    for path, is_written in sorted(mounts.items()):
+        if posixpath.basename(path) in _ENGINE_SOCKETS:
+            reason = f"{service} mounts {path}, and would see other containers on another machine"
+            remedy = f"If the application works without this service, leave it out{_USUAL}"
+            yield Obstacle(ObstacleKind.ENGINE_SOCKET, unit, reason, remedy, _deploy(spec, "--omit", service))
+        elif not is_written and not _SYSTEM_PATHS.fullmatch(path):
+            reason = f"{service} reads {path} of its machine"
+            remedy = "Keep a copy on every machine, or move it into the project's folder, which is shipped"
+            yield Obstacle(ObstacleKind.HOST_PATH, unit, reason, remedy, is_certain=False)
+
+
+def _service(spec: UnitSpec) -> str:
+    """The name by which options mean a unit's service; a pod has that of the service whose network it holds."""
+    name = spec.name.prefix.removeprefix(f"{spec.application}-")
+    return name.removesuffix("-pod") if spec.container is not None and spec.container.is_pod else name
+
+
+def _deploy(spec: UnitSpec, *options: str) -> str:
+    return argosy("app", "deploy", ".", "--name", spec.application, *options)
+
+
+def _published_ports(spec: UnitSpec, container: ContainerSpec, unit: str, service: str) -> Iterator[Obstacle]:
+    ports = fixed_ports(spec) if container.publish and not spec.is_job else []
+    targets = tcp_targets(container, dict(spec.ports))
+    routed = {route.port or str(next(iter(targets.values()), "")) for route in spec.routes}
+    for port in ports:
+        if port.protocol != "tcp":
+            reason = f"port {port} of {service} changes its address in a failover"
+            remedy = "The ingress forwards only TCP; run the service on every machine with 'deploy: {mode: global}'"
+            yield Obstacle(ObstacleKind.PUBLISHED_PORT, unit, reason, remedy)
+        elif is_unbound(port.address):
+            yield _open_port(spec, port, unit, service, str(targets[port.number]) in routed)
+        elif str(targets[port.number]) not in routed:
+            reason = f"port {port} of {service} is bound to {port.address}, where a failover takes it away"
+            remedy = f"If clients use it, give the service a route{_USUAL}"
+            fix = _deploy(spec, "--route", f"{service}=HOST,port={targets[port.number]}")
+            yield Obstacle(ObstacleKind.PUBLISHED_PORT, unit, reason, remedy, fix, is_certain=False)
+
+
+def _open_port(spec: UnitSpec, port: HostPort, unit: str, service: str, is_routed: bool) -> Obstacle:
+    """If a route leads to the same port of the container, clients may not use the published one at all."""
+    reason = f"port {port} of {service} changes its address in a failover"
+    route = "HOST" if port.number in (80, 443) else f"tcp:{port}"
+    fix = _deploy(spec, "--route", f"{service}={route}")
+    remedy = f"Let every ingress machine serve it{_USUAL}"
+    return Obstacle(ObstacleKind.PUBLISHED_PORT, unit, reason, remedy, fix, is_certain=not is_routed)
