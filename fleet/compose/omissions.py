@@ -13,7 +13,8 @@ def scale_to_zero(context: Context) -> None:
             deploy = context.model.services[name].deploy
             deploy.mode, deploy.replicas = "replicated", 0
         elif context.source.deployed is not None and choice in context.source.deployed.choices:
-            context.dropped_choices.append(choice.key)  # the file no longer has the service
+            context.dropped_choices.append(choice.key)
+            context.report.warn(("--omit",), f"{choice.subject} is not deployed anyway, so its omission is forgotten")
         else:
             known = ", ".join(sorted(context.model.services))
             context.report.refuse(("--omit",), f"there is no service {choice.subject[:80]!r}; there are {known}")

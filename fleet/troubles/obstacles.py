@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from enum import StrEnum
 
 from msgspec import Struct
 
+from ..container.devices import lack
 from ..container.powers import machine_paths
 from ..container.section import ContainerSpec
 from ..scheduling.host_ports import HostPort, fixed_ports, is_unbound, tcp_targets
+from ..scheduling.placement import Candidate
 from ..unitfile.spec import UnitSpec
 from .trouble import argosy
 
@@ -70,6 +72,9 @@ def of_container(spec: UnitSpec) -> Iterator[Obstacle]:
         yield Obstacle(ObstacleKind.HOST_NETWORK, unit, reason, remedy, is_certain=False)
     mounts = {posixpath.normpath(path): is_written for path, is_written in machine_paths(spec.container)}
     devices = {device[0] for device in spec.container.devices} | {path for path in mounts if path.startswith("/dev/")}
+    devices.update(
+        name for request in spec.container.device_requests for name in request.device_ids or request.capabilities
+    )
     for device in sorted(device for device in devices if not _COMMON_DEVICES.fullmatch(device)):
         reason = f"{service} uses the device {device}"
         remedy = "Check that a second machine has the same device"
@@ -83,6 +88,17 @@ def of_container(spec: UnitSpec) -> Iterator[Obstacle]:
             reason = f"{service} reads {path} of its machine"
             remedy = "Keep a copy on every machine, or move it into the project's folder, which is shipped"
             yield Obstacle(ObstacleKind.HOST_PATH, unit, reason, remedy, is_certain=False)
+
+
+def of_devices(spec: UnitSpec, machines: Iterable[Candidate]) -> Iterator[Obstacle]:
+    """An obstacle if all machines but one are known to lack a device that a container needs."""
+    if spec.container is None or spec.is_global:
+        return
+    lacks = [lack(spec.container, machine.engine_version or "", machine.devices) for machine in machines]
+    if any(lacks) and lacks.count("") < 2:
+        unit = spec.name.template or spec.name.full
+        reason = f"no second machine can run {unit}: {max(lacks)}"
+        yield Obstacle(ObstacleKind.DEVICE, unit, reason, "Equip a second machine alike")
 
 
 def _service(spec: UnitSpec) -> str:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from fleet.records.machines import Devices
 from fleet.scheduling import platforms
-from fleet.troubles.obstacles import of_container
+from fleet.scheduling.placement import Candidate
+from fleet.troubles.obstacles import of_container, of_devices
 from fleet.unitfile import dialect, parser
 from runners.machine.facts import lacks_emulator
 
@@ -28,6 +30,7 @@ def container(lines: str):
         ("Volume=/run/user/1000/docker.sock:/s:ro", [("engine-socket", True)]),
         ("AddDevice=/dev/ttyUSB0\nAddDevice=/dev/net/tun", [("device", False)]),
         ("Volume=/srv/media:/media:ro\nVolume=/etc/localtime:/etc/localtime:ro", [("host-path", False)]),
+        ('DeviceRequest={"capabilities": ["gpu"]}', [("device", False)]),
         ("Network=host", [("host-network", False)]),
     ],
 )
@@ -58,3 +61,9 @@ def test_a_machine_lacks_an_emulator_only_if_the_kernels_list_says_so(tmp_path):
     assert lacks_emulator(tmp_path)
     (tmp_path / "qemu-aarch64").write_text("enabled\ninterpreter /usr/bin/qemu\nmagic 7f454c4602010100\n")
     assert not lacks_emulator(tmp_path)
+
+
+@pytest.mark.parametrize(("second", "count"), [(Devices(paths=()), 1), (None, 0)], ids=["lacks it", "does not say"])
+def test_a_device_is_a_certain_obstacle_if_no_second_machine_can_have_it(second, count):
+    machines = [Candidate("1", "m1", devices=Devices(paths=("/dev/ttyUSB0",))), Candidate("2", "m2", devices=second)]
+    assert len(list(of_devices(container("AddDevice=/dev/ttyUSB0"), machines))) == count

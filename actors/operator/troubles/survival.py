@@ -20,7 +20,7 @@ from fleet.scheduling.placement import Placements
 from fleet.scheduling.reserve import stranded
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.status import STATUS
-from fleet.troubles.obstacles import Obstacle, ObstacleKind, of_container
+from fleet.troubles.obstacles import Obstacle, ObstacleKind, of_container, of_devices
 from fleet.troubles.report import Check, Problem, some
 from fleet.troubles.trouble import argosy
 from fleet.unitfile import parser
@@ -112,7 +112,7 @@ async def of_units(call: Call, units: Iterable[str], checks_capacity: bool = Tru
     found = list(_of_cluster(call.fleet, ties, list((await call.status()).voters)))
     is_examined = checks_capacity and _is_small(call.fleet)
     machines = await _machines(call) if is_examined else Placements()
-    found += image_obstacles.of_platforms(ties.specs, machines)
+    found += _of_machines(ties, machines)
     is_capacity_checked = is_examined and not found
     if is_capacity_checked:
         found += await _shortage(call, set(units))
@@ -134,7 +134,7 @@ async def of_release(
     machines = await _machines(call) if _is_small(call.fleet) else Placements()
     machines.image_platforms[name] = platforms
     found = list(_of_cluster(call.fleet, ties, list((await call.status()).voters)))
-    found += image_obstacles.of_platforms(ties.specs, machines)
+    found += _of_machines(ties, machines)
     return _verdict(ties, found + await _of_services(call, ties, machines), is_capacity_checked=False)
 
 
@@ -203,6 +203,12 @@ def _of_cluster(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[
         if len(mounters(fleet.items)) < 2:
             reason = "no second machine can mount replicated volumes"
             yield Obstacle(ObstacleKind.STORAGE, "", reason, "See what the machines lack", argosy("doctor"))
+
+
+def _of_machines(ties: _Ties, state: Placements) -> list[Obstacle]:
+    """What all machines but one are known to lack."""
+    found = [obstacle for spec in ties.specs for obstacle in of_devices(spec, state.machines.values())]
+    return found + image_obstacles.of_platforms(ties.specs, state)
 
 
 def _local_volume(volume: str, is_chosen: bool, has_storage: bool) -> Obstacle:
