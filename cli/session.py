@@ -8,8 +8,9 @@ import sys
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 from actors.operator.command import Command
 from kernel._aliases import keep_old_names
@@ -24,11 +25,15 @@ from .failover import can_serve, only_reads
 from .output.terminal import terminal_of
 
 if TYPE_CHECKING:  # its HTTP client is slow to import
+    from actors.operator.verb import Query
     from transport.local import LocalClient
 
+_Answer = TypeVar("_Answer")
 FAILED, USAGE, UNREACHABLE, TIMED_OUT = Exit
 #: Seconds of a command's timeout that are reserved to find out why there was no answer.
 STATUS_S = 1.0
+#: Seconds before a command is repeated that a host could not begin.
+_REPEAT_S = 0.3
 
 
 def default_context() -> Path:
@@ -66,6 +71,13 @@ def die(text: str, status: int) -> NoReturn:
     raise SystemExit(status)
 
 
+def is_transient(error: Exception) -> bool:
+    """Return whether an error may pass by itself, as after an election, a slow read or the restart of a host."""
+    if not isinstance(error, RemoteError):
+        return True
+    return error.code in ("overloaded", "not_found") or outcome_of(error).http == HTTPStatus.SERVICE_UNAVAILABLE
+
+
 @dataclass(slots=True)
 class ClientSession:
     """The connection of one run of the command line."""
@@ -76,6 +88,8 @@ class ClientSession:
     _client: Client | LocalClient | None = None
     _stale: Context | None = None  # until the first answer: then it is brought up to date
     endpoints: list[str] = field(default_factory=list)
+    #: whether a command is repeated until its timeout while hosts answer that no quorum has confirmed their read
+    waits_for_quorum: bool = False
 
     def client(self) -> Client | LocalClient:
         """The client, which is created on first use."""
@@ -146,6 +160,14 @@ class ClientSession:
         """Like :meth:`call`, but raises the error."""
         return self.try_ask(command.verb, timeout, **command.args)
 
+    def fetch(self, query: Query[_Answer], timeout: float | None = None) -> _Answer:
+        """Like :meth:`call`, but returns the answer with its type."""
+        return query.read(self.call(query.command, timeout))
+
+    def try_fetch(self, query: Query[_Answer], timeout: float | None = None) -> _Answer:
+        """Like :meth:`fetch`, but raises the error."""
+        return query.read(self.try_call(query.command, timeout))
+
     def ask(self, verb: str, timeout: float | None = None, **args: Any) -> Any:
         """Like :meth:`call`, for scripts that name the verb by a string."""
         if self.is_http:
@@ -156,7 +178,7 @@ class ClientSession:
             )
         wait = timeout if timeout is not None else self.timeout
         try:
-            answer = self.try_ask(verb, wait - min(STATUS_S, wait / 5), **args)
+            answer = self._ask_with_quorum(Command(verb, args), wait - min(STATUS_S, wait / 5))
         except RemoteError as error:
             die(str(error), outcome_of(error).exit)
         except ClientTimeout as error:
@@ -172,6 +194,18 @@ class ClientSession:
             die(f"the cluster is not reachable: {error}", UNREACHABLE)
         self._refresh()
         return answer
+
+    def _ask_with_quorum(self, command: Command, seconds: float) -> Any:
+        started, left = time.monotonic(), seconds
+        while True:
+            try:
+                return self.try_ask(command.verb, left, **command.args)
+            except RemoteError as error:
+                spent = time.monotonic() - started + _REPEAT_S
+                if not self.waits_for_quorum or error.code != "no_leader" or spent >= min(seconds, self.timeout):
+                    raise
+            time.sleep(_REPEAT_S)
+            left = seconds - spent
 
     def _refresh(self) -> None:
         """Update the context file, once per run and only after an answer has shown that the connection works."""

@@ -16,6 +16,7 @@ import click
 
 from cli.etcd_flags import table as etcd_flags
 from cli.main import SECTIONS, cli
+from fleet.conflicts import TABLE, Decision, Kind, Rule
 from fleet.container import companion_keys, pods
 from fleet.container import keys as container_keys
 from fleet.programs import PROGRAMS
@@ -250,6 +251,39 @@ def features() -> Iterator[str]:
     yield table(("feature", "version", "needed on"), [(one.what, one, one.scope.value) for one in reversed(FEATURES)])
 
 
+def operations() -> Iterator[str]:
+    """Which operations may overlap, by the one that is running."""
+    yield (
+        "`argosy cluster operations` lists the long operations in progress. When you request another one, the cluster\n"
+        "looks the pair up in this table, and does one of three things:"
+    )
+    yield (
+        "- It lets both run.\n"
+        "- It refuses the new one. The command changes nothing, exits with 1, and names the running operation.\n"
+        "- It cancels the running one, and begins the new one."
+    )
+    yield "Operations that share no application, volume or unit never affect each other, except for reboot rounds."
+
+    def kinds(running: Kind, decision: Decision) -> str:
+        return ", ".join(kind for kind, rule in TABLE[running].rules.items() if rule.decision is decision)
+
+    summary = [
+        (f"[{kind}](#{anchor(kind)})", row.description, kinds(kind, Decision.REFUSE), kinds(kind, Decision.CANCEL))
+        for kind, row in TABLE.items()
+    ]
+    yield table(("running", "what it is", "refuses", "is canceled by"), summary)
+    for kind, row in TABLE.items():
+        yield f"## {kind.capitalize()}"
+        by_rule: dict[Rule, list[Kind]] = {}
+        for requested, rule in row.rules.items():
+            by_rule.setdefault(rule, []).append(requested)
+        effects = {Decision.REFUSE: "is refused", Decision.CANCEL: f"cancels the {kind}"}
+        rows = [(", ".join(group), rule.scope, effects[rule.decision], rule.reason) for rule, group in by_rule.items()]
+        if rows:
+            yield table(("requested", "for the same", "the request", "why"), rows)
+        yield f"Everything {'else ' if rows else ''}is allowed. {row.otherwise}"
+
+
 def programs() -> Iterator[str]:
     """The supported versions of the programs that hosts run."""
     yield (
@@ -273,6 +307,7 @@ def pages() -> dict[Path, str]:
         REFERENCE / "configuration.md": page("Configuration of a host", "the fields of HostConfig", configuration()),
         REFERENCE / "unit-keys.md": page("Keys of unit files", "the parser's tables", unit_keys()),
         REFERENCE / "features.md": page("Features by version", "the table of features", features()),
+        REFERENCE / "operations.md": page("Operations that overlap", "the table of conflicts", operations()),
         REFERENCE / "programs.md": page("Outside programs", "the table of programs", programs()),
         REFERENCE / "metrics.md": page("Metrics", "the catalogue of metrics", metrics()),
     }

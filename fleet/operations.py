@@ -1,6 +1,7 @@
 """One view of the long operations, for commands, the console and events.
 
-Each kind keeps its own record.  A new kind needs a function that describes that record, and a row in :data:`SOURCES`.
+Each kind keeps its own record.  A new kind needs a function that describes that record, a row in :data:`SOURCES`,
+and one in the table of ``fleet/conflicts.py``.
 """
 
 from __future__ import annotations
@@ -11,7 +12,9 @@ from shlex import quote
 from msgspec import Struct
 
 from . import records
+from .apps.clones.records import CLONES, ClonePhase, CloneRecord
 from .apps.records import APPS, AppRecord, Phase
+from .apps.rehearsals.records import REHEARSALS, Purpose, Rehearsals
 from .deploy.restart import RESTARTS, RestartRecord
 from .ingress import certificates
 from .records import Orders, R, RebalancePlan, RolloutPhase, RolloutRecord, UpdateStatus, VolumeOperation
@@ -33,6 +36,9 @@ class Operation(Struct, frozen=True):
     cancel: str = ""  # the command that ends it; empty if none can now
     progress: str = ""
     is_over: bool = False
+    application: str = ""  # that it belongs to, if its record tells
+    volumes: tuple[str, ...] = ()  # that it reads or writes, if its record tells
+    attempt: int = 1  # more than 1 if it had to start again; ``reason`` then says why
 
 
 def of_release(app: str, record: AppRecord) -> Operation | None:
@@ -41,10 +47,47 @@ def of_release(app: str, record: AppRecord) -> Operation | None:
         return None
     phase, release = record.deployment.phase, record.releases[-1]
     if phase is Phase.REMOVING:
-        return Operation("release", app, phase.value)
+        return Operation("release", app, phase.value, application=app)
     cancel = f"argosy app rollback {quote(app)}" if phase in (Phase.FETCHING, Phase.ROLLING) else ""
     shown = RolloutPhase.ROLLING_BACK if phase is Phase.RETURNING else phase
-    return Operation("release", app, shown.value, release.failure, None, cancel, f"release {release.number}")
+    progress = f"release {release.number}"
+    return Operation("release", app, shown.value, release.failure, None, cancel, progress, application=app)
+
+
+def of_rehearsal(app: str, record: Rehearsals) -> Operation | None:
+    """Describe the newest rehearsal or backup drill of an application."""
+    if not record.runs:
+        return None
+    run = record.runs[-1]
+    kind = "drill" if run.purpose is Purpose.DRILL else "rehearsal"
+    if run.outcome is not None:  # its reason may quote the application's output
+        return Operation(kind, app, run.outcome.value, is_over=True, application=app)
+    return Operation(
+        kind,
+        app,
+        "deploying" if run.release else "running",
+        reason=run.restarts[-1] if run.restarts else "",
+        cancel=f"argosy app rollback {quote(app)}" if run.release else f"argosy app rehearsals {quote(app)} --cancel",
+        progress=run.step,
+        application=app,
+        attempt=len(run.restarts) + 1,
+    )
+
+
+def of_clone(name: str, clone: CloneRecord) -> Operation | None:
+    """Describe the copy that makes a clone.  Its releases and its removal are those of any application."""
+    if clone.phase is not ClonePhase.COPYING:
+        return None
+    return Operation(
+        "clone",
+        name,
+        clone.phase.value,
+        deadline=clone.expires,
+        cancel=f"argosy app remove {quote(name)}",
+        progress=f"from backup {clone.backup[:8]} of {clone.source}" if clone.backup else f"from {clone.source}",
+        application=clone.source,
+        volumes=tuple(sorted(filter(None, clone.volumes.values()))),
+    )
 
 
 def of_rollout(unit: str, record: RolloutRecord) -> Operation:
@@ -67,7 +110,18 @@ def of_volume(_: str, record: VolumeOperation) -> Operation:
     """An operation on a volume."""
     cancel = f"argosy volume cancel {quote(record.volume)}" if volumes.may_cancel(record) else ""
     phase, deadline, progress = record.phase, volumes.deadline(record), volumes.summary(record)
-    return Operation("volume", record.volume, phase.value, record.reason, deadline, cancel, progress, phase.is_over)
+    return Operation(
+        "volume",
+        record.volume,
+        phase.value,
+        record.reason,
+        deadline,
+        cancel,
+        progress,
+        phase.is_over,
+        record.application,
+        record.volumes,
+    )
 
 
 def of_drain(machine: str, orders: Orders) -> Operation | None:
@@ -126,6 +180,8 @@ def _source(record: type[R], describe: Callable[[str, R], Operation | None]) -> 
 #: By the prefix of the records, in the order of listings.
 SOURCES: dict[bytes, Source] = {
     APPS: _source(AppRecord, of_release),
+    REHEARSALS: _source(Rehearsals, of_rehearsal),
+    CLONES: _source(CloneRecord, of_clone),
     records.ROLLOUTS: _source(RolloutRecord, of_rollout),
     RESTARTS: _source(RestartRecord, of_restart),
     records.VOLUME_OPERATIONS: _source(VolumeOperation, of_volume),

@@ -1,8 +1,9 @@
-"""A verb ties the name of a command to the type of its arguments, so that the type checker can verify callers."""
+"""A verb ties the name of a command to the types of its arguments and answer, so that callers can be type-checked."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Generic, ParamSpec, TypeVar, cast
 
 import msgspec
@@ -14,6 +15,7 @@ from .command import Command
 
 P = ParamSpec("P")
 A = TypeVar("A", bound=Arguments)
+R = TypeVar("R")
 #: Every release begins the error for an unknown verb with this text, and clients of every release look for it.
 _UNKNOWN = "no command is called"
 
@@ -50,3 +52,37 @@ class Verb(Generic[P, A]):
     def of(self, arguments: A) -> Command:
         """A command with those fields of ``arguments`` that differ from their defaults."""
         return Command(self.name, msgspec.to_builtins(arguments, builtin_types=(bytes,)))
+
+    def answering(self, answer: type[R]) -> TypedVerb[P, A, R]:
+        """Return the same verb with the type of its answer."""
+        return TypedVerb(self.name, cast("Callable[P, A]", self.arguments), answer)
+
+
+@dataclass(frozen=True, slots=True)
+class Query(Generic[R]):
+    """A command, and the type of its answer."""
+
+    command: Command
+    answer: type[R]
+
+    def read(self, data: object) -> R:
+        """Convert a host's plain answer.  Keys that only a newer host knows are ignored."""
+        return msgspec.convert(data, self.answer, builtin_types=(bytes,))
+
+
+class TypedVerb(Verb[P, A], Generic[P, A, R]):
+    """A verb whose answer has a type: ``session.fetch(verb.query(...))`` returns that type."""
+
+    __slots__ = ("answer",)
+
+    def __init__(self, name: str, arguments: Callable[P, A], answer: type[R]) -> None:
+        super().__init__(name, arguments)
+        self.answer = answer
+
+    def query(self, *args: P.args, **kwargs: P.kwargs) -> Query[R]:
+        """Return the command that calling the verb makes, with the type of its answer."""
+        return Query(self(*args, **kwargs), self.answer)
+
+    def query_of(self, arguments: A) -> Query[R]:
+        """Return the command that :meth:`of` makes, with the type of its answer."""
+        return Query(self.of(arguments), self.answer)

@@ -10,8 +10,9 @@ from brain import commands
 from brain.store import Item
 from fleet.apps.records import APPS, AppRecord
 from fleet.apps.rehearsals import updates
-from fleet.apps.rehearsals.records import CANDIDATES, REHEARSALS, Purpose, Rehearsals, Run
+from fleet.apps.rehearsals.records import CANDIDATES, LINE_CHARS_MAX, REHEARSALS, Purpose, Rehearsals, Run
 from fleet.records import key_of, name_in
+from kernel.errors import code_of
 
 from ..leader.leader_actor import LeaderActor, Round, Transaction
 from . import runs, updating
@@ -34,6 +35,7 @@ class Rehearser(LeaderActor):
     def on_lead(self) -> None:
         """The tasks of an earlier term end by themselves."""
         self._tasks: dict[str, _Task] = {}
+        self._interruptions: dict[str, str] = {}  # by application, until a run's work ends without one
         self._loaded: dict[str, tuple[int, Rehearsals]] = {}
 
     @property
@@ -56,6 +58,7 @@ class Rehearser(LeaderActor):
                 steps = [commands.delete(key), commands.delete(key_of(CANDIDATES, name))]
                 deletions.append(([commands.modified_at(key, item.mod)], steps))
                 del self._loaded[name]
+                self._interruptions.pop(name, None)
             elif record.active is not None:
                 self._start(name, _carry_out)
             else:
@@ -75,17 +78,22 @@ class Rehearser(LeaderActor):
 
     def _start(self, name: str, task: _Task) -> None:
         self._tasks[name] = task
-        self.start_task(self._work(Work(self, name, self._ports), self._tasks))
+        work = Work(self, name, self._ports, self._interruptions.get(name, ""))
+        self.start_task(self._work(work, self._tasks, self._interruptions))
 
-    async def _work(self, work: Work, tasks: dict[str, _Task]) -> None:
+    async def _work(self, work: Work, tasks: dict[str, _Task], interruptions: dict[str, str]) -> None:
         pause = AGAIN_S
         try:
             await tasks[work.name](work)
             pause = 0.0
+            if tasks[work.name] is _carry_out:
+                interruptions.pop(work.name, None)
         except Interrupted as error:
             logger.info("the rehearsal of %s was interrupted: %s", work.name, error)
+            interruptions[work.name] = str(error)[:LINE_CHARS_MAX]
         except Exception as error:  # the other applications' runs must go on
             logger.warning("the rehearsal of %s was interrupted: %r", work.name, error)
+            interruptions[work.name] = f"the leader met an error ({code_of(error)})"
         await self.sleep(pause)
         del tasks[work.name]
         self.wake()

@@ -8,26 +8,17 @@ from fleet.apps import failed_images
 from fleet.apps.backups.catalog import IMAGE, AppBackup
 from fleet.apps.records import Contents, release_key
 from fleet.apps.rehearsals import updates
-from fleet.apps.rehearsals.records import (
-    CANDIDATES,
-    Candidate,
-    DataHold,
-    Outcome,
-    Proof,
-    Purpose,
-    Rehearsals,
-    Report,
-    Verdict,
-)
+from fleet.apps.rehearsals.records import CANDIDATES, Candidate, DataHold, Outcome, Proof, Purpose, Rehearsals, Verdict
 from fleet.causes import Cause, cause_of_old_message, cause_of_pull
 from fleet.images import names
 from fleet.notify.messages import one_line
 from fleet.records import key_of
 from kernel.errors import ArgosyError, Failed
 
-from ..operator.commands.apps import AppStatus, ReleaseRow
+from ..operator.commands.apps import AppStatus
 from ..operator.verbs import app as app_verbs
 from ..operator.verbs import app_backup, app_rehearsal
+from ..operator.verbs.app import ReleaseRow
 from ..operator.verbs.app_rehearsal import Service, UpdatePlan, deployment_of
 from . import updating
 from .trial import POLL_S, Trial, culprit_of, is_image_deleted, remove_clone
@@ -62,7 +53,7 @@ async def _attempt(work: RunWork) -> None:
     run = work.run
     if run.attempts >= ATTEMPTS_MAX:
         raise Ended(Outcome.INCONCLUSIVE, f"it was interrupted {run.attempts} times, last while {run.step}")
-    await work.save(replace(run, attempts=run.attempts + 1, verdict=None, report=Report()))
+    await work.begin_attempt(ATTEMPTS_MAX)
     if run.is_scheduled:
         await work.step("waiting for any backup that is due at the same time")
         await work.pause(BACKUP_START_S)

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
+from fleet import claims, conflicts
 from fleet.apps.records import APPS, AppRecord, Phase
 from fleet.apps.rehearsals.records import (
     CANDIDATES,
@@ -20,9 +21,11 @@ from fleet.apps.rehearsals.records import (
     Outcome,
     Purpose,
     Rehearsals,
+    Report,
     Run,
     Sponsor,
 )
+from fleet.conflicts import Conflict, Request
 from fleet.notify.records import REPORTED, Group, Notice, Reported, notice_key
 from fleet.records import key_of
 from kernel.errors import ArgosyError, outcome_of
@@ -62,9 +65,11 @@ def lines(texts: Iterable[str]) -> tuple[str, ...]:
 class Work:
     """It ends with :class:`Interrupted` when the leader's term is over."""
 
-    def __init__(self, actor: LeaderActor, name: str, ports: Ports) -> None:
+    def __init__(self, actor: LeaderActor, name: str, ports: Ports, interruption: str = "") -> None:
         self.actor, self.name, self.ports, self.wall = actor, name, ports, ports.clock.wall
         self._term = actor.term
+        #: why this leader's previous work for the application was interrupted; empty if it was not
+        self.interruption = interruption
 
     def _item(self, prefix: bytes) -> Item:
         item = self.actor.items(prefix).get(key_of(prefix, self.name))
@@ -100,7 +105,7 @@ class Work:
                     raise
                 why = str(error)
             await self.actor.sleep(PAUSE_S)
-        raise Interrupted(f"{command.verb}: {why}")
+        raise Interrupted(f"the cluster did not answer {command.verb}: {why}")
 
     async def pause(self, seconds: float) -> None:
         """Wait, unless the work must stop."""
@@ -121,6 +126,7 @@ class Work:
         for _ in range(TRIES):
             targets = await self.read(REPORTED) if news is not None else None
             guards, record = [commands.modified_at(key, self._item(REHEARSALS).mod)], change(self.record)
+            guards += self._admit(record)
             steps = [commands.put(key, record.dump())]
             steps += [commands.delete(key_of(CANDIDATES, self.name))] if record.active is None else []
             if news is not None and targets is not None:
@@ -138,12 +144,27 @@ class Work:
                 return
         raise Interrupted("its record is changing too fast")
 
+    def _admit(self, changed: Rehearsals) -> list[commands.Compare]:
+        """If a change begins a scheduled run, admit that, and return the guards of the admission."""
+        run, earlier = changed.active, self.record.active
+        if run is None or (earlier is not None and earlier.number == run.number):
+            return []
+        running = [claims.of_release(self.name, self.app)]
+        if earlier is not None:
+            running.append(claims.of_run(self.name, earlier, self.app))
+        request = Request(claims.kind_of_run(run.purpose, run.is_scheduled), (self.name,))
+        try:
+            conflicts.decide(filter(None, running), request)
+        except Conflict as conflict:
+            raise Interrupted(str(conflict)) from None
+        return [commands.modified_at(key_of(APPS, self.name), self._item(APPS).mod)]
+
 
 class RunWork(Work):
     """The work on the active run, which also ends when that is canceled or overtaken."""
 
     def __init__(self, work: Work) -> None:
-        super().__init__(work.actor, work.name, work.ports)
+        super().__init__(work.actor, work.name, work.ports, work.interruption)
         self.run = work.record.runs[-1]
 
     @property
@@ -152,7 +173,7 @@ class RunWork(Work):
         return next((one.number for one in self.app.releases if one.rehearsal == self.run.number), 0)
 
     def check(self) -> None:
-        """Anybody else's release takes precedence, because the rehearsal has not started from it."""
+        """Stop if the run was canceled.  Hosts before 0.6.0 begin a release or a removal without canceling it."""
         self._with_run(self.record)
         app = self.app
         if app.deployment is not None and app.deployment.phase is Phase.REMOVING:
@@ -174,6 +195,15 @@ class RunWork(Work):
         """Store the run's new state, perhaps with another change of the record."""
         self.run = run
         await self.edit(lambda record: also(self._with_run(record)), news)
+
+    async def begin_attempt(self, attempts_max: int) -> None:
+        """Count an attempt at the run, and record why it is needed if it is not the first."""
+        run = self.run
+        if run.attempts:
+            why = self.interruption or "the leader has changed"
+            restart = f"{why}; starting again ({run.attempts + 1} of {attempts_max})"
+            run = replace(run, restarts=(*run.restarts, restart))
+        await self.save(replace(run, attempts=run.attempts + 1, verdict=None, report=Report()))
 
     async def step(self, text: str) -> None:
         """Tell those who follow the run what happens next."""

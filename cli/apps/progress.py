@@ -4,21 +4,24 @@ from __future__ import annotations
 
 import sys
 import time
+from abc import abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, NoReturn
 
 import click
+import msgspec
 
+from actors.operator.verb import Query
 from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs.app import AppProgress, ReleaseRow, ServiceRow
 from fleet.causes import Cause, cause_of_old_message
-from kernel.errors import outcome_of
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
+from ..following import Advice, Follower, Pulse, deadline_of
 from ..output import show
-from ..output.volume_progress import INTERRUPTED
-from ..session import FAILED, TIMED_OUT, UNREACHABLE, ClientSession, die, warn
+from ..session import FAILED, UNREACHABLE, ClientSession, die, warn
 
 #: Seconds for which a host waits for news, and between attempts to reach one.
 POLL_S, RETRY_S = 2.0, 0.5
@@ -42,64 +45,126 @@ SERVICE_COLUMNS: show.Columns = [
 Status = dict[str, Any]
 
 
-def follow(session: ClientSession, name: str, number: int, is_quiet: bool) -> dict[str, Any]:
+def follow(
+    session: ClientSession, name: str, number: int, is_quiet: bool, is_new_clone: bool = False
+) -> dict[str, Any]:
     """Return the row of a release once it has ended, or waits for the promotion of canaries.
 
     The cluster ends every release by itself, so only an explicit ``--timeout`` limits the wait.
     """
-    goes_on = f"the cluster continues with release {number}: argosy app status {name}"
-    try:
-        return _follow(session, name, number, is_quiet, goes_on)
-    except KeyboardInterrupt:
-        die(f"interrupted; {goes_on}; 'argosy app rollback {name}' rolls it back", INTERRUPTED)
-
-
-def deadline_of(session: ClientSession) -> float:
-    """The monotonic time at which an explicit ``--timeout`` ends; infinite without one."""
-    source = click.get_current_context().find_root().get_parameter_source("timeout")
-    return time.monotonic() + session.timeout if source is click.core.ParameterSource.COMMANDLINE else float("inf")
-
-
-def _follow(session: ClientSession, name: str, number: int, is_quiet: bool, goes_on: str) -> dict[str, Any]:
-    deadline = deadline_of(session)
-    token, has_failed, warning, slow = "", False, "", set[str]()
     with _display(is_quiet) as display:
-        while True:
-            status = _status(session, name, token, min(POLL_S, max(0.0, deadline - time.monotonic())), goes_on)
-            release: dict[str, Any] | None = next((r for r in status["releases"] if r["release"] == number), None)
-            if release is None:
-                die(f"{name} was removed and deployed again meanwhile", FAILED)
-            token = status["token"]
-            if release.get("warning", "") not in ("", warning):  # hosts before 0.5.0 have no such key
-                warn(show.cell(f"warning: {(warning := release['warning'])}"))
-            if release["reason"] and not has_failed and not is_quiet:
-                has_failed = True
-                warn(show.cell(f"release {number} of {name} has failed: {release['reason']}"))
-                _show_log(session, name)
-            for unit in _slow_to_stop(status, slow):
-                warn(show.cell(f"warning: {unit} {_IGNORES_SIGNAL}"))
-            display([row for row in status["services"] if row["unit"] in release["changes"]])
-            canaries = [row["unit"] for row in status["services"] if row["state"] == "canary"]
-            is_moving = any(row["state"] in ("starting", "updating") for row in status["services"])
-            if release["ended"] or (canaries and not is_moving):
-                for job in release.get("interrupted", ()):
-                    warn(f"warning: release {number} has stopped a run of {job}, which did not end within its deadline")
-                return release | {
-                    "canaries": canaries,
-                    "live": status["release"],
-                    "way_back": status.get("way_back", ""),
-                }
-            if time.monotonic() > deadline:
-                die(f"not done in time; {goes_on}", TIMED_OUT)
+        follower = _ReleaseFollower(session, name, number, display, is_quiet, is_new_clone)
+        status = follower.follow()
+    release = follower.release_in(status)
+    for job in release.interrupted:
+        warn(f"warning: release {number} has stopped a run of {job}, which did not end within its deadline")
+    row: dict[str, Any] = msgspec.to_builtins(release)
+    return row | {"canaries": _canaries(status), "live": status.release, "way_back": status.way_back}
 
 
-def _slow_to_stop(status: Status, named: set[str]) -> Iterator[str]:
+class _StatusFollower(Follower[AppProgress]):
+    """Polls an application's status.  A host without a quorum answers that the state is unknown."""
+
+    def __init__(self, session: ClientSession, name: str) -> None:
+        super().__init__(session)
+        self.name = name
+        self._token = ""
+        self._why_unknown = ""
+
+    def question(self) -> Query[AppProgress]:
+        within = min(POLL_S, max(0.0, self.deadline - time.monotonic()))
+        return app_verbs.STATUS.query(self.name, since=self._token, within=within)
+
+    def observe(self, status: AppProgress) -> Pulse:
+        if status.state == "unknown":
+            self._why_unknown = status.detail
+            self.pause_s = RETRY_S
+            return Pulse.STALLED
+        self._token = status.token
+        self.pause_s = 0.0
+        return Pulse.FINISHED if self.is_finished(status) else Pulse.ACTIVE
+
+    def give_up(self) -> NoReturn:
+        self.leave(self._why_unknown, UNREACHABLE)
+
+    @abstractmethod
+    def is_finished(self, status: AppProgress) -> bool:
+        """Show what is new in a known status, and return whether the wait is over."""
+
+
+class _ReleaseFollower(_StatusFollower):
+    """Shows the services that a release changes, its warnings, and why it has failed."""
+
+    def __init__(
+        self,
+        session: ClientSession,
+        name: str,
+        number: int,
+        display: Callable[[list[dict[str, Any]]], None],
+        is_quiet: bool,
+        is_new_clone: bool,
+    ) -> None:
+        super().__init__(session, name)
+        self.deadline = deadline_of(session)
+        self._number = number
+        self._display = display
+        self._is_quiet = is_quiet
+        self._is_new_clone = is_new_clone
+        self._release: ReleaseRow | None = None
+        self._live = number - 1  # the release before this one, until the cluster tells
+        self._slow: set[str] = set()
+
+    def release_in(self, status: AppProgress) -> ReleaseRow:
+        """Find the release that is being followed, or exit."""
+        release = next((row for row in status.releases if row.release == self._number), None)
+        if release is None:
+            die(f"{self.name} was removed and deployed again meanwhile", FAILED)
+        return release
+
+    def is_finished(self, status: AppProgress) -> bool:
+        before, release = self._release, self.release_in(status)
+        self._release = release
+        if status.release != self._number:
+            self._live = status.release
+        if release.warning and (before is None or release.warning != before.warning):
+            warn(show.cell(f"warning: {release.warning}"))
+        if release.reason and (before is None or not before.reason) and not self._is_quiet:
+            warn(show.cell(f"release {self._number} of {self.name} has failed: {release.reason}"))
+            _show_log(self.session, self.name)
+        for unit in _slow_to_stop(status, self._slow):
+            warn(show.cell(f"warning: {unit} {_IGNORES_SIGNAL}"))
+        self._display([msgspec.to_builtins(row) for row in status.services if row.unit in release.changes])
+        is_moving = any(row.state in ("starting", "updating") for row in status.services)
+        return bool(release.ended or (_canaries(status) and not is_moving))
+
+    def advice(self) -> Advice:
+        name, release = self.name, self._release
+        operation = f"release {self._number} of {name}"
+        watch = f"argosy app status {name}"
+        rollback = f"argosy app rollback {name}"
+        remove = f"argosy app remove {name}"
+        if self._is_new_clone:
+            return Advice(f"the start of the clone {name}", watch, remove, remove)
+        if release is not None and release.reason:
+            return Advice(f"the rollback of {operation}", watch)
+        if release is not None and release.undoes:  # it can be canceled only until it begins to stop the units
+            return Advice(operation, watch, undo=f"{rollback} --data --before {self._number}")
+        if release is not None and release.restores and self._live:  # a plain rollback would go further back
+            return Advice(operation, watch, rollback, f"{rollback} --to {self._live}")
+        return Advice(operation, watch, rollback, rollback if self._live else remove)
+
+
+def _canaries(status: AppProgress) -> list[str]:
+    return [row.unit for row in status.services if row.state == "canary"]
+
+
+def _slow_to_stop(status: AppProgress, named: set[str]) -> Iterator[str]:
     """The units that do not end on their stop signal; of each service the first, which is then added to ``named``."""
-    for row in status["instances"]:
-        service = row["unit"].partition("@")[0]
-        if row["sub"] == "stop-sigterm" and (row["since_s"] or 0.0) >= STOP_S and service not in named:
+    for row in status.instances:
+        service = row.unit.partition("@")[0]
+        if row.sub == "stop-sigterm" and (row.since_s or 0.0) >= STOP_S and service not in named:
             named.add(service)
-            yield row["unit"]
+            yield row.unit
 
 
 def left_down(session: ClientSession, name: str, is_unchanged: bool) -> str:
@@ -107,14 +172,31 @@ def left_down(session: ClientSession, name: str, is_unchanged: bool) -> str:
 
     A release answers only for the services that it changes, and for images that nothing but a release can replace.
     """
-    token, down = "", list[dict[str, Any]]()
-    for _ in range(_DOWN_POLLS):  # it may be restarting
-        status = _status(session, name, token, POLL_S, f"'argosy app status {name}' shows whether it runs")
-        down = [row for row in status["services"] if row["state"] in ("degraded", "failed") and not row["healthy"]]
-        if not (down := [row for row in down if is_unchanged or _is_image_deleted(row["detail"], row.get("cause"))]):
-            return ""
-        token = status["token"]
-    return f"{down[0]['unit']} is down: {down[0]['detail']}{about_pull(down[0]['detail'], down[0].get('cause'))}"
+    check = _DownCheck(session, name, is_unchanged)
+    check.follow()
+    if not check.down:
+        return ""
+    service = check.down[0]
+    return f"{service.unit} is down: {service.detail}{about_pull(service.detail, service.cause)}"
+
+
+class _DownCheck(_StatusFollower):
+    """Looks at a service that is down several times, because it may be restarting."""
+
+    def __init__(self, session: ClientSession, name: str, is_unchanged: bool) -> None:
+        super().__init__(session, name)
+        self.down: list[ServiceRow] = []
+        self._is_unchanged = is_unchanged
+        self._polls = 0
+
+    def is_finished(self, status: AppProgress) -> bool:
+        self._polls += 1
+        down = [row for row in status.services if row.state in ("degraded", "failed") and not row.healthy]
+        self.down = [row for row in down if self._is_unchanged or _is_image_deleted(row.detail, row.cause)]
+        return not self.down or self._polls >= _DOWN_POLLS
+
+    def advice(self) -> Advice:
+        return Advice(f"running {self.name}", f"argosy app status {self.name}")
 
 
 def about_pull(reason: str, cause: str | None = None) -> str:
@@ -126,24 +208,6 @@ def about_pull(reason: str, cause: str | None = None) -> str:
 
 def _is_image_deleted(reason: str, cause: str | None) -> bool:
     return (cause or cause_of_old_message(reason)) == Cause.IMAGE_DELETED
-
-
-def _status(session: ClientSession, name: str, token: str, within: float, goes_on: str) -> Status:
-    """The next status; hosts and leaders may be lost meanwhile."""
-    give_up = time.monotonic() + session.timeout
-    while True:
-        try:
-            status: Status = session.try_call(app_verbs.STATUS(name, since=token, within=within), POLL_S + 5)
-            if status["state"] != "unknown":
-                return status
-            why = status["detail"]
-        except (RemoteError, ClientTimeout, UnreachableError) as error:
-            if isinstance(error, RemoteError) and outcome_of(error).exit not in (UNREACHABLE, TIMED_OUT):
-                die(str(error), outcome_of(error).exit)
-            why = str(error)
-        if time.monotonic() > give_up:
-            die(f"{why}; {goes_on}", UNREACHABLE)
-        time.sleep(RETRY_S)
 
 
 def _show_log(session: ClientSession, name: str) -> None:

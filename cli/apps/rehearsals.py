@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -10,23 +9,21 @@ import click
 import msgspec
 
 from actors.operator.command import Command
+from actors.operator.verb import Query
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import app_rehearsal as verbs
 from fleet.apps.rehearsals.records import Outcome, Probe, Purpose, Rehearsals, Run, Schedule
 from fleet.images.names import shortened
 from fleet.troubles.rehearsals import about_proof
 from fleet.version import CLONES_APPLICATIONS, refusal
-from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
+from ..following import Advice, Follower, Pulse, deadline_of
 from ..machine_versions import machines_lacking
 from ..output import show
 from ..output.show import Answer
-from ..output.volume_progress import INTERRUPTED
-from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die, warn
-from .backups.session import is_refusal
+from ..session import FAILED, USAGE, ClientSession, die, warn
 from .deployed import read_deployed
-from .progress import deadline_of
 
 #: Seconds for one answer, and between two attempts to reach a host.
 ANSWER_S, POLL_S = 10.0, 0.3
@@ -76,7 +73,7 @@ def deploy(
     )
     if not plan["changes"]:
         return plan
-    run = request(session, verbs.REHEARSE(**fields, tests=probes(tests), backs_up=backs_up)).runs[-1]
+    run = session.fetch(verbs.REHEARSE.query(**fields, tests=probes(tests), backs_up=backs_up)).runs[-1]
     run = run if no_block else follow(session, name, run, until_release=True)
     plan |= {"release": run.release, "rehearsal": as_json(run)}
     if not run.release:
@@ -96,25 +93,46 @@ def request(session: ClientSession, command: Command) -> Rehearsals:
 
 def follow(session: ClientSession, name: str, run: Run, until_release: bool = False) -> Run:
     """Print the steps of a run until it has ended, or has begun its release."""
-    goes_on = f"the cluster goes on: 'argosy app rehearsals {name}' shows the progress, and --cancel ends it"
-    step, deadline, give_up = run.step, deadline_of(session), time.monotonic() + session.timeout
-    try:
-        while run.outcome is None and not (until_release and run.release):
-            if time.monotonic() > deadline:
-                die(f"not done in time; {goes_on}", TIMED_OUT)
-            try:
-                record = msgspec.convert(session.try_call(verbs.SHOW(name, run.step), ANSWER_S), Rehearsals)
-            except (RemoteError, ClientTimeout, UnreachableError) as error:
-                if is_refusal(error) or time.monotonic() > give_up:
-                    die(f"{error}; {goes_on}", FAILED if is_refusal(error) else UNREACHABLE)
-                time.sleep(POLL_S)
-                continue
-            run, give_up = find_run(name, record, run.number), time.monotonic() + session.timeout
-            if run.step != step:
-                warn(show.cell(step := run.step))
-    except KeyboardInterrupt:
-        die(f"interrupted; {goes_on}", INTERRUPTED)
-    return run
+    if _is_followed_to_end(run, until_release):
+        return run
+    return find_run(name, _RunFollower(session, name, run, until_release).follow(), run.number)
+
+
+def _is_followed_to_end(run: Run, until_release: bool) -> bool:
+    return run.outcome is not None or (until_release and run.release > 0)
+
+
+class _RunFollower(Follower[Rehearsals]):
+    """Prints each step of a run, and the reason for each restart."""
+
+    def __init__(self, session: ClientSession, name: str, run: Run, until_release: bool) -> None:
+        super().__init__(session)
+        self.deadline = deadline_of(session)
+        self._name = name
+        self._run = run
+        self._until_release = until_release
+
+    def question(self) -> Query[Rehearsals]:
+        return verbs.SHOW.query(self._name, self._run.step)
+
+    def observe(self, record: Rehearsals) -> Pulse:
+        before, run = self._run, find_run(self._name, record, self._run.number)
+        self._run = run
+        for restart in run.restarts[len(before.restarts) :]:
+            warn(show.cell(restart))
+        if run.step != before.step:
+            warn(show.cell(run.step))
+        return Pulse.FINISHED if _is_followed_to_end(run, self._until_release) else Pulse.ACTIVE
+
+    def advice(self) -> Advice:
+        name, run = self._name, self._run
+        rollback = f"argosy app rollback {name}"
+        return Advice(
+            f"rehearsal {run.number} of {name}",
+            watch=f"argosy app rehearsals {name}",
+            cancel=rollback if run.release else f"argosy app rehearsals {name} --cancel",
+            undo="" if run.purpose is Purpose.DRILL else rollback,
+        )
 
 
 def find_run(name: str, record: Rehearsals, number: int) -> Run:
@@ -138,6 +156,7 @@ def report(name: str, run: Run) -> list[str]:
 
 def _findings(run: Run) -> Iterator[str]:
     found = run.report
+    yield from (f"restart: {restart}" for restart in run.restarts)
     yield from (f"image: {one.tag} is now {one.new.partition('@')[2]}" for one in run.images)
     if found.seconds:
         yield f"the release took {found.seconds:g} s in the clone"
@@ -177,7 +196,7 @@ def answer(name: str, run: Run) -> Answer:
 
 def run_or_schedule(session: ClientSession, purpose: Purpose, args: verbs.ScheduleArguments, no_block: bool) -> Answer:
     """Carry out ``app update`` or ``app backup --verify``."""
-    record = request(session, (verbs.UPDATE if purpose is Purpose.UPDATE else verbs.VERIFY).of(args))
+    record = session.fetch((verbs.UPDATE if purpose is Purpose.UPDATE else verbs.VERIFY).query_of(args))
     if args.every == verbs.NOW:
         return answer(args.name, record.runs[-1] if no_block else follow(session, args.name, record.runs[-1]))
     schedule = record.schedules.get(purpose)
@@ -199,7 +218,7 @@ def about_schedule(name: str, purpose: Purpose, schedule: Schedule | None) -> st
 def drills(session: ClientSession, name: str) -> tuple[dict[str, float | None], str]:
     """When each backup was verified, with None for one that failed; and a sentence about the last success."""
     try:
-        record = msgspec.convert(session.try_call(verbs.SHOW(name)), Rehearsals)
+        record = session.try_fetch(verbs.SHOW.query(name))
     except RemoteError:  # the host is older, or the application is not in this cluster
         return {}, ""
     found: dict[str, float | None] = {record.proof.backup: record.proof.time} if record.proof else {}

@@ -313,6 +313,7 @@ def app_deploy(
     allows_incompatible_data = choices.pop("allow_incompatible_data", False)
     if tests and not rehearses:
         die("--test needs --rehearse", USAGE)
+    session.waits_for_quorum = True
     target = Target.of_options(name, choices.pop("clone", None))
     project, units = target.load(session, path, changes=_changes(choices), **choices)
     if rehearses:

@@ -3,33 +3,32 @@
 from __future__ import annotations
 
 import sys
-import time
+from typing import NoReturn
 
 import click
 import msgspec
 from msgspec.structs import replace
 
 from actors.operator.commands.logs import Logs
+from actors.operator.verb import Query
 from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import unit as unit_verbs
-from actors.operator.verbs.app_backup import RestoreArguments, RestorePlan, Task
+from actors.operator.verbs.app_backup import RestoreArguments, Task
 from actors.operator.verbs.app_rehearsal import NOW, ScheduleArguments
 from fleet.apps.backups.catalog import AppBackup
 from fleet.apps.backups.parts import oldest_data
 from fleet.apps.rehearsals.records import Purpose
 from fleet.storage.snapshots import KEPT_S
 from fleet.volumes.backup_jobs import PAUSE_S, PAUSE_S_MAX
-from fleet.volumes.backup_policy import KEEP, PolicyChange, Takeover
+from fleet.volumes.backup_policy import KEEP, PolicyChange
 from fleet.volumes.backups import without_password
-from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
 from ..apps import rehearsals
-from ..apps.backups.session import answer, is_refusal
+from ..following import Advice, Follower, Pulse
 from ..output import show
 from ..output.show import Answer, Table
-from ..output.volume_progress import INTERRUPTED
-from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die, warn
+from ..session import FAILED, TIMED_OUT, USAGE, ClientSession, die, warn
 from . import complete
 from .backup_options import check_change, cluster_cell, confirm_takeover, keep_option, policy_options
 from .options import answers, lists, no_block_option, no_keep_option, pass_session, tests_option
@@ -109,8 +108,8 @@ def app_backup(
     keep, others = change.keep or None, replace(change, keep=None) if change.keep else change
     request = verbs.BackupArguments(name, repository, every, keep, max_pause, others)
     if change.take_over:
-        confirm_takeover(answer(session, verbs.PLAN_TAKEOVER.of(request), Takeover, REPOSITORY_S), yes)
-    task = answer(session, verbs.BACKUP.of(request), Task, REPOSITORY_S)
+        confirm_takeover(session.fetch(verbs.PLAN_TAKEOVER.query_of(request), REPOSITORY_S), yes)
+    task = session.fetch(verbs.BACKUP.query_of(request), REPOSITORY_S)
     if verify not in (None, NOW):
         warn(str(rehearsals.run_or_schedule(session, Purpose.DRILL, drill, no_block).parts[0]))
     made = _outcome(session, task, no_block, f"{name} is {'being ' * no_block}backed up")
@@ -148,7 +147,7 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
             "verified": verified.get(one.id),
             "failed_verification": one.id in verified and verified[one.id] is None,
         }
-        for one in answer(session, verbs.BACKUPS(name, repository), list[AppBackup], REPOSITORY_S)
+        for one in session.fetch(verbs.BACKUPS.query(name, repository), REPOSITORY_S)
     ]
     return Answer(rows, Table(rows, _COLUMNS), hint=summary)
 
@@ -189,7 +188,7 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
     """
     args = msgspec.convert(options, RestoreArguments)
     _warn_of_password(args.repository)
-    plan = answer(session, verbs.PLAN_RESTORE.of(args), RestorePlan, REPOSITORY_S)
+    plan = session.fetch(verbs.PLAN_RESTORE.query_of(args), REPOSITORY_S)
     backup = plan.backup
     warn(f"backup {backup.id[:8]} has release {backup.release} of {args.name}, as of {show.stamp(oldest_data(backup))}")
     if backup.unsafe:
@@ -207,15 +206,17 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
             warn(f"this deletes all that was written since then to {volumes}; no copy is kept of local volumes")
         if not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
             die("nothing was restored", FAILED)
-    task = answer(session, verbs.RESTORE.of(replace(args, snapshot=backup.id)), Task, REPOSITORY_S)
-    return _outcome(session, task, no_block, f"{args.name} is {'being ' * no_block}restored")
+    task = session.fetch(verbs.RESTORE.query_of(replace(args, snapshot=backup.id)), REPOSITORY_S)
+    can_undo = plan.keeps and plan.replaces and not args.data_only
+    undo = f"argosy app rollback {args.name} --data" if can_undo else ""
+    return _outcome(session, task, no_block, f"{args.name} is {'being ' * no_block}restored", undo)
 
 
 def back_up_now(session: ClientSession, name: str) -> str:
     """Make a backup in the repository of the last one, and return its id; exits unless that succeeds."""
 
     def newest() -> list[AppBackup]:
-        backups = answer(session, verbs.BACKUPS(name, ""), list[AppBackup], REPOSITORY_S)
+        backups = session.fetch(verbs.BACKUPS.query(name, ""), REPOSITORY_S)
         return [one for one in backups if one.is_own][-1:]
 
     try:
@@ -223,7 +224,12 @@ def back_up_now(session: ClientSession, name: str) -> str:
     except SystemExit:
         warn(f"nothing was deployed; --backup needs the repository of an earlier 'argosy app backup {name} REPOSITORY'")
         raise
-    task = _follow(session, answer(session, verbs.BACKUP(name), Task, REPOSITORY_S), "nothing was deployed")
+    task = session.fetch(verbs.BACKUP.query(name), REPOSITORY_S)
+    try:
+        task = _TaskFollower(session, task).follow()
+    except SystemExit:
+        warn("nothing was deployed")
+        raise
     made = [one for one in newest() if one.id not in before] if task.state != "failed" else []
     if not made:
         die(f"nothing was deployed, because {task.unit} has made no backup: {task.reason or 'see its log'}", FAILED)
@@ -238,39 +244,43 @@ def _warn_of_password(repository: str) -> None:
         warn(f"{without_password(repository)} contains a password, which those who may read unit files will see")
 
 
-def _outcome(session: ClientSession, task: Task, no_block: bool, text: str) -> Answer:
+def _outcome(session: ClientSession, task: Task, no_block: bool, text: str, undo: str = "") -> Answer:
     log = f"'argosy unit logs {task.unit}'"
     if no_block:
         return Answer(msgspec.to_builtins(task), text, hint=f"{log} shows the progress")
-    goes_on = f"the cluster goes on: {log} shows the progress, and 'argosy unit stop {task.unit}' cancels it"
-    try:
-        task = _follow(session, task, goes_on)
-    except KeyboardInterrupt:
-        die(f"interrupted; {goes_on}", INTERRUPTED)
+    task = replace(_TaskFollower(session, task, undo).follow(), since=task.since)
     if task.state == "failed":
         return Answer(msgspec.to_builtins(task), error=f"{task.unit} has failed ({task.reason})", status=FAILED)
     return Answer(msgspec.to_builtins(task), text)
 
 
-def _follow(session: ClientSession, task: Task, goes_on: str) -> Task:
-    """Print a service's log until it has ended, or has not been seen running for the session's timeout."""
-    shown, give_up = set[tuple[float, str]](), time.monotonic() + session.timeout
-    while True:
-        try:
-            now = msgspec.convert(session.try_call(verbs.TASK(task.unit), ANSWER_S), Task)
-            why, status = f"{task.unit} has not started: {now.reason}", TIMED_OUT
-            if now.state != "waiting":
-                give_up = time.monotonic() + session.timeout
-                _print_news(session, task, shown)
-            if now.is_over:
-                return replace(now, since=task.since)
-        except (RemoteError, ClientTimeout, UnreachableError) as error:
-            if is_refusal(error):
-                die(str(error), FAILED)
-            why, status = f"the cluster does not answer ({error})", UNREACHABLE
-        if time.monotonic() > give_up:
-            die(f"{why}; {goes_on}", status)
-        time.sleep(POLL_S)
+class _TaskFollower(Follower[Task]):
+    """Prints a service's log until it has ended, or has not been seen running for the session's timeout."""
+
+    def __init__(self, session: ClientSession, task: Task, undo: str = "") -> None:
+        super().__init__(session)
+        self.pause_s = POLL_S
+        self._task = task
+        self._undo = undo
+        self._waits_for = ""
+        self._shown: set[tuple[float, str]] = set()
+
+    def question(self) -> Query[Task]:
+        return verbs.TASK.query(self._task.unit)
+
+    def observe(self, task: Task) -> Pulse:
+        if task.state == "waiting":
+            self._waits_for = task.reason
+            return Pulse.STALLED
+        _print_news(self.session, self._task, self._shown)
+        return Pulse.FINISHED if task.is_over else Pulse.ACTIVE
+
+    def give_up(self) -> NoReturn:
+        self.leave(f"{self._task.unit} has not started: {self._waits_for}", TIMED_OUT)
+
+    def advice(self) -> Advice:
+        unit = self._task.unit
+        return Advice(unit, f"argosy unit logs {unit}", f"argosy unit stop {unit}", self._undo)
 
 
 def _print_news(session: ClientSession, task: Task, shown: set[tuple[float, str]]) -> None:

@@ -6,19 +6,19 @@ import time
 
 import click
 
+from actors.operator.verb import Query
 from actors.operator.verbs import app_clone as verbs
 from actors.operator.verbs.app_clone import Clone
 from fleet.apps.clones.records import TTL_S, ClonePhase
 from fleet.unitfile import syntax
 
 from ..apps import progress
-from ..apps.backups.session import answer
+from ..following import Advice, Follower, Pulse, deadline_of
 from ..output import show
 from ..output.show import Answer
-from ..output.volume_progress import INTERRUPTED
-from ..session import FAILED, TIMED_OUT, USAGE, ClientSession, die, warn
+from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
-from .app_backups import ANSWER_S, REPOSITORY_S
+from .app_backups import REPOSITORY_S
 from .options import answers, no_block_option, pass_session
 
 #: Seconds for which a host holds back its answer while the copy goes on.
@@ -50,7 +50,8 @@ def app_clone(
         seconds = syntax.duration(ttl)
     except ValueError:
         die(f"--ttl {ttl!r}: expected a duration, such as 30min, 2h or 1d", USAGE)
-    made = answer(session, verbs.CREATE(name, clone, seconds, backup, repository), Clone, REPOSITORY_S)
+    session.waits_for_quorum = True
+    made = session.fetch(verbs.CREATE.query(name, clone, seconds, backup, repository), REPOSITORY_S)
     _show_notes(made)
     if no_block:
         return _answer(made, f"{clone} is being created; 'argosy app status {clone}' shows the progress")
@@ -59,7 +60,7 @@ def app_clone(
     if not made.record.is_live:
         die(show.cell(f"{clone}: {made.record.reason or 'it was removed meanwhile'}"), FAILED)
     is_quiet = click.get_current_context().params["as_json"]
-    if reason := progress.follow(session, clone, 1, is_quiet=is_quiet)["reason"]:
+    if reason := progress.follow(session, clone, 1, is_quiet=is_quiet, is_new_clone=True)["reason"]:
         how = f"it keeps its data until it expires, so 'argosy app deploy PATH --clone {clone}' can try other files"
         die(show.cell(f"{name} does not start inside the seal of {clone}: {reason}; {how}"), FAILED)
     return _answer(made, f"{clone} is running: {made.record.summary(time.time())}")
@@ -72,17 +73,27 @@ def _show_notes(made: Clone, shown: int = 0) -> None:
 
 def _await_copy(session: ClientSession, made: Clone) -> Clone:
     """The cluster ends the copy by itself, so only an explicit ``--timeout`` limits the wait."""
-    goes_on = f"the cluster goes on copying; 'argosy app remove {made.name}' ends that"
-    deadline = progress.deadline_of(session)
     warn(f"copying {f'backup {made.record.backup[:8]}' if made.record.backup else 'the data'} of {made.record.source}")
-    try:
-        while made.record.phase is ClonePhase.COPYING:
-            if time.monotonic() > deadline:
-                die(f"timed out; {goes_on}", TIMED_OUT)
-            made = answer(session, verbs.SHOW(made.name, _POLL_S), Clone, _POLL_S + ANSWER_S)
-    except KeyboardInterrupt:
-        die(f"interrupted; {goes_on}", INTERRUPTED)
-    return made
+    return _CopyFollower(session, made.name).follow(made)
+
+
+class _CopyFollower(Follower[Clone]):
+    """Waits until a clone has its data, or has failed."""
+
+    def __init__(self, session: ClientSession, name: str) -> None:
+        super().__init__(session)
+        self.deadline = deadline_of(session)
+        self._name = name
+
+    def question(self) -> Query[Clone]:
+        return verbs.SHOW.query(self._name, _POLL_S)
+
+    def observe(self, clone: Clone) -> Pulse:
+        return Pulse.ACTIVE if clone.record.phase is ClonePhase.COPYING else Pulse.FINISHED
+
+    def advice(self) -> Advice:
+        remove = f"argosy app remove {self._name}"
+        return Advice(f"the copy for the clone {self._name}", f"argosy app status {self._name}", remove, remove)
 
 
 def _answer(made: Clone, outcome: str) -> Answer:

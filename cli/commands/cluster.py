@@ -134,8 +134,9 @@ def cluster_move_store(session: ClientSession, store: str) -> Answer:
 def cluster_operations(session: ClientSession) -> Answer:
     """List the long operations in progress, and how to cancel them.
 
-    These are releases, rollouts, rolling restarts, operations on volumes, drains, a rebalance, certificate orders and
-    system updates.  At most 1,000 are listed.
+    These are releases, rehearsals, clones that are being copied, backups, restores, rollouts, rolling restarts,
+    operations on volumes, drains, reboots, a rebalance, certificate orders and system updates.  At most 1,000 are
+    listed.
     """
     answer = session.call(cluster_verbs.OPERATIONS())
     if not (rows := answer["operations"]):

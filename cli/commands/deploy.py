@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
+from shlex import quote
 from typing import Any
 
 import click
+import msgspec
 
+from actors.operator.verb import Query
 from actors.operator.verbs import deploy as deploy_verbs
 from actors.operator.verbs import unit as unit_verbs
+from actors.operator.verbs.deploy import RolloutRow
 
+from ..following import Advice, Follower, Pulse
 from ..output import show
 from ..output.show import Answer, Table
-from ..session import FAILED, TIMED_OUT, ClientSession, die, warn
+from ..session import FAILED, ClientSession, warn
 from ..units.arguments import as_name
 from . import complete
 from .options import answers, as_json_option, lists, no_block_option, pass_session
@@ -104,7 +110,7 @@ def unit_rollout(session: ClientSession, name: str, action: str) -> Answer:
 
     `promote` accepts the canaries without waiting any longer, and continues the update.
     """
-    row = session.call(deploy_verbs.ROLLOUT(unit=name, action=action))
+    row = _as_json(session.fetch(deploy_verbs.ROLLOUT.query(unit=name, action=action)))
     return Answer(row, Table([row], show.ROLLOUT_COLUMNS))
 
 
@@ -120,11 +126,12 @@ def unit_versions(session: ClientSession, name: str) -> Answer:
 
 def watch_rollout(session: ClientSession, name: str, no_block: bool, is_quiet: bool) -> dict[str, Any]:
     """Follow a rollout until it settles: a bar in a terminal, a line for each change when piped."""
+    if no_block:
+        return _as_json(session.fetch(deploy_verbs.ROLLOUT.query(unit=name)))
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
     from ..output.screen import console
 
-    deadline = time.monotonic() + session.timeout
     columns = (
         TextColumn("{task.description}", markup=False),
         BarColumn(),
@@ -136,18 +143,48 @@ def watch_rollout(session: ClientSession, name: str, no_block: bool, is_quiet: b
     printed = ""
     with Progress(*columns, console=console, transient=True, disable=not has_bar) as bar:
         task = bar.add_task(name, detail="")
-        while True:
-            row: dict[str, Any] = session.call(deploy_verbs.ROLLOUT(unit=name))
-            if row["phase"] in _SETTLED or no_block:
-                return row
-            detail = f"{row['phase']}: {row['reason']}"
-            bar.update(task, completed=row["changed"], total=max(1, row["targets"]), detail=detail)
-            if detail != printed and row["reason"] and not has_bar and not is_quiet:
+
+        def display(row: RolloutRow) -> None:
+            nonlocal printed
+            detail = f"{row.phase}: {row.reason}"
+            bar.update(task, completed=row.changed, total=max(1, row.targets), detail=detail)
+            if detail != printed and row.reason and not has_bar and not is_quiet:
                 click.echo(f"{name}: {detail}")
                 printed = detail
-            if time.monotonic() > deadline:
-                die(f"{name}: {detail}; it goes on: argosy unit rollout {name}", TIMED_OUT)
-            time.sleep(POLL_S)
+
+        return _as_json(_RolloutFollower(session, name, display).follow())
+
+
+def _as_json(row: RolloutRow) -> dict[str, Any]:
+    return dict(msgspec.json.decode(msgspec.json.encode(row)))
+
+
+class _RolloutFollower(Follower[RolloutRow]):
+    """Follows a rollout for at most the session's timeout."""
+
+    def __init__(self, session: ClientSession, unit: str, display: Callable[[RolloutRow], None]) -> None:
+        super().__init__(session)
+        self.pause_s = POLL_S
+        self.deadline = time.monotonic() + session.timeout
+        self._unit = unit
+        self._display = display
+        self._row: RolloutRow | None = None
+
+    def question(self) -> Query[RolloutRow]:
+        return deploy_verbs.ROLLOUT.query(unit=self._unit)
+
+    def observe(self, row: RolloutRow) -> Pulse:
+        self._row = row
+        if row.phase in _SETTLED:
+            return Pulse.FINISHED
+        self._display(row)
+        return Pulse.ACTIVE
+
+    def advice(self) -> Advice:
+        row, unit = self._row, quote(self._unit)
+        state = f" ({row.phase}: {row.reason})" if row is not None and row.reason else ""
+        rollback = "" if row is not None and row.phase == "rolling-back" else f"argosy unit rollback {unit}"
+        return Advice(f"the rollout of {self._unit}{state}", f"argosy unit rollout {unit}", rollback, rollback)
 
 
 def _outcome(rows: list[dict[str, Any]], good: tuple[str, ...] = ("done", "waiting")) -> Answer:

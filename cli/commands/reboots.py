@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-import time
-from typing import Any
-
 import click
+import msgspec
 
+from actors.operator.verb import Query
 from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs import release as release_verbs
+from actors.operator.verbs.machine import RoundStatus, Updates
 from fleet.unitfile import syntax
 from fleet.updates.rounds import CANCEL, RETURN_S
-from transport.client import ClientTimeout, UnreachableError
-from transport.errors import RemoteError
 
+from ..following import Advice, Follower, Pulse
 from ..output import show
 from ..output.show import Answer, Table
-from ..session import FAILED, UNREACHABLE, USAGE, ClientSession, die, warn
+from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
 from .options import answers, no_block_option, pass_session
 
@@ -52,36 +51,53 @@ def machine_reboot(session: ClientSession, names: tuple[str, ...], all_: bool, c
     if bool(names) + all_ + cancel != 1:
         die("name the machines to reboot, or use either --all or --cancel", USAGE)
     if cancel:
-        return Answer(session.call(machine_verbs.CANCEL_REBOOTS()), "no further machine reboots in this round")
+        return Answer(
+            msgspec.to_builtins(session.fetch(machine_verbs.CANCEL_REBOOTS.query())),
+            "no further machine reboots in this round",
+        )
     for text in session.call(machine_verbs.OUTAGES(machines=list(names), all=all_)):
         warn(text)
-    begun = session.call(machine_verbs.REBOOT(machines=list(names), all=all_))
+    begun = session.fetch(machine_verbs.REBOOT.query(machines=list(names), all=all_))
     if no_block:
-        return Answer(begun, _describe(begun), hint="'argosy machine updates' shows the progress")
-    end = _follow(session, begun)
-    if (end["number"], end["state"]) != (begun["number"], "done"):
-        return Answer(end, error=_describe(end), status=FAILED)
-    return Answer(end, f"rebooted {', '.join(begun['left'])}")
+        return Answer(msgspec.to_builtins(begun), _describe(begun), hint="'argosy machine updates' shows the progress")
+    end = _RoundFollower(session, begun).follow().round
+    if (end.number, end.state) != (begun.number, "done"):
+        return Answer(msgspec.to_builtins(end), error=_describe(end), status=FAILED)
+    return Answer(msgspec.to_builtins(end), f"rebooted {', '.join(begun.left)}")
 
 
-def _follow(session: ClientSession, begun: dict[str, Any]) -> dict[str, Any]:
-    """Print the steps of a round until it ends; the host that answers may reboot, too."""
-    status, shown, answered = begun, "", time.monotonic()
-    while (status["number"], status["state"]) == (begun["number"], "running"):
-        if status["reason"] != shown:
-            click.echo(shown := status["reason"], err=True)
-        time.sleep(POLL_S)
-        try:
-            status, answered = session.try_call(machine_verbs.UPDATES(), ANSWER_S)["round"], time.monotonic()
-        except (RemoteError, ClientTimeout, UnreachableError) as error:
-            if time.monotonic() > answered + RETURN_S:
-                die(f"the cluster has not answered for {RETURN_S / 60:.0f} minutes: {error}", UNREACHABLE)
-    return status
+class _RoundFollower(Follower[Updates]):
+    """Prints the steps of a round until it ends."""
+
+    def __init__(self, session: ClientSession, begun: RoundStatus) -> None:
+        super().__init__(session)
+        self.pause_s = POLL_S
+        self.patience_s = RETURN_S  # the host that answers may reboot, too
+        self._number = begun.number
+        self._shown = ""
+        self._show(begun)
+
+    def question(self) -> Query[Updates]:
+        return machine_verbs.UPDATES.query()
+
+    def observe(self, updates: Updates) -> Pulse:
+        if (updates.round.number, updates.round.state) != (self._number, "running"):
+            return Pulse.FINISHED
+        self._show(updates.round)
+        return Pulse.ACTIVE
+
+    def advice(self) -> Advice:
+        return Advice(f"round {self._number} of reboots", "argosy machine updates", CANCEL)
+
+    def _show(self, status: RoundStatus) -> None:
+        if status.reason != self._shown:
+            self._shown = status.reason
+            click.echo(status.reason, err=True)
 
 
-def _describe(status: dict[str, Any]) -> str:
-    text = f"round {status['number']}, of {status['subject']}, is {status['state']}"
-    return show.cell(f"{text}: {status['reason']}; '{CANCEL}' ends it" if status["left"] else text)
+def _describe(status: RoundStatus) -> str:
+    text = f"round {status.number}, of {status.subject}, is {status.state}"
+    return show.cell(f"{text}: {status.reason}; '{CANCEL}' ends it" if status.left else text)
 
 
 @click.command("updates")
@@ -107,9 +123,10 @@ def machine_updates(session: ClientSession, choice: str | None, soak: str | None
     warnings = session.call(machine_verbs.OUTAGES(all=True)) if choice == "enable" else []
     if changes and not session.call(release_verbs.POLICY(policy=changes))["windows"] and choice == "enable":
         warnings.append("machines may reboot at any time; 'argosy release policy --window' limits that")
-    found = session.call(machine_verbs.UPDATES())
+    updates = session.fetch(machine_verbs.UPDATES.query())
+    found = msgspec.to_builtins(updates)
     rows = [row | (row["distribution"] or {}) for row in found["machines"]]
     warnings += [f"{row['machine']}: {row['problem']}" for row in rows if row.get("problem")][: show.PROBLEMS_SHOWN]
-    lines = [f"security updates are {'enabled' if found['enabled'] else 'disabled'}"]
-    lines += [_describe(found["round"])] if found["round"]["number"] else []
+    lines = [f"security updates are {'enabled' if updates.enabled else 'disabled'}"]
+    lines += [_describe(updates.round)] if updates.round.number else []
     return Answer(found, Table(rows, _COLUMNS), *lines, warnings=warnings)

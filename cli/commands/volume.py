@@ -39,7 +39,7 @@ from .backup_options import check_change, cluster_cell, confirm_takeover, keep_o
 from .options import answers, lists, no_block_option, no_keep_option, pass_session
 
 if TYPE_CHECKING:
-    from actors.operator.commands.volume_operations import OperationRow
+    from actors.operator.verbs.volume import OperationRow
 
 #: Seconds in which a machine opens a repository.
 REPOSITORY_S = 190.0
@@ -137,7 +137,7 @@ def volume_move(session: ClientSession, name: str, machine: str, source: str, no
     The units are stopped while the data is copied. The cluster completes the move even if this command is interrupted.
     If the move fails, the units start again where they were.
     """
-    row = volume_progress.read(session.call(volume_verbs.START_MOVE(volume=name, machine=machine, source=source)))
+    row = session.fetch(volume_verbs.START_MOVE.query(volume=name, machine=machine, source=source))
     _warn_of(row)
     if no_block:
         return _begun(row)
@@ -166,7 +166,7 @@ def volume_replicate(session: ClientSession, name: str, shared: bool, size: str,
     and all its later releases mount the volume instead. The directory is kept. Without replicated storage, the path
     becomes a local volume, which can be backed up and cloned.
     """
-    row = volume_progress.read(session.call(volume_verbs.REPLICATE(name, shared, _bytes(size) if size else 0)))
+    row = session.fetch(volume_verbs.REPLICATE.query(name, shared, _bytes(size) if size else 0))
     _warn_of(row)
     if no_block:
         return _begun(row)
@@ -206,7 +206,7 @@ def volume_localize(session: ClientSession, name: str, machine: str, no_block: b
 
     Its units are stopped while the data is copied.  If that fails, they start again with the replicated volume.
     """
-    row = volume_progress.read(session.call(volume_verbs.LOCALIZE(name, machine)))
+    row = session.fetch(volume_verbs.LOCALIZE.query(name, machine))
     warn(f"{name} loses its snapshots, and will not survive {row.machine}; 'argosy volume cancel {name}' keeps it")
     return _begun(row) if no_block else _ended(volume_progress.follow(session, row), [f"{name} is on {row.machine}"])
 
@@ -273,7 +273,7 @@ def _bytes(size: str) -> int:
 @pass_session
 def volume_cancel(session: ClientSession, name: str) -> Answer:
     """Cancel a move, restore or conversion; the units keep running with the old data."""
-    row = volume_progress.follow(session, volume_progress.read(session.call(volume_verbs.CANCEL(volume=name))))
+    row = volume_progress.follow(session, session.fetch(volume_verbs.CANCEL.query(volume=name)))
     return _ended(row, [f"canceled; {name} is unchanged"], is_failure_wanted=True)
 
 
@@ -433,7 +433,7 @@ def volume_restore(
     """
     request = RestoreArguments(name, repository or "", snapshot, machine or "", source, overwrite, no_keep=no_keep)
     request, said = _announced(session, request, yes)
-    row = volume_progress.read(session.call(volume_verbs.RESTORE.of(request)))
+    row = session.fetch(volume_verbs.RESTORE.query_of(request))
     if row.kept_as:
         how = f"'argosy volume restore {name} --snapshot {row.kept_as}' brings it back"
         warn(f"the present data is kept for {KEPT_S / 86400:g} days: {how}")

@@ -33,7 +33,7 @@ from .synced import SyncedFolder
 from .writers import open_for_writing
 
 if TYPE_CHECKING:
-    from actors.operator.commands.volume_operations import OperationRow
+    from actors.operator.verbs.volume import OperationRow
 
 #: Seconds between two questions about an import.
 POLL_S = 0.1

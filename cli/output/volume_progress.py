@@ -6,32 +6,28 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, NoReturn
+from shlex import quote
 
 import msgspec
 
+from actors.operator.verb import Query
 from actors.operator.verbs import volume as volume_verbs
-from kernel.errors import outcome_of
-from transport.client import ClientTimeout, UnreachableError
-from transport.errors import RemoteError
+from actors.operator.verbs.volume import OperationRow
 
-from ..session import FAILED, TIMED_OUT, UNREACHABLE, ClientSession, die, warn
-
-if TYPE_CHECKING:
-    from actors.operator.commands.volume_operations import OperationRow
+from ..following import INTERRUPTED as _INTERRUPTED
+from ..following import Advice, Follower, Pulse
+from ..session import ClientSession, warn
 
 #: Seconds between two questions, and to wait for one answer.
 POLL_S, ANSWER_S = 0.25, 8.0
 #: Seconds between two lines about a copy, where there is no terminal for a bar.
 LINE_S = 30.0
 #: The exit status after Ctrl-C, as a shell gives it.
-INTERRUPTED = 130
+INTERRUPTED = _INTERRUPTED
 
 
 def read(answer: object) -> OperationRow:
     """A host's answer about an operation."""
-    from actors.operator.commands.volume_operations import OperationRow
-
     return msgspec.convert(answer, OperationRow)
 
 
@@ -40,27 +36,50 @@ def follow(session: ClientSession, row: OperationRow) -> OperationRow:
 
     A note that appears while the data is copied is printed at once, because the operator can still cancel.
     """
-    said: set[str] = set()
-    try:
-        with _display(row.volume) as display:
-            deadline = time.monotonic() + session.timeout
-            while row.id and not _is_finished(row):
-                for note in sorted(set(row.notes) - said) if row.phase == "copying" else ():
-                    warn(f"{note}; 'argosy volume cancel {row.volume}' keeps the present data")
-                    said.add(note)
-                display(row)
-                time.sleep(POLL_S)
-                newer = _ask(session, row, deadline)
-                if (newer.phase, newer.done_bytes, newer.advanced) != (row.phase, row.done_bytes, row.advanced):
-                    deadline = time.monotonic() + session.timeout
-                row = newer
-                if time.monotonic() >= deadline:
-                    break
-    except KeyboardInterrupt:
-        _leave(row, "interrupted", INTERRUPTED)
-    if not _is_over(row):
-        _leave(row, f"no progress for {session.timeout:g} s", TIMED_OUT)
-    return row
+    if not row.id:
+        return row
+    with _display(row.volume) as display:
+        return _VolumeFollower(session, row, display).follow(row)
+
+
+class _VolumeFollower(Follower[OperationRow]):
+    """Follows an operation for as long as its machine is seen at work."""
+
+    def __init__(self, session: ClientSession, row: OperationRow, display: Callable[[OperationRow], None]) -> None:
+        super().__init__(session)
+        self.pause_s = POLL_S
+        self._row = row
+        self._display = display
+        self._said: set[str] = set()
+        self._advanced = time.monotonic()
+
+    def question(self) -> Query[OperationRow]:
+        return volume_verbs.OPERATION.query(id=self._row.id)
+
+    def observe(self, row: OperationRow) -> Pulse:
+        before, self._row = self._row, row
+        if _is_finished(row):
+            return Pulse.FINISHED
+        for note in sorted(set(row.notes) - self._said) if row.phase == "copying" else ():
+            warn(f"{note}; 'argosy volume cancel {row.volume}' keeps the present data")
+            self._said.add(note)
+        self._display(row)
+        if (row.phase, row.done_bytes, row.advanced) != (before.phase, before.done_bytes, before.advanced):
+            self._advanced = time.monotonic()
+            return Pulse.ACTIVE
+        if not _is_over(row):
+            return Pulse.STALLED
+        # The data is in place, so the caller reports that, and names the units that are slow to start.
+        return Pulse.FINISHED if time.monotonic() >= self._advanced + self.patience_s else Pulse.ACTIVE
+
+    def advice(self) -> Advice:
+        row, volume = self._row, quote(self._row.volume)
+        return Advice(
+            f"{row.volume} ({row.summary})",
+            watch="argosy volume list",
+            cancel=f"argosy volume cancel {volume}" if row.may_cancel and not _is_over(row) else "",
+            undo=f"argosy volume restore {volume} --snapshot {row.kept_as}" if row.kept_as else "",
+        )
 
 
 def _is_over(row: OperationRow) -> bool:
@@ -69,25 +88,6 @@ def _is_over(row: OperationRow) -> bool:
 
 def _is_finished(row: OperationRow) -> bool:
     return _is_over(row) and not row.cleaning and (bool(row.failing) or not row.starting)
-
-
-def _ask(session: ClientSession, row: OperationRow, deadline: float) -> OperationRow:
-    """The operation's state; the host that answers may fail meanwhile, or the leader."""
-    while True:
-        try:
-            return read(session.try_call(volume_verbs.OPERATION(id=row.id), min(ANSWER_S, session.timeout)))
-        except (RemoteError, ClientTimeout, UnreachableError) as error:
-            if isinstance(error, RemoteError) and outcome_of(error).http != 503:
-                _leave(row, str(error), FAILED)
-            if time.monotonic() >= deadline:
-                _leave(row, f"the cluster does not answer ({error})", UNREACHABLE)
-            time.sleep(POLL_S)
-
-
-def _leave(row: OperationRow, why: str, status: int) -> NoReturn:
-    ending = f", 'argosy volume cancel {row.volume}' ends it" if row.may_cancel else ""
-    goes_on = f"the cluster goes on: 'argosy volume list' shows the progress{ending}"
-    die(f"{why}; {row.volume}: {row.summary}" + ("" if _is_over(row) else f"; {goes_on}"), status)
 
 
 def _doing(row: OperationRow) -> str:

@@ -40,13 +40,17 @@ def of_volume(_: str, now: VolumeOperation | None, before: VolumeOperation | Non
 
 
 def of_operation(now: Operation | None, before: Operation | None) -> Iterator[Note]:
-    """The beginning and the end of an operation whose kind has no events of its own."""
+    """The beginning, the restarts and the end of an operation whose kind has no events of its own."""
     is_running, was_running = (one is not None and not one.is_over for one in (now, before))
     if is_running != was_running and (last := now or before) is not None:
         cause = "begun" if is_running else last.phase if last.is_over else "ended"
         level = Level.TROUBLE if cause == "failed" else Level.CHANGE
         yield Note(
             "operation", f"{last.kind} of {last.subject}: {cause}", level, reason=now.reason if now else "", cause=cause
+        )
+    elif is_running and now is not None and before is not None and now.attempt > before.attempt:
+        yield Note(
+            "operation", f"{now.kind} of {now.subject}: restarted", Level.CHANGE, reason=now.reason, cause="restarted"
         )
 
 

@@ -11,6 +11,7 @@ from fleet.apps.backups import catalog, tasks
 from fleet.apps.backups.catalog import MANIFEST, AppBackup
 from fleet.apps.backups.tasks import RESTORES, BackupTask, RestoreRecord
 from fleet.apps.records import APPS, AppRecord
+from fleet.conflicts import Kind, Request
 from fleet.records import key_of
 from fleet.troubles.trouble import argosy
 from fleet.version import BACKS_UP_APPLICATIONS, HAS_BACKUP_POLICIES, UNDOES_RESTORES
@@ -23,9 +24,11 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs.app_backup import BackupArguments, RepositoryArguments, RestoreArguments, RestorePlan, Task
 from . import app_tasks
+from .admission import cancellation_warnings
 from .app_exports import live_inventory
 from .app_records import catch_up
 from .clones.records import refuse_clone
+from .task_states import task_of
 from .volume_backups import read_snapshots
 from .volume_operations import cut_off_warnings
 from .volumes import all_copies
@@ -56,7 +59,7 @@ async def back_up(call: Call, args: BackupArguments) -> Task:
     listed = await read_snapshots(call, call.host.machine, address, True, leader if fleet.is_alive(leader) else "")
     texts = await files(_manifests(listed, name))
     await _check_others(call, address, map(fleet.find_machine, inventory.volumes))
-    return await app_tasks.launch(call, texts)
+    return await app_tasks.launch(call, texts, request=Request(Kind.BACKUP, (name,)))
 
 
 async def plan_takeover(call: Call, args: BackupArguments) -> Takeover:
@@ -121,6 +124,7 @@ async def plan_restore(call: Call, args: RestoreArguments) -> RestorePlan:
     present = {volume: copy.machine for (volume, machine), copy in copies if call.fleet.is_alive(machine)}
     replaces = {volume: present[volume] for volume in backup.volumes if volume in present}
     warnings = [*catalog.about_origin(snapshots, args.name, backup), *_warnings(call.fleet, args.name, backup, address)]
+    warnings += cancellation_warnings(call, Request(Kind.RESTORE, (args.name,)))
     keeps = not args.no_keep and not call.fleet.lacking(UNDOES_RESTORES)
     return RestorePlan(backup, replaces, warnings, keeps)
 
@@ -148,15 +152,14 @@ async def restore(call: Call, args: RestoreArguments) -> Task:
     item = await call.read(lambda store: store.live.get(key))
     await call.actor.events_taken()
     if item is not None and RestoreRecord.load(item.value).backup == backup.id and app_tasks.is_restoring(fleet, name):
-        return replace(app_tasks.task_of(fleet, unit), since=call.wall())
-    app_tasks.refuse_during_restore(fleet, name)
+        return replace(task_of(fleet, unit), since=call.wall())
     app = fleet.find(AppRecord, APPS, name)
-    if app is not None and app.deployment is not None:
-        raise Failed(f"{name} is being changed; wait for that, or cancel it with 'argosy app rollback {name}'")
     newest = app.releases[-1].number if app is not None else 0
     options = machine, args.overwrite, args.partial, args.data_only, args.trust
     request = RestoreRecord(backup.id, call.caller, newest, round(call.wall(), 3), *options, no_keep=args.no_keep)
-    return await app_tasks.launch(call, texts, commands.put(key, request.dump()))
+    return await app_tasks.launch(
+        call, texts, commands.put(key, request.dump()), request=Request(Kind.RESTORE, (name,))
+    )
 
 
 def _stored_task(fleet: FleetMirror, name: str, is_extra: bool = False) -> BackupTask | None:

@@ -23,7 +23,6 @@ from ..call import Call
 from ..verbs.app import DeployArguments
 from . import path_volumes
 from .app_records import contents
-from .app_tasks import refuse_during_restore, refuse_half_restored
 from .clones import sealing, targets
 from .edits import (
     CheckedFiles,
@@ -53,8 +52,6 @@ async def read_deployed(call: Call, args: DeployArguments, is_plan: bool = False
 async def read_files(call: Call, args: DeployArguments, is_plan: bool) -> tuple[CheckedFiles, Contents]:
     """Check the files of a release as they are."""
     name = args.name
-    refuse_during_restore(call.fleet, name)  # before the client sets secrets or imports data
-    refuse_half_restored(call.fleet, name)
     _refuse_many_files(len(args.files), args.size)
     call.fleet.require(HAS_APPLICATIONS)
     adopted = path_volumes.adopted_paths(call, name, args.search.paths if args.search is not None else ())

@@ -9,11 +9,11 @@ from fleet.apps import handover, parts, path_volumes, storage
 from fleet.apps.adoption import Adoption
 from fleet.apps.data_search import Search
 from fleet.apps.parts import Seen
-from fleet.apps.records import APPS, APPS_MAX, AppRecord, Change, Contents, Part, Phase
-from fleet.records import RolloutPhase, key_of
+from fleet.apps.records import APPS, APPS_MAX, AppRecord, Change, Contents, Part
+from fleet.conflicts import Kind, Request
+from fleet.records import key_of
 from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements, lasting_refusal, platform_refusal
 from fleet.unitfile import names, parser
-from fleet.version import REPAIRS_RELEASES
 from fleet.volumes import host_paths
 from fleet.volumes.usage import Volumes
 from kernel.errors import Failed
@@ -23,8 +23,8 @@ from ...leader.inventory import placements
 from ...pace import Pace
 from ..app_rights import check_release
 from ..call import Call
-from ..fleet_mirror import FleetMirror
 from . import handovers
+from .admission import admit
 from .app_data import plan_data
 from .app_records import contents, unit_states, with_extras
 from .edits import CheckedFiles, is_timer, parse_related, refuse_cycles, refuse_other_names
@@ -94,8 +94,12 @@ async def draft_release(
     search: Search | None,
     volumes: Volumes | None = None,
     stops_all: bool = False,
+    part_of: frozenset[Kind] = frozenset(),
 ) -> Draft:
-    """Compare a release with the application as it is now; raises whatever prevents it."""
+    """Compare a release with the application as it is now; raises whatever prevents it.
+
+    ``part_of`` has the kinds of running operations that the release is a step of.
+    """
     fleet = call.fleet
     await parse_related(call, fleet.stored_units(), [])
     record, known = fleet.find(AppRecord, APPS, name), fleet.stored_units()
@@ -104,10 +108,11 @@ async def draft_release(
     seen = unit_states(fleet).seen(name, {*new.parts, *with_extras(fleet, name, old.parts), *left})
     revision = fleet.items(APPS)[key_of(APPS, name)].mod if record is not None else 0
     changes = parts.changes(new, old, seen)
-    _refuse_during_deployment(fleet, name, record, new)
+    if record is not None and _is_deploying(record) and contents(fleet, name, record.releases[-1].number) == new:
+        part_of |= {Kind.DEPLOYMENT, Kind.DATA_ROLLBACK}  # the caller only follows the release in progress
+    admit(call, Request(Kind.DEPLOYMENT, (name,), units=tuple(new.parts), part_of=part_of))
     if record is not None and _is_deploying(record):
         return Draft(name, record, revision, new, seen, record.releases[-1].changes)
-    is_repair = record is not None and record.deployment is not None
     if record is None and len(fleet.items(APPS)) >= APPS_MAX:
         raise Failed(f"apps_max: a cluster has at most {APPS_MAX} applications")
     for unit in new.parts:
@@ -115,13 +120,6 @@ async def draft_release(
             if unit in known and (owner := unit_states(fleet).owner(unit)):
                 raise Failed(f"{unit} belongs to the application {owner}; rename the service, or choose another --name")
             raise Failed(f"{unit} exists, and does not belong to {name}; destroy it, or choose another --name")
-        active = seen[unit].active
-        if (
-            active is not None
-            and not is_repair
-            and (active.phase is not RolloutPhase.ROLLING_BACK or fleet.lacking(REPAIRS_RELEASES))
-        ):
-            raise Failed(f"{unit} is being rolled out ({active.phase}); see 'argosy unit rollout {unit}'")
         if unit not in changes and (unit not in old.parts or old.parts[unit] != new.parts[unit]):
             changes[unit] = Change.UPDATE  # it was given this file by hand, and the release takes note of that
     changes = dict.fromkeys(new.parts if stops_all else (), Change.START) | changes
@@ -146,20 +144,6 @@ async def draft_release(
     room = await call.read(storage_ledger.read, linearizable=False)
     data = await plan_data(call, name, new, old, search, room.ledger) if changes else Adoption()
     return Draft(name, record, revision, new, seen, changes, reservation, waits, machines, data, room, platforms)
-
-
-def _refuse_during_deployment(fleet: FleetMirror, name: str, record: AppRecord | None, new: Contents) -> None:
-    """Raise :class:`Failed` unless a release is the one that is being deployed, or may replace its rollback."""
-    if record is None or record.deployment is None:
-        return
-    newest = record.releases[-1]
-    busy = f"release {newest.number} of {name} is being"
-    if record.deployment.phase is Phase.REMOVING:
-        raise Failed(f"{name} is being removed; try again when 'argosy app list' no longer shows it")
-    if newest.failure and (older := fleet.lacking(REPAIRS_RELEASES)):
-        raise Failed(f"{busy} rolled back; wait for it, or upgrade {', '.join(older[:5])} to Argosy {REPAIRS_RELEASES}")
-    if not newest.failure and contents(fleet, name, newest.number) != new:
-        raise Failed(f"{busy} deployed; wait for it, or cancel it with 'argosy app rollback {name} --no-block'")
 
 
 async def _qualified(

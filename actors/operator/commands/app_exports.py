@@ -11,6 +11,7 @@ from fleet.apps.backups import image_tags, storage
 from fleet.apps.backups.manifest import Image, Inventory
 from fleet.apps.project import scoped
 from fleet.apps.records import Contents
+from fleet.conflicts import Kind, Request
 from fleet.files.records import piece_key
 from fleet.images import names as image_names
 from fleet.images.records import IMAGES, ImageRecord
@@ -36,9 +37,9 @@ from ..verbs import blob
 from ..verbs import volume as volume_verbs
 from ..verbs.app import AppArguments
 from ..verbs.app_backup import FileArguments, LayerArguments, StoredSecretArguments
+from .admission import admit
 from .app_data import SEARCH_S
 from .app_records import catch_up, contents, find_app, unit_states, with_extras
-from .app_tasks import refuse_during_restore, refuse_half_restored
 from .edits import is_timer
 from .secrets import KEYS_S, keys_actor
 from .shipped import require_stored
@@ -54,8 +55,7 @@ async def show_inventory(call: Call, args: AppArguments) -> Inventory | None:
 async def live_inventory(call: Call, name: str) -> Inventory:
     """What the live release needs; raises :class:`Failed` if some of that cannot be read now."""
     fleet = call.fleet
-    refuse_during_restore(fleet, name)
-    refuse_half_restored(fleet, name)
+    admit(call, Request(Kind.BACKUP, (name,)))
     if not (number := find_app(fleet, name).current):
         raise Failed(f"{name} has no live release; 'argosy volume backup' saves single volumes")
     live = contents(fleet, name, number)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 
 from msgspec.structs import replace
 
 from brain import commands
-from brain.commands import Operation
+from brain.commands import Compare, Operation
+from fleet import claims
 from fleet.apps import replicas, way_back
 from fleet.apps.backups import tasks
 from fleet.apps.clones.records import CLONES
@@ -25,6 +26,7 @@ from fleet.apps.rehearsals.records import (
     Schedule,
 )
 from fleet.apps.restart_with import as_submitted
+from fleet.conflicts import Request
 from fleet.records import key_of
 from fleet.unitfile import names
 from fleet.unitfile.spec import UnitSpec
@@ -36,6 +38,7 @@ from ..access import Forbidden
 from ..call import Call
 from ..verbs.app import AppArguments
 from ..verbs.app_rehearsal import NEVER, NOW, RehearseArguments, ScheduleArguments, Service, ShowArguments
+from .admission import admit
 from .app_contents import read_deployed
 from .app_records import catch_up, contents, find_app, rehearsals_of, unchanged
 from .app_releases import plan
@@ -235,22 +238,20 @@ async def _begin(
     call: Call, name: str, purpose: Purpose, tests: tuple[Probe, ...], min_age: float, *more: Operation
 ) -> Rehearsals:
     """A scheduled run gives way to a requested one, and is repeated after it."""
+    guards: list[Compare] = []
 
     def change(record: Rehearsals, app: AppRecord) -> Rehearsals:
-        if app.deployment is not None:
-            raise Failed(f"{name} is being changed; 'argosy app status {name}' shows the progress")
-        if (other := record.active) is not None:
-            if not other.is_scheduled or app.releases[-1].rehearsal == other.number:
-                raise Failed(
-                    f"rehearsal {other.number} of {name} is under way; wait for it, "
-                    f"or end it with 'argosy app rehearsals {name} --cancel'"
-                )
+        units = tuple(contents(call.fleet, name, app.current).parts)
+        admission = admit(call, Request(claims.kind_of_run(purpose, is_scheduled=False), (name,), units=units))
+        guards[:] = admission.guards
+        if admission.canceled:  # the same record gets the new run, so the admission's steps cannot be used
+            other = record.runs[-1]
             record = _canceled(call, record, f"it gave way to a command of {call.caller}")
             if other.purpose is not purpose and (schedule := record.schedules.get(other.purpose)):
                 record = record.with_schedule(other.purpose, replace(schedule, due=call.wall()))
         return record.adding(Run(purpose, call.sponsor, call.wall(), app.releases[-1].number, tests, min_age=min_age))
 
-    return await _edit(call, name, change, *more)
+    return await _edit(call, name, change, *more, more_guards=guards)
 
 
 def _canceled(call: Call, record: Rehearsals, reason: str) -> Rehearsals:
@@ -258,7 +259,11 @@ def _canceled(call: Call, record: Rehearsals, reason: str) -> Rehearsals:
 
 
 async def _edit(
-    call: Call, name: str, change: Callable[[Rehearsals, AppRecord], Rehearsals], *more: Operation
+    call: Call,
+    name: str,
+    change: Callable[[Rehearsals, AppRecord], Rehearsals],
+    *more: Operation,
+    more_guards: Sequence[Compare] = (),
 ) -> Rehearsals:
     fleet, key = call.fleet, key_of(REHEARSALS, name)
     for _ in range(EDIT_TRIES):
@@ -267,7 +272,7 @@ async def _edit(
         guards = [unchanged(fleet, prefix, name) for prefix in (REHEARSALS, APPS)]
         steps = [commands.put(key, record.dump()), *more]
         steps += [commands.delete(key_of(CANDIDATES, name))] if record.active is None else []
-        if revision := await call.transaction(guards, steps):
+        if revision := await call.transaction([*guards, *more_guards], steps):
             await fleet.catch_up(REHEARSALS, revision)
             return await show(call, ShowArguments(name))
     raise Failed(f"{name} is changing too fast; nothing was changed, try again")

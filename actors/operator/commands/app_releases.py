@@ -26,6 +26,7 @@ from fleet.apps.records import (
 )
 from fleet.apps.rehearsals.records import REHEARSALS, Purpose
 from fleet.causes import Cause
+from fleet.conflicts import Kind, Request
 from fleet.records import VolumeOperation, VolumePhase, key_of
 from fleet.storage import conversions
 from fleet.version import HAS_APPLICATIONS
@@ -39,17 +40,20 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..troubles import survival
 from ..verbs.app import DeployArguments, RollbackArguments
+from .admission import admit
 from .app_contents import files_of, read_deployed, read_stored
 from .app_data import homes_transaction
 from .app_drafts import Draft, draft_release
 from .app_plans import AppPlan, plan_of
 from .app_ports import refuse_collisions
 from .app_records import catch_up, contents, find_app, passed_rehearsal, unchanged
-from .app_tasks import refuse_during_restore, refuse_half_restored
 from .edits import EDIT_TRIES, CheckedFiles
 from .plans import PlanRow
 from .route_claims import about_ingress
 from .shipped import require_stored
+
+#: The release of a backup is a step of its restore, and repairs a partial data rollback.
+_PART_OF_RESTORE = frozenset({Kind.RESTORE, Kind.PARTIAL_ROLLBACK})
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +143,7 @@ async def check_restored(call: Call, name: str, saved: Contents, volumes: Volume
     Returns a machine for each part that may need another image, and warnings.
     """
     files = await files_of(call, saved)
-    draft = await draft_release(call, name, files, saved, None, volumes)
+    draft = await draft_release(call, name, files, saved, None, volumes, part_of=_PART_OF_RESTORE)
     fetch_on = {unit: found[0] for unit, found in draft.machines.items() if found and saved.parts[unit].has_image}
     return fetch_on, await about_ingress(call, files.services)
 
@@ -201,12 +205,9 @@ async def _begin(
     rehearsal: int = 0,
 ) -> AppPlan:
     replaces_data = request is not None or data is not None  # then what is replaced is kept instead
+    part_of = _part_of(request, data, rehearsal)
     for _ in range(EDIT_TRIES):
-        if request is None:
-            refuse_during_restore(call.fleet, name)
-        if not replaces_data:
-            refuse_half_restored(call.fleet, name)
-        draft = await draft_release(call, name, files, new, search, stops_all=data is not None)
+        draft = await draft_release(call, name, files, new, search, stops_all=data is not None, part_of=part_of)
         if not restores and request is None:  # a way back must stay open
             await refuse_collisions(call, draft)
         answer = await plan_of(
@@ -261,11 +262,30 @@ async def _begin(
         steps += [commands.delete(release_key(name, number)) for number in sorted(dropped)]
         if draft.reservation is not None:
             guards, steps = [*guards, draft.reservation.guard], [*steps, draft.reservation.step]
-        if revision := await call.transaction(guards, steps):
+        if revision := await _commit(call, draft, part_of, guards, steps):
             await call.fleet.catch_up(APPS, revision)
             return answer
         await catch_up(call, name)
     raise Failed(f"too many concurrent changes to {name}; nothing was changed")
+
+
+def _part_of(request: RestoreRecord | None, data: DataRestores | None, rehearsal: int) -> frozenset[Kind]:
+    """Return the kinds of running operations that a release is a step of."""
+    if request is not None:
+        return _PART_OF_RESTORE
+    if data is not None and data.conversion is None:
+        return frozenset({Kind.PARTIAL_ROLLBACK})
+    return frozenset({Kind.REHEARSAL, Kind.SCHEDULED_UPDATE}) if rehearsal else frozenset()
+
+
+async def _commit(
+    call: Call, draft: Draft, part_of: frozenset[Kind], guards: list[commands.Compare], steps: list[commands.Operation]
+) -> int:
+    """Admit a release and store it; return 0 if it must be drafted again."""
+    if unchanged(call.fleet, APPS, draft.name) not in guards:  # another command may have begun the same release
+        return 0
+    admission = admit(call, Request(Kind.DEPLOYMENT, (draft.name,), units=tuple(draft.new.parts), part_of=part_of))
+    return await call.transaction([*guards, *admission.guards], [*steps, *admission.steps])
 
 
 def _restored(fleet: FleetMirror, name: str) -> list[VolumeOperation]:

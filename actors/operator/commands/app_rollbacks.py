@@ -14,6 +14,7 @@ from fleet.apps.backups import catalog, storage
 from fleet.apps.backups.parts import oldest_data
 from fleet.apps.project import scoped
 from fleet.apps.records import AppRecord, Moment, Release
+from fleet.conflicts import Kind, Request
 from fleet.records import LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VolumeOperation, key_of
 from fleet.storage.ledger import Ledger
 from fleet.version import UNDOES_RESTORES
@@ -27,11 +28,11 @@ from ..fleet_view import view_of
 from ..verbs.app import DataRollbackArguments
 from ..verbs.volume import RestoreArguments
 from . import app_releases
+from .admission import admit, cancellation_warnings
 from .app_exports import known_volumes, specs_of
 from .app_plans import AppPlan
 from .app_records import catch_up, contents, find_app
 from .app_releases import DataRestores
-from .app_tasks import refuse_during_restore
 from .shipped import require_stored
 from .volume_backups import read_snapshots, repository_of
 from .volume_operations import plan_operation
@@ -59,7 +60,7 @@ async def plan(call: Call, args: DataRollbackArguments) -> DataRollback:
     fleet, name = call.fleet, args.name
     await catch_up(call, name)
     fleet.require(UNDOES_RESTORES)
-    refuse_during_restore(fleet, name)
+    admit(call, Request(Kind.DATA_ROLLBACK, (name,)))
     record = find_app(fleet, name)
     undone, moment = _choose(call, record, args)
     if not (old := contents(fleet, name, moment.live)).parts:
@@ -84,7 +85,9 @@ async def plan(call: Call, args: DataRollbackArguments) -> DataRollback:
     else:
         raise Failed(_refusal(call, record, found, moment, lacking))
     _check_room(ledger, found, args.no_keep)
-    return found
+    request = Request(Kind.DATA_ROLLBACK, (name,), tuple(found.copies), tuple(old.parts))
+    admit(call, request)
+    return replace(found, warnings=[*found.warnings, *cancellation_warnings(call, request)])
 
 
 async def begin(call: Call, args: DataRollbackArguments) -> AppPlan:
@@ -108,11 +111,9 @@ async def begin(call: Call, args: DataRollbackArguments) -> AppPlan:
 
 
 def _choose(call: Call, record: AppRecord, args: DataRollbackArguments) -> tuple[Release, Moment]:
-    name, newest = args.name, record.releases[-1]
+    name = args.name
     if args.to and args.before:
         raise BadRequest("--to and --before exclude each other")
-    if record.deployment is not None and newest.undoes and not newest.failure:
-        raise Failed(f"{name} is being rolled back with its data; 'argosy app status {name}' shows the progress")
     if args.before:
         undone = next((one for one in record.releases if one.number == args.before), None)
     else:

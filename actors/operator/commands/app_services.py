@@ -6,10 +6,11 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from fleet.apps.records import Part
 from fleet.compose.context import slug
+from fleet.conflicts import Kind, Request
 from fleet.records import MACHINES, Desired, MachineRecord
 from fleet.unitfile import names
 from fleet.version import OPENS_CHANNELS
-from kernel.errors import Failed, Missing
+from kernel.errors import Missing
 
 from ...unit.messages import SetGrace
 from ..app_rights import check_confined
@@ -18,8 +19,8 @@ from ..fleet_mirror import FleetMirror
 from ..verbs.app_service import GRACE_HERE, GraceArguments, Replica, ServiceArguments, ServicesArguments, StopArguments
 from ..verbs.unit import ChangeArguments
 from . import units as unit_commands
+from .admission import admit
 from .app_records import catch_up, contents, find_app, unit_states, with_extras
-from .app_tasks import refuse_during_restore, refuse_half_restored
 from .edits import is_timer
 from .listings import UnitRow, rows_in_turns
 
@@ -45,11 +46,7 @@ async def settled_parts(call: Call, name: str, only_stops: bool = False) -> dict
     """The parts of an application that nothing else is changing."""
     await catch_up(call, name)
     record = find_app(call.fleet, name)
-    refuse_during_restore(call.fleet, name)
-    if not only_stops:
-        refuse_half_restored(call.fleet, name)
-    if record.deployment is not None:
-        raise Failed(f"{name} is being changed; 'argosy app status {name}' shows the progress")
+    admit(call, Request(Kind.STOP if only_stops else Kind.START, (name,)))
     return with_extras(call.fleet, name, contents(call.fleet, name, record.current).parts)
 
 

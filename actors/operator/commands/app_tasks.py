@@ -5,8 +5,10 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from brain import commands
+from fleet import claims
 from fleet.apps.backups import tasks
 from fleet.apps.records import APPS, AppRecord
+from fleet.conflicts import Conflict, Request
 from fleet.records import UNITS, Desired, key_of
 from fleet.unitfile import parser
 from kernel.errors import Failed
@@ -16,23 +18,10 @@ from ..arguments import FilesArguments, UnitArguments, UnitFile
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs.app_backup import Task
-from .edits import check_files, finished_run, is_timer
+from .admission import admit_and_commit
+from .edits import check_files, is_timer
 from .explanations import in_short
-
-
-def task_of(fleet: FleetMirror, unit: str) -> Task:
-    """The present run of a job."""
-    record = fleet.unit(unit)
-    if record is None or record.desired is not Desired.LAUNCHED:
-        return Task(unit, "failed", f"it was {'destroyed' if record is None else 'stopped'}")
-    if finished_run(fleet, unit, record) is not None:
-        return Task(unit, "done")
-    for state in fleet.states_of(unit).values():
-        if state.run_id == record.run_id:
-            if state.active == "failed":
-                return Task(unit, "failed", state.problem or state.last_exit or state.result)
-            return Task(unit, "waiting", state.problem) if state.problem else Task(unit, "running")
-    return Task(unit, "waiting")
+from .task_states import task_of
 
 
 async def show(call: Call, args: UnitArguments) -> Task:
@@ -51,23 +40,16 @@ def is_restoring(fleet: FleetMirror, application: str) -> bool:
 
 
 def refuse_during_restore(fleet: FleetMirror, application: str) -> None:
-    """Raise :class:`Failed` while an application is being restored."""
+    """Raise :class:`Failed` while an application is being restored.  Commands use ``admission.admit`` instead."""
     if is_restoring(fleet, application):
-        unit = tasks.restore_unit(application)
-        raise Failed(
-            f"{application} is being restored: 'argosy unit logs {unit}' shows the progress, "
-            f"and 'argosy unit stop {unit}' cancels it"
-        )
+        raise Conflict(claims.of_restore(application).refusal)
 
 
 def refuse_half_restored(fleet: FleetMirror, application: str) -> None:
-    """Raise :class:`Failed` while an application's volumes are of two moments."""
-    if (record := fleet.find(AppRecord, APPS, application)) is not None and record.half_restored is not None:
-        raise Failed(
-            f"a rollback has restored only {', '.join(list(record.half_restored.copies)[:5])}, so the volumes of "
-            f"{application} do not fit each other. Repeat 'argosy app rollback {application} --data', with "
-            f"--leave VOLUME if one is to stay as it is, or run 'argosy app restore {application}'"
-        )
+    """Raise :class:`Failed` after a partial data rollback.  Commands use ``admission.admit`` instead."""
+    record = fleet.find(AppRecord, APPS, application)
+    if record is not None and (claim := claims.of_partial_rollback(application, record)) is not None:
+        raise Conflict(claim.refusal)
 
 
 async def checked(call: Call, files: dict[str, str]) -> dict[str, str]:
@@ -75,15 +57,16 @@ async def checked(call: Call, files: dict[str, str]) -> dict[str, str]:
     return (await check_files(call, FilesArguments([UnitFile(unit, text, unit) for unit, text in files.items()]))).texts
 
 
-async def launch(call: Call, texts: dict[str, str], *more: commands.Operation) -> Task:
-    """Store a job and perhaps its timer, and begin a new run, in one transaction with ``more``."""
+async def launch(call: Call, texts: dict[str, str], *more: commands.Operation, request: Request | None = None) -> Task:
+    """Store a job and its timer, if any, and begin a run, in one transaction with ``more`` that admits ``request``."""
     known, steps, since = call.fleet.stored_units(), list(more), call.wall()
     for unit, text in texts.items():
         before = known[unit].record if unit in known else new_record(text)
         record = replace(before, content=text, hash=parser.content_hash(text), next=None, desired=Desired.LAUNCHED)
         steps.append(commands.put(key_of(UNITS, unit), replace(record, run=record.run + (not is_timer(unit))).dump()))
     job = next(iter(texts))
-    revision = await call.transaction([known.guard(unit) for unit in texts], steps)
+    guards = [known.guard(unit) for unit in texts]
+    revision = await (admit_and_commit(call, request, guards, steps) if request else call.transaction(guards, steps))
     if not revision:
         raise Failed(f"another command is changing {job}; try again")
     await call.fleet.catch_up(UNITS, revision)

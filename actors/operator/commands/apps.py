@@ -35,6 +35,7 @@ from fleet.apps.records import (
 from fleet.apps.release import is_at_work
 from fleet.apps.release_history import trimmed
 from fleet.causes import Cause
+from fleet.conflicts import Kind, Request
 from fleet.records import UNITS, VOLUMES, Desired, RolloutPhase, key_of, name_in
 from fleet.storage.volumes import REPLICATED
 from fleet.unitfile import names
@@ -50,16 +51,25 @@ from ..clone_guard import all_clones
 from ..fleet_mirror import FleetMirror
 from ..troubles.survival import Survival, of_units
 from ..verbs import volume as volume_verbs
-from ..verbs.app import AppArguments, KeepArguments, RemoveArguments, Site, StatusArguments, WaitArguments
+from ..verbs.app import (
+    AppArguments,
+    KeepArguments,
+    ReleaseRow,
+    RemoveArguments,
+    ServiceRow,
+    Site,
+    StatusArguments,
+    WaitArguments,
+)
 from ..verbs.app_service import ServicesArguments
 from ..verbs.secret import SecretArguments
 from ..verbs.unit import ChangeArguments, LogsArguments
 from . import secrets, volume_storage, volumes
+from .admission import admit, admit_and_commit
 from .app_records import catch_up, contents, find_app, one_offs, unit_states, with_extras
 from .app_schedules import ScheduleRow, schedules
 from .app_services import parts_of
 from .app_sites import sites_of
-from .app_tasks import refuse_during_restore
 from .edits import EDIT_TRIES, change_units, is_timer, want
 from .listings import UnitRow, rows, rows_in_turns
 from .logs import LogStream, show_logs
@@ -91,40 +101,6 @@ class AppRow(_CloneFields):
 
 
 _Row = TypeVar("_Row", bound=AppRow)
-
-
-class ServiceRow(Struct):
-    """A unit file of an application."""
-
-    unit: str
-    state: str
-    units: int
-    healthy: int
-    detail: str
-    cause: Cause | None = None  # if it is failed or degraded
-
-
-class ReleaseRow(Struct):
-    """A release; ``state``: current, superseded, failed, deploying or rolling-back."""
-
-    release: int
-    state: str
-    who: str
-    began: float
-    ended: float | None
-    changes: dict[str, Change]
-    restores: int | None
-    reason: str
-    culprit: str
-    backup: str = ""  # that it has restored
-    undoes: int | None = None  # of a rollback with data: the release from before which it has the data
-    warning: str = ""  # about the snapshots that it was to take
-    relapse: str = ""  # how the live release has failed after this one was rolled back
-    interrupted: tuple[str, ...] = ()  # the jobs whose runs it has ended
-    rehearsal: int | None = None  # that it has passed
-    cause: Cause | None = None  # of its failure, unless a host before 0.6.0 has recorded that
-    is_partly_undone: bool = False  # its rollback was stopped, because the old version fails too
-    converts: str = ""  # the host path that it moves into a volume
 
 
 class AppStatus(AppRow):
@@ -408,8 +384,7 @@ async def restart_services(call: Call, args: ServicesArguments) -> list[UnitRow]
     fleet, name = call.fleet, args.name
     await catch_up(call, name)
     record = find_app(fleet, name)
-    if record.deployment is not None:
-        raise Failed(f"{name} is being changed; 'argosy app status {name}' shows the progress")
+    admit(call, Request(Kind.RESTART, (name,)))
     parts, stored = with_extras(fleet, name, contents(fleet, name, record.current).parts), fleet.stored_units()
 
     def started(chosen: Iterable[str]) -> list[str]:
@@ -429,7 +404,9 @@ async def restart_services(call: Call, args: ServicesArguments) -> list[UnitRow]
         )
         await fleet.catch_up(UNITS, revision)
     if others := [unit for unit in units if unit not in everywhere]:
-        await restart_rolling(call, ChangeArguments(others, args.within, args.no_block), is_alone=True)
+        await restart_rolling(
+            call, ChangeArguments(others, args.within, args.no_block), is_alone=True, application=name
+        )
     return rows(fleet, units)
 
 
@@ -452,14 +429,15 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
     is_gone, ended = False, dict[str, str]()
     for _ in range(EDIT_TRIES):
         await catch_up(call, name)
-        refuse_during_restore(fleet, name)
+        request = Request(Kind.REMOVAL, (name,))
+        admit(call, request)
         if is_gone := deletes and key not in fleet.items(APPS):
             break
         record = replace(find_app(fleet, name), deployment=Deployment(Phase.REMOVING))
         guard = commands.modified_at(key, fleet.items(APPS)[key].mod)
         ended = await _backup_units(call, name)
         steps = [commands.put(key, record.dump()), *(commands.delete(key_of(UNITS, unit)) for unit in ended)]
-        if revision := await call.transaction([guard], steps):
+        if revision := await admit_and_commit(call, request, [guard], steps):
             await fleet.catch_up(APPS, revision)
             break
     else:
@@ -518,7 +496,7 @@ def _repository(fleet: FleetMirror, unit: str) -> str:
 async def _delete_volume(call: Call, volume: str, machine: str) -> None:
     fleet, key = call.fleet, key_of(VOLUMES, machine, volume)
     copy = volumes.find_copy(fleet, volume, machine)[1]
-    volumes.refuse_busy(volumes.running_on(fleet, volume))
+    admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(volume,)))
     if using := [unit for unit in copy.units if fleet.unit(unit) is not None]:
         raise Failed(f"volume {volume} was not deleted, because {using[0]} uses it")
     if not fleet.is_alive(machine):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 from msgspec.structs import replace
 
+from fleet.conflicts import Kind, Request
 from fleet.records import ORDERS, VOLUMES, Drain, key_of
 from fleet.scheduling import placement
 from fleet.scheduling.placement import Placements
@@ -51,7 +52,7 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
         raise BadRequest(f"--deadline: must be positive and at most 30 days, not {deadline_s:g} s")
     now = call.wall()
     order = Drain(round(now, 3), round(now + deadline_s, 3), args.reason)
-    revision = await change_orders(call, machine, lambda orders: replace(orders, drain=order))
+    revision = await change_orders(call, machine, lambda orders: replace(orders, drain=order), Request(Kind.DRAIN))
     if not args.no_block:
         deadline, own = call.actor.now() + args.within, key_of(VOLUMES, machine, "")
         await _wait_until_empty(call, machine, revision, deadline)

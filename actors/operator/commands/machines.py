@@ -10,6 +10,7 @@ from msgspec.structs import asdict, replace
 
 from brain import commands, kv
 from brain.store import Item, prefix_end
+from fleet.conflicts import Request
 from fleet.figures.values import Disk, MachineFigures
 from fleet.network.attachments import names_in_member_key
 from fleet.network.records import MEMBERS
@@ -27,6 +28,7 @@ from ..call import Call
 from ..conditions import MachineCondition, conditions
 from ..fleet_mirror import FleetMirror
 from ..verbs.machine import MetadataArguments, RemoveArguments
+from .admission import admit_and_commit
 from .snapshots import take_part
 from .storage import check_removal
 
@@ -249,13 +251,16 @@ async def set_metadata(call: Call, args: MetadataArguments) -> dict[str, str]:
     return fleet.orders(machine).merged(own)
 
 
-async def change_orders(call: Call, machine: str, change: Callable[[Orders], Orders]) -> int:
-    """Change the stored orders of a machine; returns the revision of the change."""
+async def change_orders(
+    call: Call, machine: str, change: Callable[[Orders], Orders], request: Request | None = None
+) -> int:
+    """Change the stored orders of a machine, and admit ``request``; returns the revision of the change."""
     key = key_of(ORDERS, machine)
     item: Item | None = await call.read(lambda store: store.live.get(key))
     changed = change(orders(item))
     guard = commands.modified_at(key, item.mod if item is not None else 0)
-    revision = await call.transaction([guard], [commands.put(key, changed.dump())])
+    steps = [commands.put(key, changed.dump())]
+    revision = await (admit_and_commit(call, request, [guard], steps) if request else call.transaction([guard], steps))
     if not revision:
         raise Failed(f"somebody else is changing {call.fleet.machine_name(machine)} right now; try again")
     return revision

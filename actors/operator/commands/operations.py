@@ -16,9 +16,9 @@ from ...pace import Pace
 from ..arguments import Arguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
-from .app_tasks import task_of
 from .drains import is_occupied
 from .rollouts import rollout_row
+from .task_states import task_of
 
 #: The most operations in an answer.
 LISTED_MAX = 1_000

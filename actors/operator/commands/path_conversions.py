@@ -27,14 +27,13 @@ from ...leader import storage_ledger
 from ...pace import Pace
 from ..call import Call
 from ..fleet_view import view_of
-from ..verbs.volume import OperationArguments, ReplicateArguments
+from ..verbs.volume import OperationArguments, OperationRow, ReplicateArguments
 from . import app_contents, app_releases, volume_operations
 from .app_data import survey_machines
 from .app_exports import specs_of
 from .app_records import catch_up, contents, find_app, unchanged
 from .app_releases import DataRestores
 from .path_volumes import existing_volumes, refuse_other_units
-from .volume_operations import OperationRow
 from .volumes import all_copies, running_on
 
 

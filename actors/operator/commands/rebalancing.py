@@ -5,14 +5,16 @@ from __future__ import annotations
 from msgspec import Struct
 
 from brain import commands
+from fleet.conflicts import Kind, Request
 from fleet.records import REBALANCE, PlannedMove, RebalancePlan
 from fleet.scheduling import placement
-from kernel.errors import BadRequest
+from kernel.errors import BadRequest, Failed
 
 from ...pace import Pace
 from ..call import Call
 from ..fleet_view import view_of
 from ..verbs.cluster import PER_MINUTE, RebalanceArguments
+from .admission import admit_and_commit
 
 #: The highest rate of a rebalance, in moves per minute.
 PER_MINUTE_MAX = 600
@@ -47,5 +49,7 @@ async def rebalance(call: Call, args: RebalanceArguments) -> Rebalance:
             moves += [move] if move is not None else []
             await pace.count(len(view.state.machines))
     if args.apply and moves:
-        await call.change(commands.put(REBALANCE, RebalancePlan(tuple(moves), per_minute, 0.0).dump()))
+        step = commands.put(REBALANCE, RebalancePlan(tuple(moves), per_minute, 0.0).dump())
+        if not await admit_and_commit(call, Request(Kind.REBALANCE), [], [step]):
+            raise Failed("other operations are beginning right now; try again")
     return Rebalance([MoveRow(unit, name(a), name(b)) for unit, a, b in moves], args.apply and bool(moves))

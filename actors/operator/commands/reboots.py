@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
-
 from brain import commands
 from brain.locks import GUARDED_VOTERS_MIN
-from fleet.records import UPDATE_POLICY, DistributionState
+from fleet.conflicts import Claim, Kind, Request
+from fleet.records import UPDATE_POLICY
 from fleet.troubles.report import some
 from fleet.updates import rounds
 from fleet.updates.rounds import CANCEL, ROUND, Cluster, RebootRound
@@ -16,37 +15,12 @@ from kernel.errors import BadRequest, Failed
 from ...leader.reboots import cluster_of, policy_of, round_of
 from ..arguments import Arguments
 from ..call import Call
-from ..verbs.machine import RebootArguments
+from ..verbs.machine import RebootArguments, RoundStatus, SystemRow, Updates
+from .admission import Admission, admit
 from .drains import stranded
 
 #: The most machines that are searched for units which cannot leave them.
 EXAMINED_MAX = 20
-
-
-class RoundStatus(Struct):
-    """The current or last round."""
-
-    number: int
-    subject: str
-    state: str  # running, halted, canceled or done
-    left: list[str]  # it is the turn of the first
-    reason: str
-
-
-class SystemRow(Struct):
-    """A machine's system; ``distribution`` is None if its host cannot reboot it."""
-
-    machine: str
-    engine: str
-    distribution: DistributionState | None
-
-
-class Updates(Struct):
-    """The distributions' updates."""
-
-    enabled: bool
-    round: RoundStatus
-    machines: list[SystemRow]
 
 
 async def reboot(call: Call, args: RebootArguments) -> RoundStatus:
@@ -57,14 +31,22 @@ async def reboot(call: Call, args: RebootArguments) -> RoundStatus:
         raise Failed(f"{some(unable)}: a host reboots its machine only as argosy.service, or with a reboot-command")
     if lost := [cluster.machines[one].name for one in chosen if one not in cluster.alive]:
         raise Failed(f"{some(lost)}: lost; start or remove such machines, or name only the others")
-    has_begun = any(turn.before is not None and not turn.is_over for turn in cluster.turns.values())
-    if current.left and (current.failure or not current.installs or has_begun):
-        status = _status(current, cluster)
-        raise Failed(f"a round of {status.subject} is {status.state} ({status.reason}); '{CANCEL}' ends it")
     if args.all:
         leader = (await call.status()).leader
         chosen.sort(key=lambda machine: machine == leader)
-    return await _write(call, RebootRound(current.number + 1, tuple(chosen), since=cluster.now), revision, cluster)
+    admission = admit(call, Request(Kind.REBOOT), [_claim(current, cluster)] if current.left else [])
+    following = RebootRound(current.number + 1, tuple(chosen), since=cluster.now)
+    return await _write(call, following, revision, cluster, admission)
+
+
+def _claim(current: RebootRound, cluster: Cluster) -> Claim:
+    """Describe a round that has machines left."""
+    has_begun = any(turn.before is not None and not turn.is_over for turn in cluster.turns.values())
+    is_pending = current.installs and not current.failure and not has_begun
+    status = _status(current, cluster)
+    name = f"a round of {status.subject}"
+    refusal = f"{name} is {status.state} ({status.reason}); '{CANCEL}' ends it"
+    return Claim(Kind.PENDING_UPDATES if is_pending else Kind.REBOOT, name, refusal)
 
 
 async def outages(call: Call, args: RebootArguments) -> list[str]:
@@ -85,7 +67,7 @@ async def cancel(call: Call, _: Arguments) -> RoundStatus:
     current, revision, cluster = await _read(call)
     if not current.left:
         return _status(current, cluster)
-    return await _write(call, rounds.canceled(current, cluster.now), revision, cluster)
+    return await _write(call, rounds.canceled(current, cluster.now), revision, cluster, Admission())
 
 
 async def show_updates(call: Call, _: Arguments) -> Updates:
@@ -112,8 +94,11 @@ async def _read(call: Call) -> tuple[RebootRound, int, Cluster]:
     return round_of(item), item.mod if item is not None else 0, cluster
 
 
-async def _write(call: Call, following: RebootRound, revision: int, cluster: Cluster) -> RoundStatus:
-    if not await call.transaction([commands.modified_at(ROUND, revision)], [commands.put(ROUND, following.dump())]):
+async def _write(
+    call: Call, following: RebootRound, revision: int, cluster: Cluster, admission: Admission
+) -> RoundStatus:
+    guards = [commands.modified_at(ROUND, revision), *admission.guards]
+    if not await call.transaction(guards, [commands.put(ROUND, following.dump()), *admission.steps]):
         raise Failed("another command has just changed the rolling reboot; try again")
     return _status(following, cluster)
 

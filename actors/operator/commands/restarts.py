@@ -6,8 +6,9 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.commands import Compare, Operation
+from fleet.conflicts import Kind, Request
 from fleet.deploy.restart import RESTARTS, RestartRecord
-from fleet.records import ROLLOUTS, RolloutRecord, key_of
+from fleet.records import key_of
 from fleet.unitfile import names
 from fleet.version import RESTARTS_IN_STEPS
 from kernel.errors import BadRequest, Failed, Missing
@@ -17,6 +18,7 @@ from ...stored_units import StoredUnits
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs.unit import ChangeArguments
+from .admission import admit
 from .edits import EDIT_TRIES, is_timer, refuse_many_instances, unit_names
 from .explanations import in_short
 from .listings import UnitRow, rows_in_turns
@@ -26,7 +28,9 @@ from .storage_guards import refuse_storage_units
 TEMPLATES_MAX = 100
 
 
-async def restart_rolling(call: Call, args: ChangeArguments, is_alone: bool = False) -> list[UnitRow]:
+async def restart_rolling(
+    call: Call, args: ChangeArguments, is_alone: bool = False, application: str = ""
+) -> list[UnitRow]:
     """Restart units, as few at a time as MaxUnavailable= says, and wait until all are healthy again."""
     fleet = call.fleet
     fleet.require(RESTARTS_IN_STEPS)
@@ -35,7 +39,12 @@ async def restart_rolling(call: Call, args: ChangeArguments, is_alone: bool = Fa
         await call.actor.events_taken()
         groups = _groups(fleet, await unit_names(call, args.units, paths=True))
         await refuse_storage_units(call, groups)
-        if revision := await call.transaction(*_begin(fleet, groups, call.wall(), is_alone)):
+        owners = {*groups, *(unit for units in groups.values() for unit in units)}
+        admission = admit(
+            call, Request(Kind.RESTART, (application,) if application else (), units=tuple(sorted(owners)))
+        )
+        guards, steps = _begin(fleet, groups, call.wall(), is_alone)
+        if revision := await call.transaction([*guards, *admission.guards], [*steps, *admission.steps]):
             break
     else:
         raise Failed("too many concurrent changes to the same units; nothing was changed")
@@ -74,10 +83,6 @@ def _check(fleet: FleetMirror, known: StoredUnits, name: str, units: list[str]) 
         raise Failed(f"{name} is not started; 'argosy unit start' starts it")
     if (spec := known.spec(launched[0])) is not None and spec.is_global:
         raise BadRequest(f"{name} is global: 'argosy unit update' with a changed file restarts it machine by machine")
-    for owner in {name, names.parse(name).template} - {""}:
-        rollout = fleet.find(RolloutRecord, ROLLOUTS, owner)
-        if rollout is not None and not rollout.phase.is_over:
-            raise Failed(f"{owner} is being rolled out ({rollout.phase}); see 'argosy unit rollout {owner}'")
 
 
 def _begin(

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from msgspec import Struct, field
+from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
 from fleet.apps import handover
+from fleet.conflicts import Kind, Request
 from fleet.deploy import rollout
 from fleet.records import ROLLOUTS, RolloutKind, RolloutPhase, RolloutRecord, UnitVersion, key_of, name_in
 from fleet.unitfile import first_versions, names
@@ -21,8 +22,9 @@ from ...stored_versions import Begun, PlannedChange, StoredVersions, begin
 from ..arguments import Arguments, UnitArguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
-from ..verbs.deploy import RollbackArguments, RolloutArguments, UpdateArguments
+from ..verbs.deploy import RollbackArguments, RolloutArguments, RolloutRow, UpdateArguments
 from . import handovers
+from .admission import admit
 from .edits import check_files, new_meanings, parse_related, refuse_cycles, refuse_many_instances, refuse_other_names
 from .route_claims import reserve
 from .shipped import require_stored
@@ -35,21 +37,6 @@ class Updated(Struct, frozen=True):
     units: list[Begun]
     warnings: list[str]
     restarted: list[str] = []  # with new files, but without a rollout
-
-
-class RolloutRow(Struct, frozen=True):
-    """One rollout in a listing."""
-
-    unit: str
-    phase: RolloutPhase
-    old: str = field(name="from")
-    new: str = field(name="to")
-    targets: int
-    changed: int
-    reason: str
-    failed: tuple[str, ...]
-    began: float
-    ended: float | None
 
 
 class VersionRow(Struct, frozen=True):
@@ -75,7 +62,7 @@ async def update(call: Call, args: UpdateArguments) -> Updated:
     def change(stored: StoredVersions, unit: str) -> PlannedChange[Begun]:
         refuse_other_names(stored.units, checked.only(unit))
         refuse_cycles(stored.units, checked.only(unit))
-        planned = begin(stored, unit, files[unit], how, call.wall())
+        planned = _admitted(call, begin(stored, unit, files[unit], how, call.wall()))
         return _give_up(stored, planned) if planned.answer.change == "none" else planned
 
     known = call.fleet.stored_units()
@@ -98,6 +85,13 @@ async def update(call: Call, args: UpdateArguments) -> Updated:
         for unit in sorted(files)
     ]
     return Updated(begun, warnings, handovers.restarted(known, givers))
+
+
+def _admitted(call: Call, planned: PlannedChange[Begun]) -> PlannedChange[Begun]:
+    """Add the admission of a rollout to the change that begins it."""
+    admission = admit(call, Request(Kind.ROLLOUT, units=(planned.answer.unit,)))
+    guards = [*planned.guards, *admission.guards]
+    return PlannedChange(planned.answer, guards, [*planned.steps, *admission.steps], planned.files)
 
 
 def _give_up(stored: StoredVersions, planned: PlannedChange[Begun]) -> PlannedChange[Begun]:
@@ -124,7 +118,7 @@ async def roll_back(call: Call, args: RollbackArguments) -> Begun:
             steps = [commands.put(key_of(ROLLOUTS, unit), record.dump())]
             return PlannedChange(Begun(unit, "rollout", active.old), [stored.guard(ROLLOUTS, unit)], steps)
         version = _earlier(stored, unit, to)
-        begun = begin(stored, unit, version.content, None, call.wall())
+        begun = _admitted(call, begin(stored, unit, version.content, None, call.wall()))
         return PlannedChange(replace(begun.answer, to=version.hash), begun.guards, begun.steps, begun.files)
 
     before = await read_stored(call)

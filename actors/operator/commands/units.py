@@ -8,7 +8,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
-from fleet.records import ROLLOUTS, TIMERS, UNITS, Desired, RolloutRecord, StateRecord, key_of
+from fleet.conflicts import Kind, Request
+from fleet.records import TIMERS, UNITS, Desired, StateRecord, key_of
 from fleet.scheduling import dependencies
 from fleet.unitfile import parser, readings
 from fleet.unitfile.dialect import unmarked
@@ -25,6 +26,7 @@ from ..call import Call
 from ..fleet_mirror import CHECK_S, FleetMirror
 from ..verbs import unit as unit_verbs
 from ..verbs.unit import ChangeArguments, SubmitArguments
+from .admission import admit
 from .edits import (
     EDIT_BATCH,
     Edits,
@@ -90,7 +92,7 @@ async def submit(call: Call, args: SubmitArguments) -> Submitted:
                 changes[unit], kept[unit] = "kept", _about_kept(unit, old.content, files[unit])
                 continue
             else:  # what the record says beside the file stays, also if an earlier version wrote it
-                _refuse_rollout(call.fleet, unit)
+                admit(call, Request(Kind.REPLACEMENT, units=(unit,)))
                 changes[unit], record = "replaced", replace(old, content=files[unit], hash=digest, next=None)
             if args.unload:
                 record = replace(record, desired=Desired.INACTIVE)
@@ -109,13 +111,6 @@ def _about_kept(unit: str, stored: str, given: str) -> str:
         return f"{unit} differs from what is stored; --replace takes the new one"
     changes = "; ".join([*readings.changes(unit, stored, given), *partitions.changes(unit, stored, given)])
     return f"{unit} keeps the meaning that an earlier version gave it; --replace changes {changes}"
-
-
-def _refuse_rollout(fleet: FleetMirror, unit: str) -> None:
-    active = fleet.find(RolloutRecord, ROLLOUTS, unit)
-    if active is not None and not active.phase.is_over:
-        how = "unit update takes the new file, unit rollback ends it"
-        raise Failed(f"{unit} is being rolled out ({active.phase}): {how}")
 
 
 async def destroy(call: Call, args: ChangeArguments) -> Destroyed | bool:

@@ -13,6 +13,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
+from fleet.conflicts import Kind, Request
 from fleet.records import VOLUMES, VolumeCopy, key_of
 from kernel.errors import BadRequest, Failed
 
@@ -29,17 +30,8 @@ from ..verbs.volume import (
     VolumeArguments,
     WriteArguments,
 )
-from .volumes import (
-    STEP_S,
-    all_copies,
-    commit_change,
-    find_copy,
-    is_replicated,
-    refuse_busy,
-    running_on,
-    units_using,
-    with_volumes,
-)
+from .admission import admit
+from .volumes import STEP_S, all_copies, commit_change, find_copy, is_replicated, units_using, with_volumes
 
 
 class MoveBegun(Struct):
@@ -58,7 +50,7 @@ async def move(call: Call, args: MoveArguments) -> MoveBegun:
         raise BadRequest(f"{volume} is replicated, and this client would move only a local volume; upgrade it")
     source, copy = find_copy(fleet, volume, args.source)
     target = fleet.find_machine(args.machine)
-    refuse_busy(running_on(fleet, volume))
+    admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(volume,)))
     for machine in (source, target):
         if not fleet.is_alive(machine):
             raise Failed(f"{fleet.machine_name(machine)} is lost: a move needs both machines")
@@ -81,7 +73,7 @@ async def begin(call: Call, args: BeginArguments) -> dict[str, int | str]:
     fleet, volume = call.fleet, args.volume
     source, copy = find_copy(fleet, volume, args.source)
     target = fleet.find_machine(args.target)
-    refuse_busy(running_on(fleet, volume))
+    admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(volume,)))
     if copy.target != fleet.machine_name(target) or units_using(fleet, source, copy):
         raise BadRequest(f"volume {volume} is not ready to be copied; start with 'argosy volume move'")
     session = call.host.ports.rng.token()
@@ -104,7 +96,7 @@ async def finish(call: Call, args: FinishArguments) -> Any:
     fleet, volume = call.fleet, args.volume
     source, copy = find_copy(fleet, volume, args.source)
     target = fleet.find_machine(args.target)
-    refuse_busy(running_on(fleet, volume))
+    admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(volume,)))
     if copy.target != fleet.machine_name(target):
         raise BadRequest(f"volume {volume} is not being moved to {fleet.machine_name(target)}")
     old, new = key_of(VOLUMES, source, volume), key_of(VOLUMES, target, volume)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from brain import commands
+from fleet.conflicts import Kind, Request
 from fleet.records import VOLUME_OPERATIONS, VolumeOperation, key_of
 from fleet.storage import choices, conversions
 from fleet.unitfile import names, parser
@@ -24,12 +25,12 @@ from ...volume_worker import Workers
 from ..arguments import FilesArguments
 from ..call import Call
 from ..fleet_view import view_of
-from ..verbs.volume import ImportArguments, ImportPieceArguments
+from ..verbs.volume import ImportArguments, ImportPieceArguments, OperationRow
 from . import path_volumes
+from .admission import admit
 from .edits import check_files
 from .shipped import refuse_older_machines
-from .volume_operations import ATTEMPTS_MAX, OperationRow, begin_operation, draft_operation, require_mounter
-from .volumes import refuse_busy, running_on
+from .volume_operations import ATTEMPTS_MAX, begin_operation, draft_operation, require_mounter
 
 
 async def begin(call: Call, args: ImportArguments) -> OperationRow:
@@ -43,7 +44,7 @@ async def begin(call: Call, args: ImportArguments) -> OperationRow:
     await refuse_older_machines(call, "an import")
     if args.copy_of:
         call.fleet.require(GUARDS_DATA)
-    refuse_busy(running_on(call.fleet, args.volume))
+    admit(call, Request(Kind.VOLUME_MOVE, volumes=(args.volume,)))
     paths = path_volumes.converted_paths(call.fleet, application)
     paths |= path_volumes.adopted_paths(call, application, [args.copy_of] if copies_path else [])
     files = await path_volumes.with_volumes(call, application, args.files, paths)

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Container
 from typing import Literal
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
+from fleet import claims
+from fleet.apps.records import APPS, owner_of
+from fleet.conflicts import Kind, Request
 from fleet.records import (
     LAST_VOLUME_OPERATION,
     PLACES,
@@ -35,9 +37,10 @@ from ...leader import inventory, storage_ledger
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import FleetView, view_of
-from ..verbs.volume import OperationArguments, StartMoveArguments, VolumeArguments
+from ..verbs.volume import OperationArguments, OperationRow, StartMoveArguments, VolumeArguments
+from .admission import admit
 from .explanations import in_short
-from .volumes import all_copies, commit_change, find_copy, refuse_busy, running_on
+from .volumes import all_copies, commit_change, find_copy, running_on
 
 #: Attempts to store a change while others change the same keys.
 ATTEMPTS_MAX = 5
@@ -49,42 +52,6 @@ _PLANNERS: dict[str, Callable[[Placements, Container[str], str, str, str, Collec
     "restore": plans.restore,
     "import": plans.fill,
 }
-
-
-class OperationRow(Struct):
-    """An operation; ``id`` is empty if there was nothing to do.
-
-    ``cleaning``: live machines are deleting files; ``starting``, ``failing``: about units, once it is over.
-    """
-
-    id: str
-    volume: str
-    machine: str
-    phase: str = VolumePhase.DONE
-    summary: str = ""
-    activity: str = ""
-    volumes: tuple[str, ...] = ()
-    units: tuple[str, ...] = ()
-    snapshot: str = ""
-    done_bytes: int = 0
-    total_bytes: int = 0
-    notes: tuple[str, ...] = ()
-    canceled: bool = False
-    cleaning: bool = False
-    starting: tuple[str, ...] = ()
-    failing: tuple[str, ...] = ()
-    warnings: tuple[str, ...] = ()  # about units that may run twice
-    is_waiting: bool = False  # for the other volumes of its application
-    kept_as: str = ""  # the snapshot that keeps what a restore replaces
-    rate: int = 0  # bytes per second
-    seconds_left: float | None = None
-    advanced: float = 0.0  # changes for as long as its machine is seen at work
-    may_cancel: bool = True
-    dependents: tuple[str, ...] = ()  # the services that are restarted with its units
-    #: of the copy of a host path: that path, whether its volume is replicated, and the release that mounts the volume
-    path: str = ""
-    is_replicated: bool = False
-    release: int = 0
 
 
 async def move(call: Call, args: StartMoveArguments) -> OperationRow:
@@ -163,6 +130,7 @@ def draft_operation(
 async def begin_operation(call: Call, draft: VolumeOperation) -> OperationRow:
     """Plan an operation and store it, unless it conflicts with another."""
     fleet = call.fleet
+    kind = claims.kind_of_volume_operation(draft)
     for _ in range(ATTEMPTS_MAX):
         last = await call.read(lambda store: store.live.get(LAST_VOLUME_OPERATION))
         await fleet.catch_up(VOLUME_OPERATIONS, last.mod if last is not None else 0)
@@ -170,16 +138,16 @@ async def begin_operation(call: Call, draft: VolumeOperation) -> OperationRow:
             if _request(other) == _request(draft) and not other.canceled and draft.kind != "import":
                 return await _row(call, other)
         if sum(not operations.is_waiting(one) for one in _running(fleet)) >= RUNNING_MAX:
-            refuse_busy([one for one in _running(fleet) if draft.volume in one.volumes])
+            admit(call, Request(kind, volumes=(draft.volume,)))
             raise Failed(
                 f"operations_max: {RUNNING_MAX} volumes are being moved or restored; 'argosy volume list' shows them"
             )
         operation = await plan_operation(call, draft)
         guard = commands.modified_at(LAST_VOLUME_OPERATION, last.mod if last is not None else 0)
         record = commands.put(key_of(VOLUME_OPERATIONS, operation.id), operation.dump())
-        if revision := await call.transaction(
-            [guard], [record, commands.put(LAST_VOLUME_OPERATION, operation.id.encode())]
-        ):
+        admission = admit(call, request_for(fleet, kind, operation.volume, operation))
+        steps = [record, commands.put(LAST_VOLUME_OPERATION, operation.id.encode()), *admission.steps]
+        if revision := await call.transaction([guard, *admission.guards], steps):
             await fleet.catch_up(VOLUME_OPERATIONS, revision)
             return await _row(call, operation)
     raise Failed("other operations on volumes are beginning right now; try again")
@@ -188,7 +156,20 @@ async def begin_operation(call: Call, draft: VolumeOperation) -> OperationRow:
 async def plan_operation(call: Call, draft: VolumeOperation) -> VolumeOperation:
     """An operation with its volumes and units; it may be stored while ``LAST_VOLUME_OPERATION`` stays the same."""
     async with view_of(call) as view:
-        return _planned(call.fleet, view, draft)
+        return _planned(call, view, draft)
+
+
+def request_for(fleet: FleetMirror, kind: Kind, volume: str, planned: VolumeOperation | None = None) -> Request:
+    """Describe an operation on a volume for its admission.  It concerns every application that uses the volume."""
+    users = set(planned.units if planned else ())
+    for (name, _), copy in all_copies(fleet).items():
+        if name == volume:
+            users.update(copy.units)
+    owners = {owner_of(record) for unit in users if (record := fleet.unit(unit)) is not None}
+    if "." in volume:
+        owners.add(volume.partition(".")[0])
+    applications = tuple(sorted(name for name in owners if name and key_of(APPS, name) in fleet.items(APPS)))
+    return Request(kind, applications, (volume, *(planned.volumes if planned else ())))
 
 
 def _request(operation: VolumeOperation) -> tuple[str, ...]:
@@ -210,14 +191,14 @@ class _Wanted:
 def _running(fleet: FleetMirror) -> list[VolumeOperation]:
     """The unfinished operations.  One that waits for a lost machine gives way to a restore on another."""
     running = (one for one in inventory.volume_operations(fleet.items) if not one.phase.is_over)
-    return [
-        one for one in running if one.stored or not is_in_place(one) or may_cancel(one) or fleet.is_alive(one.target)
-    ]
+    return [operation for operation in running if not claims.is_stranded(operation, fleet.is_alive(operation.target))]
 
 
-def _planned(fleet: FleetMirror, view: FleetView, draft: VolumeOperation) -> VolumeOperation:
-    stored, running = inventory.volume_operations(fleet.items), _running(fleet)
-    refuse_busy([one for one in running if draft.volume in one.volumes])
+def _planned(call: Call, view: FleetView, draft: VolumeOperation) -> VolumeOperation:
+    fleet = call.fleet
+    stored = inventory.volume_operations(fleet.items)
+    kind = claims.kind_of_volume_operation(draft)
+    admit(call, Request(kind, volumes=(draft.volume,)))
     if draft.target not in view.state.machines:
         raise Failed(f"{draft.target_name} is lost")
     if draft.kind == "restore" and view.state.volumes.kind(draft.volume) == "shared":
@@ -227,7 +208,7 @@ def _planned(fleet: FleetMirror, view: FleetView, draft: VolumeOperation) -> Vol
         plan = _PLANNERS[draft.kind](
             view.state, _Wanted(fleet), draft.volume, draft.source, draft.target, view.with_volumes
         )
-    refuse_busy([one for one in running if not set(plan.volumes).isdisjoint(one.volumes)])
+    admit(call, Request(kind, volumes=plan.volumes))
     for one in stored:
         if not set(plan.volumes).isdisjoint(one.volumes) and _is_cleaning(fleet, one):
             raise Failed(

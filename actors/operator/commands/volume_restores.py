@@ -6,6 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from fleet.apps.backups.parts import files_for
+from fleet.conflicts import Kind
 from fleet.records import VolumeOperation
 from fleet.storage import conversions, snapshots
 from fleet.storage.ledger import Ledger
@@ -22,13 +23,14 @@ from ...leader import inventory, storage_ledger
 from ...repositories import open_repository
 from ..call import Call
 from ..fleet_mirror import FleetMirror
-from ..verbs.volume import RestoreArguments
+from ..verbs.volume import OperationRow, RestoreArguments
+from .admission import cancellation_warnings
 from .volume_backups import read_snapshots, repository_of
 from .volume_operations import (
-    OperationRow,
     begin_operation,
     draft_operation,
     draft_replicated,
+    request_for,
     require_mounter,
     second_copies,
 )
@@ -47,9 +49,10 @@ class RestoreSource(Struct, frozen=True):
 async def plan(call: Call, args: RestoreArguments) -> RestoreSource:
     """What a restore would take; raises an error if there is no such thing."""
     ledger, _ = await call.read(storage_ledger.read)
+    canceled = tuple(cancellation_warnings(call, request_for(call.fleet, Kind.VOLUME_RESTORE, args.volume)))
     if snapshots.is_name(args.snapshot):
         chosen = choose_snapshot(call.fleet, ledger, args.volume, args.snapshot)
-        return RestoreSource(chosen.name, args.volume, chosen.time)
+        return RestoreSource(chosen.name, args.volume, chosen.time, canceled)
     draft = await draft_restore(call, args)
     try:
         found = files_for(await read_snapshots(call, draft.target, draft.repository, False), args.volume, args.snapshot)
@@ -57,7 +60,7 @@ async def plan(call: Call, args: RestoreArguments) -> RestoreSource:
         raise Failed(str(error)) from None
     copy = all_copies(call.fleet).get((args.volume, draft.source))
     warnings = second_copies(call.fleet, replace(draft, units=tuple(copy.units))) if copy is not None else ()
-    return RestoreSource(found.id, found.volume, found.time, warnings)
+    return RestoreSource(found.id, found.volume, found.time, warnings + canceled)
 
 
 async def restore(call: Call, args: RestoreArguments) -> OperationRow:

@@ -6,6 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
+from fleet.conflicts import Kind, Request
 from fleet.records import VOLUMES, key_of
 from fleet.sizes import format_size
 from fleet.storage import choices, conversions, pressure, snapshots
@@ -26,12 +27,13 @@ from ...storage.messages import REPAIR_S, Repair
 from ...volume_worker import Workers
 from ..call import Call
 from ..fleet_view import view_of
-from ..verbs.volume import ReplicateArguments, ResizeArguments, SnapshotsArguments, VolumeArguments
+from ..verbs.volume import OperationRow, ReplicateArguments, ResizeArguments, SnapshotsArguments, VolumeArguments
 from . import path_conversions
+from .admission import admit
 from .path_volumes import existing_volumes
-from .volume_operations import OperationRow, begin_operation, draft_operation, draft_replicated, require_mounter
+from .volume_operations import begin_operation, draft_operation, draft_replicated, require_mounter
 from .volume_restores import choose_snapshot, kept_of, snapshots_of
-from .volumes import all_copies, commit_change, find_copy, refuse_busy, running_on
+from .volumes import all_copies, commit_change, find_copy
 
 #: Seconds for which a resize waits for its outcome.  A later failure is reported as a trouble.
 _GROW_S = 8.0
@@ -149,7 +151,7 @@ async def repair(call: Call, args: VolumeArguments) -> Repaired:
     record = _record(ledger, volume)
     if record.kind != "block" or record.name not in ledger.created:
         raise BadRequest(f"{volume} has no file system of its own: it is shared, or has never been mounted")
-    refuse_busy(running_on(fleet, volume))
+    admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(volume,)))
     if why := ledger.snapshot_shortage([record]) and pressure.backup_shortage(
         status_of(fleet.items(STATUS).get(STATUS))
     ):
@@ -169,10 +171,10 @@ async def delete(call: Call, args: VolumeArguments) -> None:
         raise Failed(f"volume {volume} was not deleted, because {users[0].name.full} uses it")
     ledger, _ = await call.read(storage_ledger.read)
     record, key = _record(ledger, volume), key_of(REPLICATED, volume)
-    refuse_busy(running_on(fleet, volume))
+    admission = admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(volume,)))
     steps = [commands.delete(key_of(VOLUMES, home, volume)) for name, home in all_copies(fleet) if name == volume]
     steps.append(storage_ledger.put_volume(volume, replace(record, state=VolumeState.DELETING)))
-    await commit_change(call, volume, [commands.compare(key, "value", "=", record.dump())], steps)
+    await commit_change(call, volume, [commands.compare(key, "value", "=", record.dump()), *admission.guards], steps)
 
 
 async def list_snapshots(call: Call, args: VolumeArguments) -> list[SnapshotRow]:
@@ -191,7 +193,7 @@ async def list_snapshots(call: Call, args: VolumeArguments) -> list[SnapshotRow]
 async def delete_snapshot(call: Call, args: SnapshotsArguments) -> None:
     """Delete a snapshot before its time."""
     ledger, _ = await call.read(storage_ledger.read)
-    refuse_busy(running_on(call.fleet, args.volume))
+    admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(args.volume,)))
     chosen = choose_snapshot(call.fleet, ledger, args.volume, args.snapshot)
     if (record := ledger.active(args.volume)) is None:
         await _delete_kept(call, next(one for one in kept_of(call.fleet, args.volume) if one.snapshot == chosen))

@@ -10,6 +10,8 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.commands import Compare, Operation
+from fleet import claims, conflicts
+from fleet.conflicts import Kind, Request
 from fleet.records import (
     MACHINES,
     STORAGE_ID,
@@ -37,6 +39,7 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs import volume as volume_verbs
 from ..verbs.volume import VolumeArguments
+from .admission import admit
 
 T = TypeVar("T")
 #: Seconds for one step of a copy on one machine.
@@ -84,11 +87,9 @@ def running_on(fleet: FleetMirror, volume: str) -> list[VolumeOperation]:
 
 
 def refuse_busy(operations: list[VolumeOperation]) -> None:
-    """Raises :class:`Failed` if there is an operation."""
+    """Raise :class:`Failed` if one of these operations prevents the maintenance of its volumes."""
     for operation in operations:
-        volume = operation.volume
-        how = f"'argosy volume cancel {volume}' ends it" if volume_operations.may_cancel(operation) else "wait for it"
-        raise Failed(f"volume {volume} is busy ({volume_operations.summary(operation)}); {how}")
+        conflicts.decide([claims.of_volume(operation)], Request(Kind.VOLUME_MAINTENANCE, volumes=operation.volumes))
 
 
 class CopyProgress(Struct):
@@ -228,7 +229,7 @@ async def forget(call: Call, args: VolumeArguments) -> Forgotten:
     guards = [commands.modified_at(key, call.fleet.items(VOLUME_OPERATIONS)[key].mod) for key in keys[-1:]]
     steps = [commands.put(keys[-1], replace(one, awaited=False).dump()) for one in failed[-1:]]
     if failed and not any(volume == args.volume for volume, _ in all_copies(call.fleet)):
-        refuse_busy(running_on(call.fleet, args.volume))
+        admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(args.volume,)))
         await commit_change(call, args.volume, guards, steps)
         return Forgotten(args.volume, failed[-1].target_name, [])
     machine, copy = find_copy(call.fleet, args.volume, args.machine)

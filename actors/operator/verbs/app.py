@@ -6,7 +6,8 @@ from msgspec import Struct
 
 from fleet.apps.choices import ChoiceKey
 from fleet.apps.data_search import Search
-from fleet.apps.records import Checkout, Reading
+from fleet.apps.records import Change, Checkout, Reading
+from fleet.causes import Cause
 
 from ..arguments import Arguments, FilesArguments
 from ..verb import Verb
@@ -114,6 +115,61 @@ class RemoveArguments(WaitArguments, frozen=True):
     secrets: bool = False
 
 
+class ServiceRow(Struct):
+    """A unit file of an application."""
+
+    unit: str
+    state: str
+    units: int
+    healthy: int
+    detail: str
+    cause: Cause | None = None  # if it is failed or degraded
+
+
+class ReleaseRow(Struct):
+    """A release; ``state``: current, superseded, failed, deploying or rolling-back."""
+
+    release: int
+    state: str
+    who: str
+    began: float
+    ended: float | None
+    changes: dict[str, Change]
+    restores: int | None
+    reason: str
+    culprit: str
+    backup: str = ""  # that it has restored
+    undoes: int | None = None  # of a rollback with data: the release from before which it has the data
+    warning: str = ""  # about the snapshots that it was to take
+    relapse: str = ""  # how the live release has failed after this one was rolled back
+    interrupted: tuple[str, ...] = ()  # the jobs whose runs it has ended
+    rehearsal: int | None = None  # that it has passed
+    cause: Cause | None = None  # of its failure, unless a host before 0.6.0 has recorded that
+    is_partly_undone: bool = False  # its rollback was stopped, because the old version fails too
+    converts: str = ""  # the host path that it moves into a volume
+
+
+class InstanceProgress(Struct):
+    """The state of one unit, and for how many seconds it has had that."""
+
+    unit: str
+    sub: str
+    since_s: float | None
+
+
+class AppProgress(Struct):
+    """The part of an application's status that tells how its releases are doing."""
+
+    release: int  # the live one
+    state: str
+    detail: str
+    token: str
+    services: list[ServiceRow]
+    instances: list[InstanceProgress]
+    releases: list[ReleaseRow]
+    way_back: str = ""
+
+
 PLAN = Verb("app.plan", DeployArguments)
 #: Raises what ``app.deploy`` would raise about the name, before the client sends images and files.
 CHECK_TARGET = Verb("app.check-target", DeployArguments)
@@ -125,7 +181,7 @@ DATA_ROLLBACK = Verb("app.data-rollback", DataRollbackArguments)
 RESTART = Verb("app.restart", WaitArguments)
 REMOVE = Verb("app.remove", RemoveArguments)
 LIST = Verb("app.list", Arguments)
-STATUS = Verb("app.status", StatusArguments)
+STATUS = Verb("app.status", StatusArguments).answering(AppProgress)
 RELEASES = Verb("app.releases", AppArguments)
 KEEP = Verb("app.keep", KeepArguments)
 DEPLOYED, DEPLOYED_SINCE = Verb("app.deployed", AppArguments), "0.5.0"

@@ -10,7 +10,7 @@ from fleet.apps.backups.catalog import AppBackup
 from fleet.apps.backups.manifest import Inventory
 from fleet.apps.records import Contents
 from fleet.records import StorageChoice
-from fleet.volumes.backup_policy import PolicyChange
+from fleet.volumes.backup_policy import PolicyChange, Takeover
 
 from ...blobs.pieces import Position
 from ..arguments import Arguments, UnitArguments
@@ -136,12 +136,12 @@ class EndArguments(AppArguments, frozen=True):
     may_resume: bool = False
 
 
-BACKUP = Verb("app.backup", BackupArguments)
-PLAN_TAKEOVER = Verb("app.plan-takeover", BackupArguments)
-BACKUPS = Verb("app.backups", RepositoryArguments)
-PLAN_RESTORE = Verb("app.plan-restore", RestoreArguments)
-RESTORE = Verb("app.restore", RestoreArguments)
-TASK = Verb("app.backup-task", UnitArguments)
+BACKUP = Verb("app.backup", BackupArguments).answering(Task)
+PLAN_TAKEOVER = Verb("app.plan-takeover", BackupArguments).answering(Takeover)
+BACKUPS = Verb("app.backups", RepositoryArguments).answering(list[AppBackup])
+PLAN_RESTORE = Verb("app.plan-restore", RestoreArguments).answering(RestorePlan)
+RESTORE = Verb("app.restore", RestoreArguments).answering(Task)
+TASK = Verb("app.backup-task", UnitArguments).answering(Task)
 
 INVENTORY = Verb("app.backup-inventory", AppArguments)
 READ_FILE = Verb("app.backup-file", FileArguments)

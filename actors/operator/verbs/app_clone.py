@@ -64,8 +64,8 @@ class Clone(Struct, frozen=True):
 
 
 #: Checks everything and records the clone, which the cluster then creates.  Both answer with a :class:`Clone`.
-CREATE = Verb("app.clone", CloneArguments)
-SHOW = Verb("app.clone-status", ShowArguments)
+CREATE = Verb("app.clone", CloneArguments).answering(Clone)
+SHOW = Verb("app.clone-status", ShowArguments).answering(Clone)
 #: Answers a name for a temporary clone of the application, which nothing else uses or reserves.
 FREE_NAME = Verb("app.clone-name", AppArguments)
 #: As ``app.deploy`` onto the clone ``name``, but the files are those that were prepared for its source.

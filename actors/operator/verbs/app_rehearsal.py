@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from fleet.apps.rehearsals.records import Candidate, NewImage, Probe
+from fleet.apps.rehearsals.records import Candidate, NewImage, Probe, Rehearsals
 
 from ..arguments import UnitFile
 from ..verb import Verb
@@ -72,12 +72,11 @@ def deployment_of(name: str, candidate: Candidate) -> DeployArguments:
     )
 
 
-#: These answer with the application's ``Rehearsals``.
-REHEARSE = Verb("app.rehearse", RehearseArguments)
-UPDATE = Verb("app.update", ScheduleArguments)
-VERIFY = Verb("app.verify", ScheduleArguments)
-CANCEL = Verb("app.cancel-rehearsal", AppArguments)
-SHOW = Verb("app.rehearsals", ShowArguments)
+REHEARSE = Verb("app.rehearse", RehearseArguments).answering(Rehearsals)
+UPDATE = Verb("app.update", ScheduleArguments).answering(Rehearsals)
+VERIFY = Verb("app.verify", ScheduleArguments).answering(Rehearsals)
+CANCEL = Verb("app.cancel-rehearsal", AppArguments).answering(Rehearsals)
+SHOW = Verb("app.rehearsals", ShowArguments).answering(Rehearsals)
 
 CHECK = Verb("app.check-updates", ScheduleArguments)
 PLAN_UPDATE = Verb("app.plan-update", ImagesArguments)

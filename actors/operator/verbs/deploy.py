@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from fleet.records import Origin
+from msgspec import Struct, field
+
+from fleet.records import Origin, RolloutPhase
 
 from ..arguments import Arguments, FilesArguments, UnitArguments
 from ..verb import Verb
@@ -60,9 +62,24 @@ class ApplyArguments(PlanArguments, frozen=True):
     plan: str = ""
 
 
+class RolloutRow(Struct, frozen=True):
+    """One rollout in a listing."""
+
+    unit: str
+    phase: RolloutPhase
+    old: str = field(name="from")
+    new: str = field(name="to")
+    targets: int
+    changed: int
+    reason: str
+    failed: tuple[str, ...]
+    began: float
+    ended: float | None
+
+
 UPDATE = Verb("unit.update", UpdateArguments)
 ROLLBACK = Verb("unit.rollback", RollbackArguments)
-ROLLOUT = Verb("unit.rollout", RolloutArguments)
+ROLLOUT = Verb("unit.rollout", RolloutArguments).answering(RolloutRow)
 SCALE = Verb("unit.scale", ScaleArguments)
 ROLLOUTS = Verb("unit.rollouts", Arguments)
 VERSIONS = Verb("unit.versions", UnitArguments)

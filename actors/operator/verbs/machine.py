@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from msgspec import Struct
+
+from fleet.records import DistributionState
+
 from ..arguments import Arguments, MachineArguments, PageArguments
 from ..verb import Verb
 
@@ -40,14 +44,40 @@ class RebootArguments(Arguments, frozen=True):
     all: bool = False
 
 
+class RoundStatus(Struct):
+    """The current or last round."""
+
+    number: int
+    subject: str
+    state: str  # running, halted, canceled or done
+    left: list[str]  # it is the turn of the first
+    reason: str
+
+
+class SystemRow(Struct):
+    """A machine's system; ``distribution`` is None if its host cannot reboot it."""
+
+    machine: str
+    engine: str
+    distribution: DistributionState | None
+
+
+class Updates(Struct):
+    """The distributions' updates."""
+
+    enabled: bool
+    round: RoundStatus
+    machines: list[SystemRow]
+
+
 LIST = Verb("machine.list", Arguments)
 PAGE = Verb("machine.page", PageArguments)
 SHOW = Verb("machine.show", MachineArguments)
 DRAIN = Verb("machine.drain", DrainArguments)
 UNDRAIN = Verb("machine.undrain", MachineArguments)
 METADATA = Verb("machine.metadata", MetadataArguments)
-REBOOT = Verb("machine.reboot", RebootArguments)
+REBOOT = Verb("machine.reboot", RebootArguments).answering(RoundStatus)
 OUTAGES = Verb("machine.outages", RebootArguments)
-CANCEL_REBOOTS = Verb("machine.cancel-reboots", Arguments)
-UPDATES = Verb("machine.updates", Arguments)
+CANCEL_REBOOTS = Verb("machine.cancel-reboots", Arguments).answering(RoundStatus)
+UPDATES = Verb("machine.updates", Arguments).answering(Updates)
 REMOVE = Verb("machine.remove", RemoveArguments)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from fleet.records import StorageChoice
+from msgspec import Struct
+
+from fleet.records import StorageChoice, VolumePhase
 from kernel.findings import Question
 
 from ..arguments import Arguments, FilesArguments
@@ -156,22 +158,58 @@ class BackupArguments(VolumeArguments, frozen=True):
     repository: str = ""
 
 
+class OperationRow(Struct):
+    """An operation; ``id`` is empty if there was nothing to do.
+
+    ``cleaning``: live machines are deleting files; ``starting``, ``failing``: about units, once it is over.
+    """
+
+    id: str
+    volume: str
+    machine: str
+    phase: str = VolumePhase.DONE
+    summary: str = ""
+    activity: str = ""
+    volumes: tuple[str, ...] = ()
+    units: tuple[str, ...] = ()
+    snapshot: str = ""
+    done_bytes: int = 0
+    total_bytes: int = 0
+    notes: tuple[str, ...] = ()
+    canceled: bool = False
+    cleaning: bool = False
+    starting: tuple[str, ...] = ()
+    failing: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()  # about units that may run twice
+    is_waiting: bool = False  # for the other volumes of its application
+    kept_as: str = ""  # the snapshot that keeps what a restore replaces
+    rate: int = 0  # bytes per second
+    seconds_left: float | None = None
+    advanced: float = 0.0  # changes for as long as its machine is seen at work
+    may_cancel: bool = True
+    dependents: tuple[str, ...] = ()  # the services that are restarted with its units
+    #: of the copy of a host path: that path, whether its volume is replicated, and the release that mounts the volume
+    path: str = ""
+    is_replicated: bool = False
+    release: int = 0
+
+
 LIST = Verb("volume.list", Arguments)
 FORGET = Verb("volume.forget", VolumeArguments)
-START_MOVE = Verb("volume.start-move", StartMoveArguments)
-RESTORE = Verb("volume.restore", RestoreArguments)
+START_MOVE = Verb("volume.start-move", StartMoveArguments).answering(OperationRow)
+RESTORE = Verb("volume.restore", RestoreArguments).answering(OperationRow)
 PLAN_RESTORE = Verb("volume.plan-restore", RestoreArguments)
-REPLICATE = Verb("volume.replicate", ReplicateArguments)
-LOCALIZE = Verb("volume.localize", VolumeArguments)
+REPLICATE = Verb("volume.replicate", ReplicateArguments).answering(OperationRow)
+LOCALIZE = Verb("volume.localize", VolumeArguments).answering(OperationRow)
 RESIZE = Verb("volume.resize", ResizeArguments)
 REPAIR = Verb("volume.repair", VolumeArguments)
 DELETE = Verb("volume.delete", VolumeArguments)
 SNAPSHOTS = Verb("volume.snapshots", VolumeArguments)
 DELETE_SNAPSHOT = Verb("volume.delete-snapshot", SnapshotsArguments)
-IMPORT = Verb("volume.import", ImportArguments)
+IMPORT = Verb("volume.import", ImportArguments).answering(OperationRow)
 IMPORT_PIECE = Verb("volume.import-piece", ImportPieceArguments)
-CANCEL = Verb("volume.cancel", VolumeArguments)
-OPERATION = Verb("volume.operation", OperationArguments)
+CANCEL = Verb("volume.cancel", VolumeArguments).answering(OperationRow)
+OPERATION = Verb("volume.operation", OperationArguments).answering(OperationRow)
 BACKUPS = Verb("volume.backups", BackupArguments)
 INIT_REPOSITORY = Verb("volume.init-repository", BackupArguments)
 MOVE = Verb("volume.move", MoveArguments)

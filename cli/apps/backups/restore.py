@@ -9,12 +9,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 from actors.operator.commands.app_restores import FETCH_S
-from actors.operator.commands.apps import ReleaseRow
-from actors.operator.commands.volume_operations import OperationRow
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import volume as volume_verbs
+from actors.operator.verbs.app import ReleaseRow
 from actors.operator.verbs.app_backup import Checked
+from actors.operator.verbs.volume import OperationRow
 from fleet.apps import way_back
 from fleet.apps.backups.tasks import RestoreRecord
 from fleet.files.records import GRACE_S, owner_of

@@ -9,11 +9,11 @@ from typing import Any, TypeVar
 import msgspec
 
 from actors.operator.command import Command
-from kernel.errors import Failed, outcome_of
+from kernel.errors import Failed
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
-from ...session import TIMED_OUT, UNREACHABLE, ClientSession
+from ...session import ClientSession, is_transient
 
 T = TypeVar("T")
 #: Seconds for which a command is repeated, and between two attempts or polls.
@@ -37,9 +37,7 @@ class PatientSession(ClientSession):
 
 def is_refusal(error: Exception) -> bool:
     """Whether a host has answered a command with an error that would not pass by itself."""
-    if not isinstance(error, RemoteError) or error.code == "overloaded":
-        return False
-    return outcome_of(error).exit not in (UNREACHABLE, TIMED_OUT)
+    return not is_transient(error)
 
 
 def answer(session: ClientSession, command: Command, kind: type[T], seconds: float | None = None) -> T:

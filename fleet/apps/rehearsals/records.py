@@ -118,6 +118,7 @@ class Run(Record, frozen=True, omit_defaults=True):
     hold: DataHold | None = None  # if it was held because of the data
     relapse: str = ""  # how the old release has failed after the rollback of this one
     way_back: str = ""  # only in answers, while the old release keeps failing: what to do
+    restarts: tuple[str, ...] = ()  # why each attempt after the first was needed; hosts before 0.6.0 drop it
 
 
 class Schedule(Record, frozen=True, omit_defaults=True):

@@ -53,9 +53,8 @@ def test_a_timeout_says_that_the_cluster_goes_on(monkeypatch: pytest.MonkeyPatch
 def test_a_copy_that_advances_is_never_called_stalled_and_a_pipe_learns_how_far_it_is(monkeypatch) -> None:
     """Comparing files adds no bytes."""
     clock = itertools.count(step=5)
-    monkeypatch.setattr(
-        "cli.output.volume_progress.time", SimpleNamespace(monotonic=lambda: next(clock), sleep=lambda _: None)
-    )
+    for module in ("cli.output.volume_progress", "cli.following"):
+        monkeypatch.setattr(f"{module}.time", SimpleNamespace(monotonic=lambda: next(clock), sleep=lambda _: None))
     late = {
         **COPYING,
         "phase": "switching",

@@ -98,7 +98,7 @@ def test_an_interrupted_command_leaves_the_release_to_the_cluster(shell: Shell, 
 
     shell.relay = interrupt
     result = shell.run("app", "deploy", shop)
-    assert result.exit_code == 130 and "the cluster continues with release 1" in result.stderr
+    assert result.exit_code == 130 and "the cluster goes on with release 1" in result.stderr
     until(shell, lambda: shell.ask("app.list", {})[0]["state"] == "running")
 
 

@@ -11,6 +11,7 @@ from fleet.apps.backups import tasks
 from fleet.apps.clones import isolation
 from fleet.apps.clones.records import CLONES, TTL_S_MAX, TTL_S_MIN, ClonePhase, CloneRecord
 from fleet.apps.records import APPS
+from fleet.conflicts import Kind, Request
 from fleet.records import UNITS, Desired, key_of
 from fleet.unitfile import names as unit_names
 from fleet.unitfile.dialect import marked
@@ -34,13 +35,15 @@ from ...verbs.app_clone import (
     ShowArguments,
 )
 from .. import app_backups, app_releases, app_tasks, apps
+from ..admission import admit, admit_and_commit
 from ..app_exports import live_inventory
 from ..app_plans import AppPlan
-from ..app_records import catch_up, find_app
+from ..app_records import catch_up
 from . import names, planning, sealing, supplies, targets
 from .added_volumes import AddedVolumes, find_added
 from .copying import Copy
 from .records import as_host, begin_removal, confirm, find_clone, refuse_clone, update
+from .steps import patiently
 
 
 async def create(call: Call, args: CloneArguments) -> Clone:
@@ -78,8 +81,7 @@ async def _create(call: Call, args: CloneArguments) -> Clone:
 
 async def _of_source(call: Call, clone: Clone, args: CloneArguments, guards: list[commands.Compare]) -> Clone:
     source, host = clone.record.source, as_host(call)
-    if find_app(call.fleet, source).deployment is not None:
-        raise Failed(f"{source} is being changed; 'argosy app status {source}' shows the progress")
+    admit(call, Request(Kind.CLONE, (source,)))
     inventory, added = await live_inventory(host, source), AddedVolumes()
     if args.next_release is not None:
         added = await find_added(call, inventory.contents, replace(args.next_release, name=source))
@@ -89,7 +91,8 @@ async def _of_source(call: Call, clone: Clone, args: CloneArguments, guards: lis
     is_restricted = _needs_administrator(call, source, [*specs, *plan.originals.values()]) or added.has_foreign
     await planning.beside_source(host, clone, plan)
     clone = Clone(clone.name, replace(_planned(call, clone.record, plan), is_restricted=is_restricted))
-    await _start(call, clone, _store(call, clone, guards), Copy(call, clone, plan))
+    request = Request(Kind.CLONE, (source,), tuple(plan.volumes.values()))
+    await _start(call, clone, _store(call, clone, request, guards), Copy(call, clone, plan))
     return replace(clone, about_added=tuple(added.notes))
 
 
@@ -107,6 +110,7 @@ async def _of_backup(call: Call, clone: Clone, args: CloneArguments, guards: lis
     await _store(
         call,
         clone,
+        Request(Kind.BACKUP_CLONE, (args.name,)),
         guards,
         commands.put(key_of(UNITS, unit), replace(new_record(text), desired=Desired.LAUNCHED).dump()),
     )
@@ -126,8 +130,11 @@ def _planned(call: Call, record: CloneRecord, plan: planning.Plan) -> CloneRecor
     return replace(record, volumes=plan.volumes, machines=plan.machines, copier=call.host.machine)
 
 
-async def _store(call: Call, clone: Clone, guards: list[commands.Compare], *more: commands.Operation) -> None:
-    if not await call.transaction(guards, [commands.put(key_of(CLONES, clone.name), clone.record.dump()), *more]):
+async def _store(
+    call: Call, clone: Clone, request: Request, guards: list[commands.Compare], *more: commands.Operation
+) -> None:
+    steps = [commands.put(key_of(CLONES, clone.name), clone.record.dump()), *more]
+    if not await admit_and_commit(call, request, guards, steps):
         raise Failed(f"another command has just taken the name {clone.name}")
     await call.actor.events_taken()
 
@@ -221,7 +228,12 @@ async def fill(call: Call, args: FillArguments) -> None:
     plan = await planning.of_release(call, clone, args.inventory)
     await planning.for_backup(call, clone, plan)
     if not (await confirm(call, clone)).copier and args.id not in call.host.copied_clones:
-        recording = update(call, clone, lambda record: _planned(call, record, plan))
+
+        def with_plan(record: CloneRecord) -> CloneRecord:
+            return record if record.copier else _planned(call, record, plan)
+
+        # The job does not ask again once a copier is recorded, so a slow read after the write must not end this.
+        recording = patiently(call, lambda: update(call, clone, with_plan))
         await _start(call, clone, recording, Copy(call, clone, plan, args.repository, args.backups))
 
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
-from contextlib import suppress
 from functools import partial
 
 from msgspec.structs import replace
@@ -16,11 +15,13 @@ from brain import commands
 from fleet.apps.clones import room
 from fleet.apps.clones.records import ClonePhase
 from fleet.apps.records import APPS, release_key
+from fleet.conflicts import Kind, Request
 from fleet.records import VOLUMES, VolumeCopy, key_of
 from fleet.sizes import format_size
+from fleet.storage.ledger import Ledger
 from fleet.storage.volumes import CLIENTS, USAGE, Clients, ReplicatedVolume, VolumeState
 from fleet.volumes import writers
-from kernel.errors import Failed
+from kernel.errors import Failed, code_of
 
 from ....images.messages import UNAVAILABLE
 from ....leader import storage_ledger
@@ -30,14 +31,18 @@ from ....volume_worker import Action, Mounted, Progress, Step
 from ...call import Call
 from ...verbs.app_clone import Clone
 from .. import app_releases
+from ..admission import admit
 from ..app_records import find_app
-from ..volumes import all_copies, is_replicated, refuse_busy, running_on
+from ..volumes import all_copies, is_replicated
 from .planning import Plan, require_storage
 from .records import as_host, begin_removal, confirm, update
 from .steps import StepFailed, delete_snapshot, patiently, run_step, snapshot_name, workers_of
 from .supplies import copy_supplies
 
 logger = logging.getLogger("argosy.clones")
+
+#: Seconds between two attempts to store why a copy has failed.
+_GIVE_UP_RETRY_S = 2.0
 
 
 class Copy:
@@ -64,11 +69,26 @@ class Copy:
             await patiently(call, self._release)
         except Exception as error:  # nothing about a clone may end the control actor
             logger.warning("the clone %s could not be made: %s", clone.name, error)
-            with suppress(*UNAVAILABLE):  # then the leader finds that nobody is copying it
-                reason = f"it could not be made: {str(error) or 'there was no answer'}"
-                await begin_removal(call, clone, reason, isinstance(error, StepFailed))
+            await self._give_up(error)
         finally:
             call.host.copied_clones.discard(clone.record.id)
+
+    async def _give_up(self, error: Exception) -> None:
+        """Begin the clone's removal.  Only this host knows the cause, so it keeps trying until that is stored."""
+        call, clone = self._call, self._clone
+        reason = f"it could not be made: {str(error) or 'there was no answer'}"
+        while call.wall() < clone.record.expires:
+            try:
+                await begin_removal(call, clone, reason, isinstance(error, StepFailed))
+                return
+            except UNAVAILABLE as obstacle:
+                if code_of(obstacle) == Failed.code:  # somebody else has begun its removal
+                    return
+            await call.actor.sleep(_GIVE_UP_RETRY_S)
+
+    async def _ledger(self) -> Ledger:
+        stored = await patiently(self._call, lambda: self._call.read(storage_ledger.read))
+        return stored.ledger
 
     async def _release(self) -> None:
         call, clone = self._call, self._clone
@@ -95,7 +115,7 @@ class Copy:
             units = tuple(one.name.full for one in specs if any(map(partial(writers.writes_to, one), group.values())))
             await self._run(replace(self._step(min(group), "capture"), copies=group, units=units))
             for volume, origin in group.items():
-                refuse_busy(running_on(fleet, origin))
+                admit(self._call, Request(Kind.CLONE, volumes=(origin,)))  # the copy yields to a later operation
                 if (origin, machine) not in all_copies(fleet) or is_replicated(fleet, origin):
                     raise Failed(f"the volume {origin} was moved during the copy")
                 await self._switch(volume)
@@ -107,7 +127,7 @@ class Copy:
 
     async def _from_snapshots(self) -> None:
         call, plan, workers = self._call, self._plan, workers_of(self._call)
-        ledger, _ = await call.read(storage_ledger.read)
+        ledger = await self._ledger()
         originals = {plan.volumes[one]: found for one in plan.replicated if (found := ledger.active(plan.volumes[one]))}
         if len(originals) < len(plan.replicated):
             raise Failed("a volume of the source is no longer replicated")
@@ -137,7 +157,7 @@ class Copy:
 
     async def _from_backup(self) -> None:
         call, plan = self._call, self._plan
-        repository = await open_repository(call.actor, self._repository)
+        repository = await patiently(call, lambda: open_repository(call.actor, self._repository))
         for volume, origin in sorted(plan.volumes.items()):
             find = replace(self._step(volume, "find"), repository=repository, snapshot=self._backups[origin])
             await self._prepare(volume, size := (await self._run(find)).size)
@@ -145,7 +165,7 @@ class Copy:
             if (record := plan.replicated.get(volume)) is None:
                 await self._switch(volume)
                 continue
-            ledger, _ = await call.read(storage_ledger.read)
+            ledger = await self._ledger()
             record = replace(record, size=ledger.size_for(size, record.size))
             require_storage(call.fleet, ledger, {volume: record})
             await self._reserve(volume, record)

@@ -13,6 +13,7 @@ from fleet.apps.backups.manifest import Inventory
 from fleet.apps.clones import isolation, room
 from fleet.apps.clones.renaming import name_in_clone
 from fleet.apps.records import Contents
+from fleet.conflicts import Kind, Request
 from fleet.records import VolumeCopy
 from fleet.scheduling import placement
 from fleet.sizes import format_size
@@ -36,10 +37,10 @@ from ...fleet_view import view_of
 from ...verbs.app import DeployArguments
 from ...verbs.app_clone import Clone
 from .. import app_contents
+from ..admission import admit
 from ..app_data import survey_machines
 from ..app_exports import specs_of
 from ..volume_operations import require_mounter
-from ..volumes import refuse_busy, running_on
 from . import names, sealing
 
 
@@ -107,8 +108,8 @@ async def beside_source(call: Call, clone: Clone, plan: Plan) -> None:
     fleet, (ledger, _) = call.fleet, await call.read(storage_ledger.read)
     homes = {one: fleet.find_machine(machine) for machine, group in plan.inventory.volumes.items() for one in group}
     used = dict(ledger.usage)
+    admit(call, Request(Kind.CLONE, volumes=tuple(plan.volumes.values())))
     for volume, origin in plan.volumes.items():
-        refuse_busy(running_on(fleet, origin))
         record = ledger.active(origin)
         plan.machines[volume] = require_mounter(fleet) if record is not None else homes[origin]
         if record is not None:

@@ -31,7 +31,7 @@ from ...verbs.app_clone import Clone
 from ...verbs.volume import VolumeArguments
 from .. import volume_operations
 from ..app_records import catch_up
-from ..app_tasks import task_of
+from ..task_states import task_of
 from ..volumes import all_copies, running_on
 from .past import change_past
 from .planning import disk_shortage

@@ -14,6 +14,7 @@ from kernel.ports import VolumeError
 
 from ....images.messages import UNAVAILABLE
 from ....leader.volume_work import ANSWER_S
+from ....replica.messages import NO_LEADER, TIMED_OUT
 from ....volume_worker import ChangeSnapshots, Progress, Step, TakeTicket, Workers
 from ...call import Call
 from ...verbs.app_clone import Clone
@@ -23,6 +24,8 @@ from .records import confirm
 T = TypeVar("T")
 #: The attempts at work whose machine or quorum does not answer, and the seconds between two.
 _ATTEMPTS, _RETRY_S = 5, 2.0
+#: Seconds for which work is repeated in any case while the store is too slow, or has no leader.
+_STORE_PATIENCE_S = 120.0
 #: Seconds after which the deletion of a snapshot is requested again.
 _SNAPSHOT_S = 15.0
 
@@ -37,15 +40,20 @@ def workers_of(call: Call) -> Workers:
 
 
 async def patiently(call: Call, work: Callable[[], Awaitable[T]]) -> T:
-    """Repeat work through an election or a lost message, but not after a definite failure."""
-    for _ in range(_ATTEMPTS - 1):
+    """Repeat work through an election, a slow read or a lost message, but not after a definite failure."""
+    attempts = 0
+    store_deadline = call.actor.now() + _STORE_PATIENCE_S
+    while True:
+        attempts += 1
         try:
             return await work()
         except UNAVAILABLE as error:
             if code_of(error) in (Failed.code, BadRequest.code, VolumeError.code):
                 raise
+            awaits_store = code_of(error) in (NO_LEADER, TIMED_OUT) and call.actor.now() < store_deadline
+            if attempts >= _ATTEMPTS and not awaits_store:
+                raise
         await call.actor.sleep(_RETRY_S)
-    return await work()
 
 
 async def run_step(call: Call, clone: Clone, machine: str, step: Step) -> Progress:
@@ -53,10 +61,10 @@ async def run_step(call: Call, clone: Clone, machine: str, step: Step) -> Progre
 
     async def attempt() -> Progress:
         workers, progress = workers_of(call), Progress(is_done=False)
-        await confirm(call, clone)  # or it would take the ticket away from the removal
+        await patiently(call, lambda: confirm(call, clone))  # or it would take the ticket away from the removal
         request = replace(step, ticket=await workers.ask(machine, TakeTicket(step.volume), str, ANSWER_S))
         while not progress.is_done:
-            await confirm(call, clone)
+            await patiently(call, lambda: confirm(call, clone))  # a step of hours may meet many slow reads
             progress = await workers.ask(machine, request, Progress, ANSWER_S)
         return progress
 

@@ -1,0 +1,119 @@
+"""Describes the records of running operations in the terms of the table in ``fleet/conflicts.py``."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from .apps.backups.tasks import restore_unit
+from .apps.records import AppRecord, Phase
+from .apps.rehearsals.records import Purpose, Run
+from .conflicts import Claim, Kind
+from .records import RolloutPhase, RolloutRecord, VolumeOperation
+from .version import REPAIRS_RELEASES
+from .volumes import operations as volumes
+
+#: The most machines or volumes that a refusal names.
+_NAMED_MAX = 5
+
+
+def of_release(name: str, app: AppRecord, outdated: Sequence[str] = ()) -> Claim | None:
+    """Describe an application's release or removal.
+
+    ``outdated`` names the machines that are too old to let a new release take over from a rollback.
+    """
+    if app.deployment is None:
+        return None
+    if app.deployment.phase is Phase.REMOVING:
+        refusal = f"{name} is being removed; try again when 'argosy app list' no longer shows it"
+        return Claim(Kind.REMOVAL, f"the removal of {name}", refusal, (name,))
+    newest = app.releases[-1]
+    release = f"release {newest.number} of {name}"
+    watch = f"'argosy app status {name}' shows the progress"
+    if newest.failure and outdated:
+        kind = Kind.DEPLOYMENT
+        upgrade = f"upgrade {', '.join(outdated[:_NAMED_MAX])} to Argosy {REPAIRS_RELEASES}"
+        refusal = f"{release} is being rolled back; wait for it, or {upgrade}"
+    elif newest.failure:
+        kind = Kind.FAILED_RELEASE
+        refusal = f"{release} is being rolled back; {watch}"
+    elif newest.undoes:
+        kind = Kind.DATA_ROLLBACK
+        refusal = f"{name} is being rolled back with its data; {watch}"
+    else:
+        kind = Kind.DEPLOYMENT
+        refusal = f"{release} is being deployed; wait for it, or cancel it with 'argosy app rollback {name} --no-block'"
+    return Claim(kind, release, refusal, (name,))
+
+
+def of_partial_rollback(name: str, app: AppRecord) -> Claim | None:
+    """Describe a data rollback that has restored only some of an application's volumes."""
+    if app.half_restored is None:
+        return None
+    restored = ", ".join(list(app.half_restored.copies)[:_NAMED_MAX])
+    refusal = (
+        f"a rollback has restored only {restored}, so the volumes of {name} do not fit each other. Repeat "
+        f"'argosy app rollback {name} --data', with --leave VOLUME if one is to stay as it is, or run "
+        f"'argosy app restore {name}'"
+    )
+    return Claim(Kind.PARTIAL_ROLLBACK, f"the data rollback of {name}", refusal, (name,))
+
+
+def of_restore(name: str) -> Claim:
+    """Describe the restore of an application."""
+    unit = restore_unit(name)
+    refusal = (
+        f"{name} is being restored: 'argosy unit logs {unit}' shows the progress, "
+        f"and 'argosy unit stop {unit}' cancels it"
+    )
+    return Claim(Kind.RESTORE, f"the restore of {name}", refusal, (name,))
+
+
+def kind_of_run(purpose: Purpose, is_scheduled: bool) -> Kind:
+    """Return the kind of a rehearsal or drill that has not begun a release."""
+    if purpose is Purpose.DRILL:
+        return Kind.SCHEDULED_DRILL if is_scheduled else Kind.DRILL
+    return Kind.SCHEDULED_UPDATE if is_scheduled else Kind.REHEARSAL
+
+
+def of_run(name: str, run: Run, app: AppRecord) -> Claim:
+    """Describe an application's active rehearsal or drill."""
+    rehearsal = f"rehearsal {run.number} of {name}"
+    if any(release.rehearsal == run.number for release in app.releases):
+        kind = Kind.REHEARSED_RELEASE
+        cancel = f"argosy app rollback {name}"
+    else:
+        kind = kind_of_run(run.purpose, run.is_scheduled)
+        cancel = f"argosy app rehearsals {name} --cancel"
+    return Claim(kind, rehearsal, f"{rehearsal} is under way; wait for it, or end it with '{cancel}'", (name,))
+
+
+def of_rollout(unit: str, rollout: RolloutRecord, can_repair: bool = True) -> Claim | None:
+    """Describe a unit's rollout.  ``can_repair`` is whether every machine lets a release take over from a rollback."""
+    if rollout.phase.is_over:
+        return None
+    kind = Kind.FAILED_ROLLOUT if rollout.phase is RolloutPhase.ROLLING_BACK and can_repair else Kind.ROLLOUT
+    refusal = (
+        f"{unit} is being rolled out ({rollout.phase}); 'argosy unit rollout {unit}' shows the progress, "
+        "'argosy unit update' gives it another file, and 'argosy unit rollback' ends it"
+    )
+    return Claim(kind, f"the rollout of {unit}", refusal, units=(unit,))
+
+
+def kind_of_volume_operation(operation: VolumeOperation) -> Kind:
+    """Return whether an operation replaces a volume's data, or only brings data to another place."""
+    return Kind.VOLUME_RESTORE if volumes.title(operation) == "restore" else Kind.VOLUME_MOVE
+
+
+def is_stranded(operation: VolumeOperation, is_target_alive: bool) -> bool:
+    """Return whether an operation can neither go on nor be canceled, because the volume's machine is lost."""
+    is_local_in_place = not operation.stored and volumes.is_in_place(operation)
+    return is_local_in_place and not volumes.may_cancel(operation) and not is_target_alive
+
+
+def of_volume(operation: VolumeOperation, is_target_alive: bool = True) -> Claim:
+    """Describe an unfinished operation on a volume."""
+    volume = operation.volume
+    kind = Kind.STRANDED_RESTORE if is_stranded(operation, is_target_alive) else kind_of_volume_operation(operation)
+    remedy = f"'argosy volume cancel {volume}' ends it" if volumes.may_cancel(operation) else "wait for it"
+    refusal = f"volume {volume} is busy ({volumes.summary(operation)}); {remedy}"
+    return Claim(kind, f"the {volumes.title(operation)} of {volume}", refusal, volumes=operation.volumes)
