@@ -13,9 +13,9 @@ from actors.operator.verbs.app import DataCheck, DeployArguments
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
+from ..following import deadline_of
 from ..output import show
 from ..session import FAILED, TIMED_OUT, ClientSession, die, warn
-from .progress import deadline_of
 
 _OPTION = "--allow-incompatible-data"
 #: Seconds for one answer, in which machines are asked and a pull is awaited.

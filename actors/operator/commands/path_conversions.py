@@ -14,6 +14,7 @@ from brain import commands
 from fleet.apps import path_volumes
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord, PathConversion
+from fleet.conflicts import Kind, Request
 from fleet.records import LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VolumeOperation, key_of
 from fleet.storage import choices, conversions
 from fleet.troubles.report import some
@@ -29,6 +30,7 @@ from ..call import Call
 from ..fleet_view import view_of
 from ..verbs.volume import OperationArguments, OperationRow, ReplicateArguments
 from . import app_contents, app_releases, volume_operations
+from .admission import admit
 from .app_data import survey_machines
 from .app_exports import specs_of
 from .app_records import catch_up, contents, find_app, unchanged
@@ -108,8 +110,9 @@ async def convert(call: Call, args: ReplicateArguments) -> OperationRow:
 
 def _require_settled(call: Call, application: str, record: AppRecord, parts: list[str]) -> None:
     """A unit that the release had to create would wait for the volume, and the volume for that unit."""
-    if record.deployment is not None:
-        raise Failed(f"{application} is being deployed; try again when 'argosy app status {application}' shows it live")
+    admit(call, Request(Kind.DEPLOYMENT, (application,)))
+    if record.deployment is not None:  # unlike other releases, this one cannot take over from a rollback
+        raise Failed(f"{application} is being rolled back; 'argosy app status {application}' shows the progress")
     if not parts or any(call.fleet.unit(part) is None for part in parts):
         raise Failed(f"some units of {application} are missing; run 'argosy app deploy' first")
 
