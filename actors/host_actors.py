@@ -46,6 +46,7 @@ from .leader.scheduler import Scheduler
 from .leader.timers import Timers
 from .leader.volume_operations import VolumeOperations
 from .leader.voter_manager import VoterManager
+from .local.departure import DEPARTURE, Departure, removal_request
 from .local.volume_watch import VOLUME_WATCH, VolumeWatch
 from .lock_manager import LockManager
 from .machine import Identity, Machine
@@ -236,6 +237,7 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
     if ports.presence is not None:  # likewise
         system.spawn(VolumeWatch, identity.id, ports.presence, raft, name=VOLUME_WATCH, limit=LIMIT)
     actors.machine = system.spawn(Machine, identity, ports, raft, actors.secret_keys, name="machine", limit=LIMIT)
+    system.spawn(Departure, identity.id, ports, actors.router, actors.machine, name=DEPARTURE, limit=LIMIT)
     if ports.network is not None and ports.bridge is not None and ports.containers is not None:
         parts = ports.network, ports.bridge, ports.containers
         system.spawn(Attachments, identity.id, *parts, raft, name=ATTACHMENTS, limit=LIMIT)
@@ -278,6 +280,8 @@ def _voter_accepts(raft: Any, here: str, machine: str, path: str, message: Any) 
     """
     replica: Replica = raft.view
     if REMOVED + machine.encode() in replica.store.live:
+        if path == "desk":
+            return bool(message == removal_request(machine))
         return path == "raft" and isinstance(message, StillMember)
     if path == "raft" and isinstance(message, _FROM_OUTSIDERS):
         return True

@@ -41,7 +41,7 @@ from .local.lease import MachineLease
 from .local.pod_withdrawals import PodWithdrawals
 from .local.predecessors import Predecessors
 from .local.record import RecordWriter
-from .local.shutdown import Shutdown
+from .local.shutdown import ShutDown, Shutdown
 from .local.states import UnitStates
 from .local.store import StoreAccess
 from .local.volume_users import UsedVolumes, keep_mounts
@@ -100,13 +100,6 @@ class PrepareRestart:
 
     Answer: whether it is kept.  Afterwards this machine writes nothing, and starts no unit.
     """
-
-
-@dataclass(frozen=True, slots=True)
-class ShutDown:
-    """Ask the machine actor to stop all units, and start no more.  Answer: those that have not ended in time."""
-
-    seconds: float
 
 
 class Machine(StoreClient):
@@ -215,7 +208,7 @@ class Machine(StoreClient):
     async def _on_shut_down(self, message: ShutDown) -> list[str]:
         self._shutdown.has_begun = True
         self._writer.changed()
-        left = await self._shutdown.run(message.seconds)
+        left = await self._shutdown.run(message.seconds, message.keeps_storage)
         if self._lease.held:  # the host ends next
             await self._writer.write_once()
         return left

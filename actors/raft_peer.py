@@ -75,7 +75,7 @@ from .replica.metrics import replica_metrics
 from .replica.packing import Packing
 from .replica.problems import report_problems
 from .replica.proposals import Proposals
-from .replica.reads import ASK_S, Reads
+from .replica.reads import ANSWER_S_MAX, Reads
 from .replica.snapshots import Snapshots
 from .replica.state import DiskDone, PeerSettings, Replica
 from .replica.watches import Watches
@@ -409,7 +409,7 @@ class RaftPeer(Actor):
     def _on_read_index(self, _: ReadIndex) -> Promise:
         promise = Promise()
         if self.replica.leads:
-            self.reads.queue(promise.reply, promise.fail, ASK_S)
+            self.reads.queue(promise.reply, promise.fail, ANSWER_S_MAX)
         else:
             promise.fail(ReplicaError(NO_LEADER, "not the leader"))
         return promise

@@ -42,7 +42,7 @@ def _voters(
     stay then, and only the voters in ``reached_at`` or with a tunnel come and go.
     """
     try:
-        status = client.ask(cluster_verbs.RAFT_STATUS(), VOTERS_S)
+        status = client.ask(cluster_verbs.RAFT_STATUS(), VOTERS_S + client.distance_s)
     except (RemoteError, ClientTimeout, UnreachableError):
         return known
     voters = [status["info"][voter][1] for voter in status["voters"] if voter in status["info"]]

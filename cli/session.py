@@ -220,7 +220,9 @@ class ClientSession:
         from actors.operator.verbs import cluster as cluster_verbs
 
         try:
-            return not self.client().ask(cluster_verbs.RAFT_STATUS(), seconds)["leader"]
+            client = self.client()
+            distance_s = client.distance_s if isinstance(client, Client) else 0.0
+            return not client.ask(cluster_verbs.RAFT_STATUS(), seconds + distance_s)["leader"]
         except (RemoteError, ClientTimeout, UnreachableError):
             return False
 

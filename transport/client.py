@@ -34,6 +34,10 @@ CONNECT_S_MAX = 5.0
 SILENT_S = 5
 #: Seconds in which an endpoint must accept a connection before ssh is tried as well.
 _DIRECT_S = 0.5
+#: Round trips that it takes to connect and to get a first answer, with some to spare.
+_ROUND_TRIPS = 8
+#: Seconds that a login with ssh has before the next one begins.
+_LOGIN_S = 2.0
 #: Bytes of a request that a machine acknowledges even while its host is too busy to read.
 _BUFFERED_BYTES = 32 * 1024
 
@@ -102,6 +106,8 @@ class Client:
         self._frames: list[bytes] = []
         self._numbers = itertools.count(1)
         self.server: Hello | None = None
+        #: seconds to add to a short timeout, for the distance of the endpoint that was connected last
+        self.distance_s = 0.0
 
     def ask(self, message: Any, timeout: float, path: str = "control") -> Any:
         """Ask an actor (clients reach the control actor only).
@@ -156,7 +162,7 @@ class Client:
             left = max(wait, deadline - time.monotonic())
             wait = left if self._route.may_prompt else min(left, OPEN_S)
         try:
-            self._open(endpoint, wait)
+            self._open(endpoint, wait, deadline)
         except (OSError, FrameError, ValueError) as error:
             is_broken = not isinstance(error, ssl.SSLCertVerificationError | FrameError | TimeoutError)
             reason = (self._ssh.complaint() if self._ssh is not None and is_broken else "") or _reason(error)
@@ -187,9 +193,17 @@ class Client:
 
     def _choose(self, rivals: list[Client], deadline: float) -> None:
         """Take over the link to the best endpoint."""
-        attempts = [partial(self._reach, rival, deadline) for rival in rivals]
+        seconds = deadline - time.monotonic()
+        attempts, turn, wait_s = [], None, 0.0
+        for rival in rivals:
+            if rival._route.tunnel is None:
+                attempts.append(partial(self._reach, rival, deadline))
+            else:
+                after, turn = turn, threading.Event()
+                attempts.append(partial(self._reach_in_turn, rival, deadline, after, wait_s, turn))
+                wait_s += min(_LOGIN_S, seconds / 2 / len(rivals))
         try:
-            chosen = race(attempts, Client.close, deadline - time.monotonic())
+            chosen = race(attempts, Client.close, seconds, lambda: max(rival.distance_s for rival in rivals))
         except ExceptionGroup as failures:
             raise UnreachableError("; ".join(map(str, failures.exceptions))) from None
         for rival in rivals:
@@ -200,6 +214,7 @@ class Client:
     def _take_over(self, rival: Client) -> None:
         assert rival._socket is not None
         self._socket, self._ssh, self._reader, self.server = rival._socket, rival._ssh, rival._reader, rival.server
+        self.distance_s = rival.distance_s
         if self._ssh is None and len(self._endpoints) > 1:
             probe_when_idle(self._socket, 1, 1, SILENT_S - 1)
 
@@ -210,6 +225,22 @@ class Client:
             with suppress(OSError):
                 socket.socket.shutdown(link, socket.SHUT_RDWR)  # that of SSLSocket would switch TLS off first
             time.sleep(0.001)
+
+    def _reach_in_turn(
+        self, client: Client, deadline: float, after: threading.Event | None, wait_s: float, failed: threading.Event
+    ) -> Reached[Client]:
+        """Log in with ssh only when the previous login has failed, has led to a host that is not ready, or is slow."""
+        if after is not None:
+            after.wait(wait_s)
+        if client._is_abandoned:
+            raise UnreachableError("another endpoint was chosen")
+        reached = None
+        try:
+            reached = self._reach(client, deadline)
+        finally:
+            if reached is None or not reached.is_ready:
+                failed.set()
+        return reached
 
     def _reach(self, client: Client, deadline: float) -> Reached[Client]:
         """Connect the client of one endpoint; this runs on another thread."""
@@ -227,15 +258,19 @@ class Client:
             client.close()
             raise
 
-    def _open(self, endpoint: str, wait: float) -> None:
-        deadline = time.monotonic() + wait
+    def _open(self, endpoint: str, wait: float, latest: float) -> None:
+        """Connect within ``wait`` seconds.  A distant endpoint gets more, but not beyond the time ``latest``."""
+        began = time.monotonic()
         host, port = split_host_port(endpoint)
         if self._route.tunnel is None:
             raw = socket.create_connection((host, port), min(wait, self._route.accept_s))
             raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self.distance_s = _ROUND_TRIPS * (time.monotonic() - began)
+            wait = max(wait, min(wait + self.distance_s, latest - began))
         else:
             self._ssh = SshProcess(self._route.tunnel, self._route.may_prompt)
             raw = self._ssh.socket
+        deadline = began + wait
         raw.settimeout(wait)
         self._socket = raw
         if self._is_abandoned:
@@ -258,6 +293,8 @@ class Client:
         hello = decode(payload)
         cluster = hello[3] if type(hello) is list and len(hello) == 8 else ""
         self.server = Handshake(cluster, identity, may_guest=False).receive(payload)
+        if self._ssh is not None and not self._route.may_prompt:
+            self.distance_s = 2 * (time.monotonic() - began)  # another login may be needed
 
     def _context(self) -> ssl.SSLContext | None:
         files = self._credentials
@@ -295,7 +332,9 @@ class Client:
     def close(self) -> None:
         """Drop the link; the next ask opens one again."""
         ssh, self._ssh = self._ssh, None
-        if ssh is not None:
+        if ssh is not None and self._is_abandoned:
+            ssh.release()
+        elif ssh is not None:
             ssh.close()
         if self._socket is not None:
             self._socket.close()

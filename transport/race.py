@@ -22,10 +22,16 @@ class Reached(NamedTuple, Generic[T]):
     is_ready: bool
 
 
-def race(attempts: Sequence[Callable[[], Reached[T]]], close: Callable[[T], None], seconds: float) -> T:
+def race(
+    attempts: Sequence[Callable[[], Reached[T]]],
+    close: Callable[[T], None],
+    seconds: float,
+    extra_s: Callable[[], float] = lambda: 0.0,
+) -> T:
     """The link of the first attempt that is ready, else of the first that succeeds; all others are closed.
 
     Each attempt must end by itself.  ``seconds``: what the caller has in all; most of it is left for its request.
+    ``extra_s``: how much longer than usual the attempts need, because of their distance.
     Raises an ``ExceptionGroup`` if all fail.
     """
     begun, chosen = _Attempts(close), None
@@ -35,6 +41,7 @@ def race(attempts: Sequence[Callable[[], Reached[T]]], close: Callable[[T], None
             if chosen := begun.first(min(HEAD_START_S, seconds / 2 / len(attempts)), must_be_ready=True):
                 break
         chosen = chosen or begun.first(min(GRACE_S, seconds / 4), must_be_ready=True)
+        chosen = chosen or begun.first(min(extra_s(), seconds / 4), must_be_ready=True)
         chosen = chosen or begun.first(None, must_be_ready=False)
         if chosen is None:
             raise ExceptionGroup("no endpoint answered", [one for one in begun.outcomes if isinstance(one, Exception)])

@@ -10,6 +10,8 @@ import os
 import re
 import socket
 import sys
+import threading
+from contextlib import suppress
 from dataclasses import dataclass
 
 #: Seconds that ssh has to connect, to log in and to open the tunnel, unless it may ask questions.
@@ -76,6 +78,17 @@ class SshProcess:
         start = max(0, os.fstat(descriptor).st_size - _COMPLAINT_BYTES_MAX)
         lines = os.pread(descriptor, _COMPLAINT_BYTES_MAX, start).decode(errors="replace").splitlines()
         return " ".join(filter(str.isprintable, lines[-_COMPLAINT_LINES:]))
+
+    def release(self) -> None:
+        """Let ssh finish its login, after which the closed socket ends it.  OpenSSH penalizes an aborted login."""
+        import subprocess
+
+        def reap() -> None:
+            with suppress(subprocess.TimeoutExpired):
+                self._process.wait(OPEN_S)
+            self.close()
+
+        threading.Thread(target=reap, name="ssh", daemon=True).start()
 
     def close(self) -> None:
         """End ssh."""

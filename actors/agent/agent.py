@@ -24,6 +24,7 @@ from metrics.sample import Sample
 from transport.errors import NoLinkError, RemoteError
 from transport.router import Router
 
+from ..local.departure import depart
 from ..ports import Ports
 from ..replica.membership import RemovedError
 from ..replica.messages import (
@@ -250,7 +251,7 @@ class Agent(Actor):
     def _note_refusal(self, voter: str) -> None:
         first = self._refused_at.setdefault(voter, self.now())
         if set(self._voters.addresses) <= set(self._refused_at) and self.now() - first > REMOVED_S:
-            self.system.fatal(RemovedError(self.machine, 0))
+            depart(self.system, RemovedError(self.machine, 0), self._voters.addresses)
 
     async def _poll(self) -> None:
         """Learn who votes now, and where, and how far the watches have got."""

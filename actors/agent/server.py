@@ -18,12 +18,13 @@ from fleet.apps.records import AppRecord
 from fleet.apps.synced import for_agents
 from fleet.cluster.leases import LARGE_FLEET
 from fleet.files.records import version_in
-from fleet.records import AGENTS, AgentRecord
+from fleet.records import AGENTS, REMOVED, AgentRecord
 from kernel.actor import handles
 from kernel.mailbox import Promise
 from metrics.sample import Sample
 from transport.router import FromAgent
 
+from ..local.departure import removal_request
 from ..replica.messages import (
     TIMED_OUT,
     KeepAlive,
@@ -128,9 +129,19 @@ class AgentServer(StoreClient):
     async def _from_newcomer(self, agent: str, message: Any) -> Any:
         """It may have joined a moment ago."""
         _, found = await self.ask(self.raft_ref, Range(AGENTS + agent.encode(), linearizable=True), 6.0)
+        if not found and message == removal_request(agent):
+            return await self._on_removal_request(message)
         if not found:
             raise UnknownAgent(f"machine {agent} is not an agent of this cluster")
         return await _SERVES[type(message)](self, agent, message)
+
+    @handles(AgentRange)
+    async def _on_removal_request(self, message: AgentRange) -> list[Any]:
+        """Show a machine the record of its removal.  A former voter's request has no envelope."""
+        if not message.key.startswith(REMOVED):
+            raise NotAllowed("a voter may ask only for the record of its removal")
+        revision, found = await self.ask(self.raft_ref, Range(message.key, linearizable=True), 6.0)
+        return [revision, [packed("", key, item) for key, item in found], False]
 
     async def _propose(self, agent: str, message: AgentPropose) -> dict[str, Any]:
         asked = rights.check_command(agent, self._name_of(agent), message.command)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 
 from msgspec.structs import replace
 
@@ -26,6 +27,14 @@ POLL_S, ANSWER_S = 0.1, 2.0
 WRITE_OUT_S = 30.0
 
 
+@dataclass(frozen=True, slots=True)
+class ShutDown:
+    """Ask the machine actor to stop all units, and start no more.  Answer: those that have not ended in time."""
+
+    seconds: float
+    keeps_storage: bool = False  # the servers of the replicated storage keep running
+
+
 class Shutdown:
     """A part of the machine actor, whose ``placements`` and ``supervisors`` it reads."""
 
@@ -36,13 +45,14 @@ class Shutdown:
         self._supervisors = supervisors
         self._halted: set[str] = set()
 
-    async def run(self, seconds: float) -> list[str]:
-        """Stop all units; returns those that have not ended in time."""
+    async def run(self, seconds: float, keeps_storage: bool = False) -> list[str]:
+        """Stop all units, or all but the storage's servers; returns those that have not ended in time."""
         self.has_begun, deadline, specs = True, self._actor.now() + seconds, {}
         for unit, placement in self._placements.items():
             with suppress(ValueError):
                 specs[unit] = parser.load_shared(unit, placement.content)
-        order, left, stopping = stop_order(specs, self._supervisors), set(self._supervisors), set[str]()
+        units = [unit for unit in self._supervisors if not (keeps_storage and unit in STORAGE_UNITS)]
+        order, left, stopping = stop_order(specs, units), set(units), set[str]()
         is_written_out = False
         while order.is_active() and self._actor.now() < deadline:
             if not is_written_out and left <= STORAGE_UNITS.keys():  # while this machine's servers still run

@@ -28,7 +28,7 @@ PROPOSE_S, BY_AGE_S = 5.0, 60.0
 #: Seconds between two searches for history of Argosy's own keys that have found none to compact.
 OWN_S = 1.0
 #: Seconds between two questions for the members' versions, the same while one is unknown, and for an answer.
-VERSIONS_S, UNKNOWN_S, ANSWER_S = 10.0, 1.0, 1.0
+VERSIONS_S, UNKNOWN_S, ANSWER_S = 10.0, 1.0, 5.0
 #: Written when a member turns out to be downgraded.  If it has skipped a long transaction, its next revision differs.
 DOWNGRADED = OWN_PREFIX + b"downgraded"
 

@@ -31,8 +31,10 @@ KEEP_ALIVE_S: Final = 2.0
 OWN_S: Final = 5.0
 #: Keys after which further leases are revoked in another entry: deleting many at once would block every peer.
 REVOKE_KEYS: Final = 2_000
-#: Seconds between two requests for the log's time; for a peer that does not know it yet; and for an answer.
+#: Seconds between two requests for the log's time; for a peer that does not know it yet; and for a prompt answer.
 LOG_TIME_S, LOG_TIME_FIRST_S, LOG_TIME_ANSWER_S = 60.0, 0.25, 0.25
+#: Seconds for which a slower answer is awaited.
+_LOG_TIME_ANSWER_S_MAX: Final = 5.0
 
 
 class Expiry:
@@ -47,6 +49,7 @@ class Expiry:
         self.presence = Presence(replica, replica.net, self._leases)
         self._is_expiring = False
         self._is_revoking = False
+        self._was_answer_prompt = False  # the last one with the log's time
         self._is_recording = False  # stalls, or the early end of leases
 
     def tick(self, gap: float) -> None:
@@ -206,10 +209,15 @@ class Expiry:
         sources = {raft.leader} if raft.leader else set() if clock.is_known else raft.config.hosts
         for member in sorted(sources - {self._replica.machine}):
             learned = partial(self._learned, runtime.now())
-            runtime.ask_then(runtime.peer(member), StateHash(), LOG_TIME_ANSWER_S, learned)
+            runtime.ask_then(runtime.peer(member), StateHash(), _LOG_TIME_ANSWER_S_MAX, learned)
         runtime.after(LOG_TIME_S if clock.is_known else LOG_TIME_FIRST_S, self.learn_log_time)
 
     def _learned(self, asked: float, answer: Any, error: BaseException | None) -> None:
         is_known = error is None and type(answer) is list and len(answer) == 3 and type(answer[2]) is int
         if is_known and answer[2] and not self._replica.leads:
-            self._replica.log_clock.learn(answer[2], asked)
+            # The delay of an answer is unknown.  A clock that is behind only ends leases late, so assume little of it.
+            earliest = self._runtime.now() - LOG_TIME_ANSWER_S
+            is_prompt = asked >= earliest
+            if is_prompt or not self._was_answer_prompt:  # one slow answer does not replace a better one
+                self._replica.log_clock.learn(answer[2], max(asked, earliest))
+            self._was_answer_prompt = is_prompt

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from brain.raft import Config, NotLeaderError, ProposalDroppedError
 from kernel.mailbox import Promise
 
+from ..local.departure import depart
 from .messages import TIMED_OUT, ChangeConfig, ReplicaError, StillMember
 from .reads import Reads
 from .state import Replica, Runtime
@@ -165,7 +166,7 @@ class Membership:
         removed_at = max((answer for answer in answers if type(answer) is int), default=0)
         # a leader that removed itself has the entry which says so, or a snapshot of it
         if removed_at and (removed_at > replica.raft.config_index or machine not in replica.raft.config.everyone):
-            self._runtime.system.fatal(RemovedError(machine, removed_at))
+            depart(self._runtime.system, RemovedError(machine, removed_at), others)
 
     async def removed_at(self, member: str) -> int:
         """Index of the configuration that removed a member; 0 if it is one, or if that is unknown.

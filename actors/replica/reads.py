@@ -19,8 +19,10 @@ from .messages import NO_LEADER, NO_SPACE, OVERLOADED, Query, ReadIndex, Replica
 from .state import Replica, Runtime
 from .timeouts import timed_out
 
-#: Seconds that the leader has to return a read index, and until it is asked again after an error.
+#: Seconds until the leader is asked again for a read index: without an answer, and after an error.
 ASK_S, AGAIN_S = 1.0, 0.02
+#: Seconds for which the leader's answer is still used.
+ANSWER_S_MAX: Final = 10.0
 #: Seconds that a restarted peer waits for its first read index before it asks again.
 CATCH_UP_S: Final = 60.0
 #: Seconds for which reads are answered before other messages have their turn.
@@ -55,8 +57,9 @@ class Reads:
         self._joined = 0  # queries that wait in a batch, behind its first one
         self._waiting: list[int] = []
         self._asked: list[int] = []  # of the leader, which has not answered yet
+        self._ask_again_at = 0.0
         self._handed: dict[int, None] = {}  # to this peer's own Raft, as the leader, in order
-        self._round = 0  # of requests to leaders: answers to earlier rounds are ignored
+        self._round = 0  # of requests to leaders: only the latest one is repeated
         self._after_apply: list[tuple[int, int]] = []  # (index, read), in order
 
     async def catch_up(self) -> None:
@@ -145,21 +148,30 @@ class Reads:
         runtime = self._runtime
         self._round += 1
         now = self._round
-        self._asked, self._waiting = self._waiting, []
+        asked = self._waiting
+        self._asked, self._waiting = asked, []
+        self._ask_again_at = self._replica.now() + ASK_S
 
         def answered(index: Any, error: BaseException | None) -> None:
-            if now != self._round:
-                return
-            asked, self._asked = self._asked, []
-            if error is not None or type(index) is not int:
-                self._waiting[:0] = asked  # tried again until their deadline
+            if error is None and type(index) is int:
+                # However late it is, this index was confirmed after these reads had begun.
+                if now == self._round:
+                    self._asked = []
+                for read in asked:
+                    if read in self._reads:
+                        self.point(read, index)
+                runtime.kick()
+            elif now == self._round:
+                self._ask_again()
                 runtime.after(AGAIN_S, runtime.kick)
-                return
-            for read in asked:
-                self.point(read, index)
-            runtime.kick()
 
-        runtime.ask_then(runtime.peer(leader), ReadIndex(), ASK_S, answered)
+        runtime.ask_then(runtime.peer(leader), ReadIndex(), ANSWER_S_MAX, answered)
+
+    def _ask_again(self) -> None:
+        """Put the reads of the latest round into the next one; they are tried until their deadlines."""
+        self._round += 1
+        self._waiting[:0] = [read for read in self._asked if read in self._reads]
+        self._asked = []
 
     def new_term(self) -> None:
         """Handle a change of leader or term: ask again for the read indexes that are still missing."""
@@ -188,7 +200,9 @@ class Reads:
             waiting.serve(index)
 
     def fail_overdue(self, now: float) -> None:
-        """Fail reads that have timed out, with the most specific reason."""
+        """Fail reads that have timed out, with the most specific reason.  Repeat a request that may be lost."""
+        if self._asked and now >= self._ask_again_at:
+            self._ask_again()
         overdue = [read for read, waiting in self._reads.items() if waiting.deadline <= now]
         if not overdue:
             return

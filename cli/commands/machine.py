@@ -8,13 +8,17 @@ import click
 
 from actors.operator.verbs import machine as machine_verbs
 from fleet.unitfile import syntax
+from fleet.version import UNNAMED, is_older
 
 from ..output import show
 from ..output.show import Answer, Table
-from ..session import USAGE, ClientSession, die
+from ..session import USAGE, ClientSession, die, warn
 from . import complete
 from .lazy import LazyGroup
 from .options import answers, lists, no_block_option, pass_session
+
+#: Units of a removed machine that the warning names.
+_UNITS_NAMED_MAX = 20
 
 
 def _more_commands() -> list[click.Command]:
@@ -63,10 +67,31 @@ def _about_disk(disk: dict[str, Any]) -> str:
 @click.option("--force", is_flag=True, help="Remove the machine even if it is running; it loses access immediately.")
 @pass_session
 def machine_remove(session: ClientSession, name: str, force: bool) -> None:
-    """Remove a lost machine from the cluster permanently."""
+    """Remove a lost machine from the cluster permanently.
+
+    The machine stops its units when it learns of its removal, and keeps their data.
+    """
     found = session.call(machine_verbs.SHOW(machine=name))  # the name may be a prefix of an id
     session.call(machine_verbs.REMOVE(machine=found["id"], force=force))
     click.echo(f"{found['name']} ({found['id']}): removed")
+    warn(_what_may_run(found))
+
+
+def _what_may_run(details: dict[str, Any]) -> str:
+    """Say what a removed machine may still run.  The cluster no longer sees it, so nothing is confirmed."""
+    name, units = details["name"], details["running"]
+    listed = ", ".join(units[:_UNITS_NAMED_MAX]) + (" and more" if len(units) > _UNITS_NAMED_MAX else "")
+    remedy = "power it off, or run 'apt remove argosy' there"
+    if details["state"] in ("lost", "unknown", "rebooting"):
+        placed = f"{listed}, and " if units else ""
+        return (
+            f"{name} could not be told. Unless it is off, it may still run {placed}the units that have failed over "
+            f"from it, until its host reaches a voter. To stop them now, {remedy}"
+        )
+    running = f" ({listed})" if units else ""
+    if is_older(details.get("argosy") or UNNAMED, "0.6.0"):
+        return f"{name} has an earlier version of Argosy, and keeps running its units{running}. To stop them, {remedy}"
+    return f"{name} will stop its units{running}, except storage servers. If it is compromised or cut off, {remedy}"
 
 
 @machine.command("drain")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
@@ -127,3 +128,25 @@ def test_a_change_is_never_sent_twice(
         session.ask("unit.restart", units=["web"])
     assert (ended.value.code, hosts[1].commands) == (UNREACHABLE, [])
     assert "check its effect before you repeat it" in capsys.readouterr().err
+
+
+def test_a_distant_host_that_can_serve_is_awaited(
+    session: ClientSession, hosts: list[Host], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The nearest host has no leader, and answers long before the other one's handshake has ended."""
+    connect, answer = socket.create_connection, hosts[0]._answer
+
+    def connect_slowly(address: tuple[str, int], timeout: float) -> socket.socket:
+        time.sleep(0.3 if hosts[0].endpoint.endswith(f":{address[1]}") else 0)
+        return connect(address, timeout)
+
+    def answer_late(link: socket.socket) -> None:
+        time.sleep(1)
+        answer(link)
+
+    monkeypatch.setattr(race, "HEAD_START_S", 0.6)
+    monkeypatch.setattr(race, "GRACE_S", 0.1)
+    monkeypatch.setattr(socket, "create_connection", connect_slowly)
+    hosts[0]._answer = answer_late
+    hosts[1].status["leader"] = ""
+    assert session.ask("unit.start", units=["web"]) == "m1"

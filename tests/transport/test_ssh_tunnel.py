@@ -124,6 +124,34 @@ def test_a_closed_port_is_reached_with_a_key_that_can_only_forward(server: Serve
 
 
 @pytest.mark.thorough
+@pytest.mark.parametrize("first", ["works", "fails", "is slow"])
+def test_three_closed_ports_cause_no_abandoned_login(
+    server: Server, cluster: Cluster, monkeypatch: pytest.MonkeyPatch, first: str
+) -> None:
+    """OpenSSH blocks an address whose connections end before they have authenticated."""
+    monkeypatch.setattr("transport.client._LOGIN_S", 0.3 if first == "is slow" else PATIENCE_S, raising=False)
+    ssh, gate, outcomes = (server.folder / name for name in ("ssh", "gate", "outcomes"))
+    outcomes.touch()
+    delay = {"works": "sleep 1", "fails": "exit 255", "is slow": f"until [ -e {gate} ]; do sleep 0.1; done"}[first]
+    script = ssh.read_text().replace("exec ", f'case "$*" in *sam@server) {delay} ;; esac\n')
+    ssh.write_text(f"{script}echo finished >> {outcomes}\n")
+    user = pwd.getpwnam("daemon").pw_name if os.geteuid() == 0 else pwd.getpwuid(os.geteuid()).pw_name
+    ssh.write_text(ssh.read_text().replace("/usr/bin/ssh ", f"/usr/bin/ssh -l {user} "))
+    endpoints = [f"127.0.0.{number}:{server.closed.rpartition(':')[2]}" for number in (1, 2, 3)]
+    destinations = ["sam@server", "server", "server"]
+    tunnels = {at: Tunnel(to, server.host.endpoint) for at, to in zip(endpoints, destinations, strict=True)}
+    with closing(Client(endpoints, credentials(cluster), tunnels=tunnels)) as client:
+        assert client.ask("hello", 12 * PATIENCE_S) == ["client", "hello"]
+        if first == "is slow":
+            gate.touch()
+            wait_until(
+                "the other logins end by themselves", lambda: outcomes.read_text().count("\n") == len(server.runs()) - 1
+            )
+        else:
+            assert len(server.runs()) == (1 if first == "works" else 2)
+
+
+@pytest.mark.thorough
 def test_an_open_port_needs_no_ssh(server: Server, cluster: Cluster) -> None:
     client = server.client(cluster, server.host.endpoint)
     assert client.ask("hello", PATIENCE_S) == ["client", "hello"] and not server.runs()

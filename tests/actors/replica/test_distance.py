@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from actors.replica.messages import Range
 from kernel.sim import World
 
 from .peers import Cluster
@@ -48,3 +49,28 @@ def test_the_election_timeout_follows_the_round_trip(round_trip_ms: int, keeps_l
         world.cut.clear()
         world.run(5.0)
         assert (cluster.raft(leader).term == term) == keeps_leader
+
+
+@pytest.mark.parametrize("round_trip_ms", [550, 1100])
+def test_a_read_on_a_follower_may_take_longer_than_a_second(round_trip_ms: int) -> None:
+    """It takes two round trips, and the leader's quorum one of them."""
+    cluster = Cluster("abc")
+    with cluster.world as world:
+        leader = cluster.leader()
+        for step in range(1, 11):  # gradually, so that the timeouts adapt
+            far_apart(world, round_trip_ms / 2000 * step / 10)
+            world.run(2)
+        follower = next(name for name in "abc" if name != leader)
+        for value in (b"1", b"2", b"3"):
+            cluster.put(leader, b"k", value).get()
+            _, found = cluster.ref(follower).ask(Range(b"k", linearizable=True), block=False).get()
+            assert [item.value for _, item in found] == [value]
+
+
+def test_a_distant_follower_learns_the_time_of_the_log() -> None:
+    """Otherwise it would measure TTLs by its own wall clock when it becomes the leader."""
+    cluster = Cluster("abc")
+    far_apart(cluster.world, 0.275)
+    with cluster.world:
+        cluster.put(cluster.leader(), b"k").get()
+        cluster.until(lambda: all(cluster.replica(name).log_clock.is_known for name in "abc"), "it stays unknown")

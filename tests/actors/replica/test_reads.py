@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -61,3 +62,28 @@ def test_without_a_leader_each_query_waits_for_its_own_timeout(monkeypatch: pyte
         cluster.world.cut = set()
         cluster.world.run(3.0)
         assert [future.get() for future in [ask(cluster, leader) for _ in range(6)]] == [[]] * 6
+
+
+def test_a_late_answer_does_not_serve_a_read_that_began_after_its_request() -> None:
+    """A write may have been acknowledged between the two."""
+    cluster = Cluster("abc")
+    with cluster.world as world:
+        leader = cluster.leader()
+        world.run(0.2)
+        follower = next(name for name in "abc" if name != leader)
+        reads, answers = cluster.peer(follower).reads, []
+        reads._runtime = SimpleNamespace(
+            peer=str,
+            kick=reads._runtime.kick,
+            after=reads._runtime.after,
+            ask_then=lambda *ask: answers.append(ask[-1]),
+        )
+        early = ask(cluster, follower)
+        world.run(0.5)
+        late = ask(cluster, follower)
+        cluster.until(lambda: len(answers) == 2, "the leader is not asked again")
+        answers[0](0, None)
+        world.run(0.1)
+        assert (early.done, late.done) == (True, False)
+        answers[1](0, None)
+        assert late.get() == []

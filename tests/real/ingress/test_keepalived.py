@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import signal
+import socket
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -145,11 +146,10 @@ def test_a_machine_that_was_cut_off_takes_only_a_vacant_address(
     tmp_path: Path, subnet: str, address: str, command: str
 ) -> None:
     """The guard has killed its container, and refreshes the file no longer."""
-    with pair(tmp_path, subnet, addresses=(address,), command=command) as (holder, other):
-        if command:  # in a cluster, HAProxy has the same port on all machines
-            redirect = f"tcp dport {other.ingress.http} redirect to :{holder.ingress.http}"
-            rules = f"table ip ports {{ chain in {{ type nat hook prerouting priority -100; {redirect}; }}; }}"
-            subprocess.run(holder.network.command("b", "nft", rules), check=True)
+    with pair(tmp_path, subnet, addresses=(address,), command=command) as (holder, other), ExitStack() as stack:
+        if command:  # unlike a cluster's, this HAProxy listens on loopback, and its port differs between machines
+            with in_network(tmp_path / "b"):
+                stack.enter_context(socket.create_server(("", other.ingress.http)))
         cut_off = Path(other.port.directory, keepalived.CUT_OFF)
         write_atomically(cut_off, f"{int(boottime())}\n".encode())
         firewall = "ip6tables" if ":" in address else "iptables"

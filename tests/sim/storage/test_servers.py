@@ -221,6 +221,23 @@ def test_system_updates_always_leave_two_current_copies(world: World, tmp_path: 
     site.wait(lambda: set(site.publisher.versions().values()) == {"2.0"}, 300, check)
 
 
+def test_a_machine_that_is_removed_by_force_keeps_its_servers(world: World) -> None:
+    site = Site(world, 4)
+    site.ask("storage.enable", machines=THREE, size=10 * GIB)
+    site.put(web="[X-Fleet]\nGlobal=yes")
+    site.do("unit.start", "web")
+    removed = next(site.machine(name) for name in THREE if site.machine(name) is not site.fleet.leader())
+
+    def running() -> set[str]:
+        return {unit for unit, machines in site.fleet.books.running.items() if removed.name in machines}
+
+    site.wait(lambda: "web.service" in running())
+    servers = running() - {"web.service"}
+    site.ask("machine.remove", machine=removed.name, force=True)
+    site.wait(lambda: removed.failure is not None, 90)
+    assert servers and running() == servers
+
+
 def test_a_removed_machine_is_replaced_without_a_command(world: World) -> None:
     site = Site(world, 4)
     site.ask("storage.enable", machines=THREE, size=10 * GIB)

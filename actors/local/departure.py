@@ -1,0 +1,143 @@
+"""Stops the units of a machine that was removed from its cluster, and then ends the host process.
+
+A machine is also rejected by a cluster that was restored from an older snapshot.  So the units stop only if a voter
+shows the record of this machine's removal: see docs/decisions/109-removed-machines.md.
+"""
+
+from __future__ import annotations
+
+import logging
+import signal
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from fleet import workloads
+from fleet.records import REMOVED, key_of
+from fleet.storage.daemons import STORAGE_UNITS
+from kernel.actor import Actor, Ref, handles
+from kernel.system import System
+from transport.router import Router
+
+from ..agent.messages import AgentRange
+from ..ports import Ports
+from .shutdown import POLL_S, ShutDown
+
+logger = logging.getLogger("argosy.machine")
+
+#: The path of the actor.
+DEPARTURE = "departure"
+#: Seconds that the voters have to show the record of the removal.
+_ASK_S = 5.0
+#: Seconds that all units together have to stop.
+_STOP_S = 900.0
+#: Seconds for units whose files are unknown: to stop before they are killed, and to end after that.
+_UNKNOWN_STOP_S = 90.0
+_KILL_S = 10.0
+_REMEDY = "'apt remove argosy' or a reboot ends everything that Argosy has started here"
+
+
+@dataclass(frozen=True, slots=True)
+class _Rejected:
+    """The voters no longer accept this machine."""
+
+    error: Exception
+    voters: tuple[str, ...]
+
+
+def depart(system: System, error: Exception, voters: Iterable[str]) -> None:
+    """End a host that the voters reject, with this error.  One that runs only the store ends at once."""
+    departure = system.find(DEPARTURE)
+    if departure is None or not departure.offer(_Rejected(error, tuple(sorted(voters)))):
+        system.fatal(error)
+
+
+def removal_request(machine: str) -> AgentRange:
+    """Return the only read that a removed machine is allowed: that of the record of its removal."""
+    return AgentRange(key_of(REMOVED, machine), None, 0)
+
+
+class Departure(Actor):
+    """Does nothing until the machine is rejected."""
+
+    def __init__(self, machine: str, ports: Ports, router: Router, machine_ref: Ref) -> None:
+        super().__init__()
+        self._machine = machine
+        self._ports = ports
+        self._router = router
+        self._machine_ref = machine_ref
+        self._has_begun = False
+
+    @handles(_Rejected)
+    async def _on_rejected(self, message: _Rejected) -> None:
+        if self._has_begun:
+            return
+        self._has_begun = True
+        try:
+            outcome = await self._leave(message.voters)
+        except Exception as error:
+            outcome = f"its units could not be stopped ({str(error) or type(error).__name__}); {_REMEDY}"
+        message.error.args = (f"{message.error}; {outcome}",)
+        self.system.fatal(message.error)
+
+    async def _leave(self, voters: tuple[str, ...]) -> str:
+        """Return what has become of the units, for the host's last message."""
+        request = removal_request(self._machine)
+        answers = await self.ask_all([(self._router.ref(voter, "desk"), request) for voter in voters], _ASK_S)
+        if not any(type(answer) is list and len(answer) == 3 and answer[1] for answer in answers):
+            return f"no voter has a record of the removal, so its units keep running; {_REMEDY}"
+        logger.warning("this machine was removed from the cluster: stopping its units")
+        left = await self._stop_unsupervised()
+        left += await self.ask(self._machine_ref, ShutDown(_STOP_S, keeps_storage=True), 2 * _STOP_S)
+        if left:
+            return f"these units could not be stopped: {', '.join(sorted(left)[:20])}; {_REMEDY}"
+        return f"its units are stopped and keep their data, but the network and any storage servers stay; {_REMEDY}"
+
+    async def _stop_unsupervised(self) -> list[str]:
+        """Stop what an earlier host process has left, and return the units that may still run.
+
+        A host that starts after the removal cannot read its placements, so these units have no supervisors.
+        """
+        runners = [runner for runner in (self._ports.processes, self._ports.containers) if runner is not None]
+        found = [(runner, unit) for runner in runners for unit in runner.existing() if unit not in STORAGE_UNITS]
+        leftovers = [_Leftover(self, runner, unit) for runner, unit in found if not self.system.find(f"units/{unit}")]
+        await self._await_end(leftovers, _UNKNOWN_STOP_S)
+        for leftover in leftovers:
+            leftover.send(signal.SIGKILL)
+        await self._await_end(leftovers, _KILL_S)
+        for leftover in leftovers:
+            leftover.close()
+        return [leftover.unit for leftover in leftovers if not leftover.has_ended]
+
+    async def _await_end(self, leftovers: list[_Leftover], seconds: float) -> None:
+        deadline = self.now() + seconds
+        while self.now() < deadline and not all(leftover.has_ended or leftover.is_lost for leftover in leftovers):
+            await self.sleep(POLL_S)
+
+
+class _Leftover:
+    """A unit without a supervisor.  It is sent its stop signal as soon as it is found running."""
+
+    def __init__(self, actor: Actor, runner: workloads.Runner, unit: str) -> None:
+        self.unit = unit
+        self.has_ended = False
+        self.is_lost = False
+        # Without the lease, a handle with a fence would kill the unit before it can save its data.
+        self._handle = runner.open(unit, False, actor.in_turn(self._on_event))
+
+    def _on_event(self, event: workloads.Event) -> None:
+        match event:
+            case workloads.Hello(empty=False):
+                self.send(signal.SIGTERM)
+            case workloads.Hello() | workloads.Empty() | workloads.Lost(gone=True):
+                self.has_ended = True
+            case workloads.Lost():
+                self.is_lost = True
+
+    def send(self, number: int) -> None:
+        """Signal all processes of the unit, unless they have ended."""
+        if not self.has_ended and not self.is_lost:
+            self._handle.kill(number, True)
+
+    def close(self) -> None:
+        """Disconnect from the unit's shim or container."""
+        self._handle.close()

@@ -1,0 +1,104 @@
+"""A removed machine stops its units, but only if the cluster has a record of the removal."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from unittest.mock import Mock
+
+import pytest
+from click.testing import CliRunner
+
+from actors.operator.command import Command
+from actors.replica.membership import RemovedError
+from actors.replica.messages import ChangeConfig, Propose
+from brain import commands
+from cli.commands.machine import machine_remove
+from cli.session import ClientSession
+from fleet.records import AGENTS, key_of
+from kernel.sim import Faults, World
+
+from ..fleet import FleetMachine
+from ..stage import Stage
+
+
+@pytest.fixture
+def stage() -> Iterator[Stage]:
+    """Three voters and an agent, each of which runs ``web``."""
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1, agents=1)
+        stage.put(web="[X-Fleet]\nGlobal=yes")
+        stage.do("unit.start", "web")
+        stage.wait(lambda: stage.where("web") == "a1m1m2m3")
+        yield stage
+
+
+def chosen(stage: Stage, role: str) -> FleetMachine:
+    leader = stage.fleet.leader()
+    follower = next(machine for machine in stage.fleet.machines if machine is not leader)
+    return {"agent": stage.machine("a1"), "follower": follower, "leader": leader}[role]
+
+
+def last_words(stage: Stage, machine: FleetMachine) -> str:
+    stage.wait(lambda: machine.failure is not None, 60)
+    assert isinstance(machine.failure, RemovedError)
+    return str(machine.failure)
+
+
+@pytest.mark.parametrize("role", ["agent", "follower", "leader"])
+def test_a_machine_that_is_removed_while_it_runs_stops_its_units(stage: Stage, role: str) -> None:
+    machine = chosen(stage, role)
+    other = next(other for other in stage.fleet.machines if other is not machine)
+    other.host.control.ask(Command("machine.remove", {"machine": machine.name, "force": True}), block=False)
+    words = last_words(stage, machine)
+    assert machine.name not in stage.where("web")
+    assert "its units are stopped" in words
+
+
+@pytest.mark.parametrize("role", ["agent", "follower"])
+def test_a_host_that_starts_after_the_removal_stops_what_it_finds(stage: Stage, role: str) -> None:
+    machine = chosen(stage, role)
+    machine.crash(power=False)
+    stage.wait(lambda: stage.state(machine.name) == "lost")
+    stage.fleet.do("machine.remove", machine=machine.name)
+    assert machine.name in stage.where("web")
+    machine.start()
+    words = last_words(stage, machine)
+    assert machine.name not in stage.where("web")
+    assert "its units are stopped" in words
+
+
+@pytest.mark.parametrize("role", ["agent", "follower"])
+def test_a_machine_that_is_merely_rejected_keeps_its_units(stage: Stage, role: str) -> None:
+    """A cluster that was restored from an older snapshot does not know it either."""
+    machine = chosen(stage, role)
+    forget = Propose(commands.delete(key_of(AGENTS, "a1"))) if role == "agent" else ChangeConfig("remove", machine.name)
+    stage.fleet.leader().host.raft.ask(forget, block=False)
+    assert "its units keep running" in last_words(stage, machine)
+    assert machine.name in stage.where("web")
+
+
+def test_a_machine_that_is_cut_off_stops_its_units_only_when_it_hears_of_its_removal(stage: Stage) -> None:
+    machine, voters = stage.machine("a1"), ("m1", "m2", "m3")
+    stage.world.cut.update(pair for voter in voters for pair in (("a1", voter), (voter, "a1")))
+    stage.world.run(10)
+    stage.fleet.leader().host.control.ask(Command("machine.remove", {"machine": "a1"}), block=False)
+    stage.world.run(20)
+    assert "a1" in stage.where("web") and machine.failure is None
+    stage.world.cut.clear()
+    last_words(stage, machine)
+    assert "a1" not in stage.where("web")
+
+
+@pytest.mark.parametrize(
+    ("details", "warning"),
+    [
+        ({}, "m2 will stop its units (web.service)"),
+        ({"state": "lost"}, "m2 could not be told. Unless it is off, it may still run web.service"),
+        ({"argosy": "0.5.0"}, "keeps running its units (web.service)"),
+    ],
+)
+def test_the_command_says_what_may_still_run(details: dict[str, str], warning: str) -> None:
+    shown = {"id": "2", "name": "m2", "state": "ready", "argosy": "0.6.0", "running": ["web.service"]} | details
+    result = CliRunner().invoke(machine_remove, ["m2"], obj=Mock(ClientSession, call=lambda _: shown))
+    assert result.stdout == "m2 (2): removed\n"
+    assert warning in result.stderr and "apt remove argosy" in result.stderr
