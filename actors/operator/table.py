@@ -413,6 +413,7 @@ _ROWS = (
     _define(ingress_verbs.DISABLE, ADMINISTER, ingress.disable),
     _define(ingress_verbs.LIST, LOOK, routes.list_routes),
     _define(ingress_verbs.ENTRANCES, LOOK, ingress_entrances.list_entrances),
+    _define(ingress_verbs.FIREWALL_HERE, ADMINISTER, ingress_entrances.firewall_here, is_logged=False),
     _define(ingress_verbs.PORTS_HERE, ADMINISTER, ingress_entrances.ports_here, is_logged=False),
     _define(ingress_verbs.LOGS, READ, ingress_logs.show),
     _define(ingress_verbs.LOGS_HERE, ADMINISTER, ingress_logs.find_here, is_logged=False),

@@ -41,6 +41,12 @@ TOKEN_S = addition.TOKEN_S
 @acme_options
 @click.option("--storage", is_flag=True, help="Install the distribution's Ceph, for replicated storage.")
 @click.option("--public", is_flag=True, help="Advertise the address that SSH connects to, even behind 1:1 NAT.")
+@click.option(
+    "--private-interface",
+    metavar="NAME|CIDR",
+    default="",
+    help="Carry cluster traffic on this interface, or on each machine's address in this subnet.",
+)
 @wireguard_option
 @answers
 @pass_session
@@ -59,6 +65,7 @@ def machine_add(
     acme: str | None = None,
     acme_email: str | None = None,
     acme_authority: Path | None = None,
+    private_interface: str = "",
 ) -> Answer:
     """Install Argosy on Debian or Ubuntu machines, and join them to the cluster.
 
@@ -69,6 +76,8 @@ def machine_add(
         die("--wireguard: each machine needs its own configuration; add one at a time", USAGE)
     if wireguard is not None and public:
         die("--public and --wireguard exclude each other", USAGE)
+    if private_interface and (public or wireguard is not None):
+        die("--private-interface excludes --public and --wireguard", USAGE)
     authority, ingress = read_authority(acme_authority), ingress or bool(acme)
     if not acme and (acme is not None or acme_email or authority):
         die("--acme needs a URL or letsencrypt here, and --acme-email and --acme-authority need --acme", USAGE)
@@ -79,7 +88,7 @@ def machine_add(
     if acme:
         warn(terms_of(acme))
     settings = Invitation((), "", role, labels_of(metadata), wireguard=tunnel_of(wireguard))
-    wanted = addition.Wanted(settings, package, bootstrap, docker, ingress, storage, public)
+    wanted = addition.Wanted(settings, package, bootstrap, docker, ingress, storage, public, private_interface)
     try:
         names = addition.add_machines(session, destinations, wanted)
     except (ssh_install.AddError, deb.PackageError) as error:

@@ -35,7 +35,7 @@ def probe(session: ClientSession) -> tuple[list[Problem], list[str]]:
     answering = reach.reachable(logins.values())
     silent -= {address for address, login in logins.items() if login in answering}
     problems = [
-        closed_ingress(one.machine, host, closed[one.machine])
+        closed_ingress(one.machine, host, closed[one.machine], one.firewall)
         for one, address, host in remote
         if closed[one.machine] and address not in silent
     ]

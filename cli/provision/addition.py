@@ -15,6 +15,7 @@ import click
 
 from actors.operator.verbs import machine as machine_verbs
 from fleet import programs
+from fleet.cluster.firewall_commands import FirewallKind, open_ports
 from fleet.cluster.user_data import Invitation, transport_address
 from fleet.version import VERSION
 from host.config import name_problems
@@ -59,6 +60,7 @@ class Wanted:
     ingress: bool = False
     storage: bool = False
     public: bool = False
+    private_interface: str = ""  # a name or a subnet
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +70,12 @@ class Target:
     remote: Remote
     facts: RemoteFacts
     public_address: str = ""  # with --public, if it is behind NAT
+    private_address: str = ""  # with --private-interface
+
+    @property
+    def address(self) -> str:
+        """The address on which its host listens, if this command chooses one."""
+        return self.private_address or self.facts.address
 
     @property
     def is_member(self) -> bool:
@@ -80,8 +88,8 @@ class Target:
         return "installed" in self.facts.found
 
     def addressed(self, invitation: Invitation) -> Invitation:
-        """The settings of a host that listens where ssh has reached it."""
-        return replace(invitation, address=self.facts.address, public_address=self.public_address)
+        """The settings of a host that listens on the chosen interface, or else where ssh has reached it."""
+        return replace(invitation, address=self.address, public_address=self.public_address)
 
     def login(self, advertised: str) -> addresses.Login:
         """How ssh reaches the host, which has this transport address."""
@@ -137,18 +145,28 @@ def _target(remote: Remote, wanted: Wanted, is_alone: bool) -> Target:
     target = Target(remote, remote.facts())
     for field in () if target.has_argosy else target.facts.unknown:
         target.report(f"warning: {_UNCHECKED[field]} is not checked")
-    if "ufw" in target.facts.found and not target.is_member:
-        between_hosts = () if is_alone else ("7001/tcp", "7002/udp")
-        # a joining machine runs the ingress if the cluster has one
-        web = ("80/tcp", "443/tcp") if wanted.ingress or not wanted.bootstrap else ()
-        if rules := " && ".join(f"ufw allow {one}" for one in (*between_hosts, *web)):
-            target.report(f"warning: ufw is on, and needs these rules: {rules}")
-    if not wanted.public:
-        return target
+    if not target.is_member:
+        _warn_of_firewall(target, wanted, is_alone)
     try:
-        return replace(target, public_address=addresses.public_address(remote.host_name(), target.facts.address))
+        if wanted.private_interface:
+            address = addresses.private_address(target.facts.interfaces, wanted.private_interface)
+            return replace(target, private_address=address)
+        if wanted.public:
+            return replace(target, public_address=addresses.public_address(remote.host_name(), target.facts.address))
     except ValueError as error:
         raise AddError(f"{remote.destination}: {error}") from None
+    return target
+
+
+def _warn_of_firewall(target: Target, wanted: Wanted, is_alone: bool) -> None:
+    between_hosts = () if is_alone else ("7001/tcp", "7002/udp")
+    # a joining machine runs the ingress if the cluster has one
+    web = ("80/tcp", "443/tcp") if wanted.ingress or not wanted.bootstrap else ()
+    closed = [port for port in (*between_hosts, *web) if port not in target.facts.accepted]
+    firewall = target.facts.firewall
+    if firewall is not None and closed:
+        state = "ufw is on" if firewall is FirewallKind.UFW else "iptables blocks incoming traffic"
+        target.report(f"warning: {state}, and needs these rules: {open_ports(firewall, closed)}")
 
 
 def machine_problems(target: Target, wanted: Wanted, architecture: str) -> Iterator[str]:
@@ -179,8 +197,8 @@ def founding_problems(targets: list[Target], wanted: Wanted, context: Path) -> I
     founder = targets[0]
     if os.path.lexists(context) and not is_made_default(context):
         yield f"--bootstrap: {context} belongs to another cluster; name a new file with --context"
-    if not wanted.settings.wireguard and is_loopback(founder.facts.address):
-        yield f"{founder.remote.destination}: other hosts cannot reach {founder.facts.address}; use its network address"
+    if not wanted.settings.wireguard and is_loopback(founder.address):
+        yield f"{founder.remote.destination}: other hosts cannot reach {founder.address}; use its network address"
     for target in targets:
         if target.is_member:
             yield f"{target.remote.destination}: it belongs to a cluster already; to extend that one, name it first"
@@ -236,7 +254,7 @@ def _start(session: ClientSession, targets: list[Target], wanted: Wanted, contex
             target.report("joining")
             invitation = invite_remote(session, wanted.settings.role, TOKEN_S, wanted.settings.metadata)
             invitation = replace(invitation, wireguard=wanted.settings.wireguard)
-            if wanted.public:
+            if wanted.public or wanted.private_interface:
                 invitation = target.addressed(invitation)
             starts.append(partial(ssh_install.start, target.remote, invitation))
     _on_all(starts)
@@ -258,7 +276,7 @@ def _start_founder(session: ClientSession, founder: Target, wanted: Wanted, cont
         founder.report(f"saved the administrator's context as {context}")
     # before the first command, which may need the tunnel; an interrupted attempt may have left a context without one
     before = Context.load(context)
-    own = {transport_address(host) for host in (founder.facts.address, founder.remote.host_name())}
+    own = {transport_address(host) for host in (founder.address, founder.facts.address, founder.remote.host_name())}
     advertised = next((one for one in (*before.reached_at, *before.endpoints) if is_new or one in own), None)
     if advertised is not None and advertised not in before.ssh:
         _save(before, addresses.with_logins(before, [founder.login(advertised)], are_voters=True))

@@ -6,6 +6,7 @@ import socket
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from ipaddress import ip_address, ip_network
 
 from kernel.host_port import host_of, is_loopback, join_host_port, split_host_port
 from transport.context import Context
@@ -45,6 +46,22 @@ def public_address(ssh_host: str, own: str) -> str:
     if any(map(is_loopback, found)) or (own not in found and len(found) != 1):
         raise ValueError(f"--public: {ssh_host} does not resolve to one routable address; name its public IP address")
     return "" if own in found else found.pop()
+
+
+def private_address(interfaces: Sequence[tuple[str, str]], choice: str) -> str:
+    """Return a machine's address on the interface or in the subnet ``choice``; IPv4 is preferred.
+
+    ``interfaces`` has each of its addresses after the name of its interface.  Raises ``ValueError``.
+    """
+    try:
+        subnet = ip_network(choice, strict=False)
+        found = [address for _, address in interfaces if ip_address(address) in subnet]
+    except ValueError:
+        found = [address for name, address in interfaces if name == choice]
+    if not found:
+        present = ", ".join(f"{name} ({address})" for name, address in interfaces) or "none that 'ip address' lists"
+        raise ValueError(f"--private-interface: it has no address on {choice}; it has {present}")
+    return min(found, key=lambda address: ":" in address)
 
 
 def with_machines(context: Context, ssh_hosts: Mapping[str, str], are_voters: bool) -> Context:

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Self
 
 from fleet import programs
+from fleet.cluster.firewall_commands import FirewallKind
 from fleet.cluster.user_data import RECOMMENDED_PACKAGES, Command, Invitation, install_command, network_installation
 from fleet.storage.packages import PACKAGES
 from fleet.unitfile.execution import SEARCH_PATH
@@ -36,6 +37,9 @@ _UNATTENDED = (
     *("env", "DEBIAN_FRONTEND=noninteractive", "NEEDRESTART_SUSPEND=1", "LC_ALL=C"),
     *("sh", "-c", 'said=$(setsid --wait "$@" 2>&1 </dev/null); status=$?; printf %s "$said"; exit $status', "sh"),
 )
+#: Characters of a server's own output that an error shows.
+_ADVICE_CHARS_MAX = 300
+_INTERFACE = re.compile(r"(\S+),([0-9a-f.:]+)")
 _LOCKED = re.compile(r"Could not get lock .*|dpkg .*locked by .*")
 #: Seconds between two attempts to get apt's locks.
 _LOCK_POLL_S = 2.0
@@ -55,6 +59,12 @@ sudo -n true 2>/dev/null && say sudo
 command -v apt-get >/dev/null && say apt
 { command -v dockerd >/dev/null || test -x /usr/sbin/dockerd || test -S /run/docker.sock; } && say docker
 grep -qs ^ENABLED=yes /etc/ufw/ufw.conf && say ufw
+rules=$(PATH=$PATH:/usr/sbin:/sbin; iptables -S INPUT 2>/dev/null || sudo -n iptables -S INPUT 2>/dev/null)
+echo "$rules" | grep -qE '^-(P INPUT DROP|A INPUT -j (DROP|REJECT))' && say iptables
+test -e /etc/iptables/rules.v4 && say iptables-persistent
+say "accepted=$(echo "$rules" | sed -nE '/^-A INPUT -j (DROP|REJECT)/q
+    s,^-A INPUT -p (tcp|udp) .*--dport ([0-9]+) -j ACCEPT$,\\2/\\1,p' | tr '\\n' ' ')"
+say "interfaces=$(ip -o address show scope global 2>/dev/null | awk '{ printf "%s,%s ", $2, $4 }')"
 test -d /run/systemd/system && say systemd
 case $(dpkg-query -Wf '${db:Status-Status}' argosy 2>/dev/null) in
 half-*|unpacked) ;;
@@ -88,6 +98,17 @@ class RemoteFacts:
     free_mib: int = 0  # in /opt
     ports: frozenset[int] = frozenset()  # of TCP, on which something listens
     unknown: tuple[str, ...] = ()  # those of the last three fields whose probe has failed
+    accepted: frozenset[str] = frozenset()  # the ports that rules of iptables open, such as 22/tcp
+    interfaces: tuple[tuple[str, str], ...] = ()  # each global address, after the name of its interface
+
+    @property
+    def firewall(self) -> FirewallKind | None:
+        """The firewall that closes the machine's ports by default, if there is one."""
+        if "ufw" in self.found:
+            return FirewallKind.UFW
+        if "iptables" not in self.found:
+            return None
+        return FirewallKind.SAVED_IPTABLES if "iptables-persistent" in self.found else FirewallKind.IPTABLES
 
     def missing(self, package: Path | None) -> list[str]:
         """What the machine lacks, a phrase for each; a package can always be assembled."""
@@ -124,7 +145,7 @@ class Remote:
         done = self._run(FIND_DATA + _FACTS)
         found = _marked(done.stdout)
         if done.returncode or len(found) < 2:
-            raise AddError(f"{self.destination}: ssh ended with status {done.returncode}")
+            raise AddError(f"{self.destination}: ssh ended with status {done.returncode}{_advice(done.stdout)}")
         self._sudo = () if "root" in found[2:] else ("sudo", "-n")
         values = dict(line.split("=", 1) for line in found[2:] if "=" in line)
         unknown = [field for field, key in _NUMBERS.items() if not values[key].isdecimal()]
@@ -138,6 +159,8 @@ class Remote:
             free_kib // 1024,
             frozenset(int(port) for port in values.get("ports", "").split() if port.isdigit()),
             (*unknown, *(() if "ports" in values else ("ports",))),
+            frozenset(values.get("accepted", "").split()),
+            tuple(_INTERFACE.findall(values.get("interfaces", ""))),
         )
 
     def versions(self) -> dict[str, str]:
@@ -271,6 +294,13 @@ def fetch_context(remote: Remote, path: Path, seconds: float) -> None:
 def _marked(output: str) -> list[str]:
     """Our own lines in the output of a command; sudo and the shell's startup files may print others."""
     return [line.removeprefix("argosy: ") for line in output.splitlines() if line.startswith("argosy: ")]
+
+
+def _advice(output: str) -> str:
+    """Quote what a server has printed instead of running the probe, such as the user to log in as."""
+    lines = [line for line in output.splitlines() if not line.startswith("argosy: ")]
+    text = " ".join("".join(filter(str.isprintable, " ".join(lines))).split())
+    return f"; the server says: {text[-_ADVICE_CHARS_MAX:]}" if text else ""
 
 
 def await_ready(remote: Remote, is_ready: Callable[[], bool], seconds: float) -> None:

@@ -15,8 +15,9 @@ HOPS_MAX = 4
 #: The bytes of an upload that a client of HTTP/2 may send in each round trip.
 WINDOW_BYTES = 2 << 20
 _TRUSTED_FILE, _PROXY_PROTOCOL_FILE = "trusted-proxies.acl", "proxy-protocol.acl"
-#: Headers that a client could forge.  CGI and WSGI read an underscore as a hyphen.
-_CLIENT_HEADERS = "'^(x[-_]forwarded[-_]|x[-_]real[-_]ip$|forwarded$)'"
+#: Headers that a client could forge.  CGI and WSGI read an underscore as a hyphen, PHP a dot too, and
+#: some servers any other punctuation.
+_CLIENT_HEADERS = "'^(x[^a-z0-9]forwarded[^a-z0-9]|x[^a-z0-9]real[^a-z0-9]ip$|forwarded$)'"
 #: Conditions: a proxy has named the scheme that the visitor used, and that scheme is HTTPS.
 IS_PROXIED, IS_SECURE = "{ var(txn.scheme) -m found }", "{ req.hdr(x-forwarded-proto) -m str https }"
 

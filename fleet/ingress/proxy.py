@@ -9,6 +9,7 @@ from typing import NamedTuple, Protocol
 
 from kernel.errors import ArgosyError
 
+from ..cluster.firewall_commands import FirewallKind
 from .front import Front
 from .offers import Protection
 from .passwords import Users
@@ -119,6 +120,10 @@ class Proxy(Protocol):
     def open_ports(self) -> list[int]:
         """The ports on which it listens at all addresses of the machine."""
         return []
+
+    def firewall(self) -> FirewallKind:
+        """The tool with which an operator opens those ports."""
+        return FirewallKind.UFW
 
     def is_set_up(self) -> bool:
         """Whether it has files, perhaps from an earlier host process."""

@@ -4,21 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from ..cluster.firewall_commands import FirewallKind, open_ports
 from ..container.database_ports import BYPASS
 from .report import Check, Problem, some
 from .trouble import deploy_again
 
 
-def closed_ingress(machine: str, host: str, ports: Sequence[int]) -> Problem:
+def closed_ingress(machine: str, host: str, ports: Sequence[int], firewall: FirewallKind = FirewallKind.UFW) -> Problem:
     """The client reaches a machine at ``host``, but not these ports of its ingress."""
+    tool = "ufw" if firewall is FirewallKind.UFW else "iptables"
     return Problem(
         check=Check.NETWORK,
         id=f"closed-ingress/{machine}",
         machine=machine,
         summary=f"the ingress of {machine} cannot be reached from here",
         reason=f"HAProxy is listening and {host} is reachable, but not on port {' and '.join(map(str, ports))}",
-        remedy="Allow this traffic in both the provider's firewall and the machine's. With ufw",
-        fix=" && ".join(f"ufw allow {port}/tcp" for port in ports),
+        remedy=f"Allow this traffic in both the provider's firewall and the machine's. With {tool}",
+        fix=open_ports(firewall, [f"{port}/tcp" for port in ports]),
         fix_on=machine,
     )
 

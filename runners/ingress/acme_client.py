@@ -37,6 +37,8 @@ REQUEST_S = 20
 LIMITED_S = 900.0
 #: A server may reject any nonce; the library tries twice for each of these attempts.
 NONCE_ATTEMPTS = 5
+#: Seconds after which a challenge that is still pending is answered again, in case the server has lost its validation.
+_ANSWER_AGAIN_S = 60.0
 #: What the library raises for an answer that is not what the protocol prescribes.
 _MALFORMED = (errors.Error, JoseError, ValueError, TypeError, KeyError, AttributeError)
 
@@ -87,6 +89,7 @@ class AcmeClient:
 
     def __init__(self) -> None:
         self._registered: dict[Account, messages.RegistrationResource] = {}  # at most one
+        self._answered: dict[str, float] = {}  # when each challenge was answered lately, by its URL
 
     def order(self, account: Account, host: str, replaces: str) -> str:
         with self._signed_in(account) as client:
@@ -108,7 +111,8 @@ class AcmeClient:
                 raise AcmeError(_why_invalid(client, order), is_refusal=True)
             try:
                 if order.status == messages.STATUS_PENDING:
-                    _answer_challenges(client, order)
+                    for challenge in _pending_challenges(client, order):
+                        self._answer(client, challenge)
                 elif order.status == messages.STATUS_READY:
                     _post(client, order.finalize, messages.CertificateRequest(csr=x509.signing_request(host, key)))
             except messages.Error as error:
@@ -116,6 +120,20 @@ class AcmeClient:
                     raise
             assert isinstance(client.net, _Network)
             return Pending(client.net.retry_after_s)
+
+    def _answer(self, client: ClientV2, challenge: messages.ChallengeBody) -> None:
+        """Ask for a validation.  Let's Encrypt leaves the challenge pending meanwhile, and refuses a second request."""
+        now = time.monotonic()
+        recent = {url: moment for url, moment in self._answered.items() if now - moment < _ANSWER_AGAIN_S}
+        if challenge.uri in recent:
+            return
+        try:
+            client.answer_challenge(challenge, challenge.chall.response(client.net.key))
+        except errors.Error:
+            assert isinstance(client.net, _Network)
+            if client.net.last is None or client.net.last.status_code != HTTPStatus.CONFLICT:
+                raise
+        self._answered = recent | {challenge.uri: now}
 
     def order_by_dns(self, account: Account, host: str, settings: bytes) -> Issued:
         self._registered = {}  # lego cannot register an account that the server has lost
@@ -252,7 +270,7 @@ def _authorizations(client: ClientV2, order: messages.Order) -> Iterator[message
         yield messages.Authorization.from_json(body)
 
 
-def _answer_challenges(client: ClientV2, order: messages.Order) -> None:
+def _pending_challenges(client: ClientV2, order: messages.Order) -> Iterator[messages.ChallengeBody]:
     for authorization in _authorizations(client, order):
         if authorization.status != messages.STATUS_PENDING:
             continue
@@ -260,7 +278,7 @@ def _answer_challenges(client: ClientV2, order: messages.Order) -> None:
         if not offered:
             raise AcmeError("the ACME server does not offer HTTP-01, and DNS-01 is only for wildcards", True)
         if offered[0].status == messages.STATUS_PENDING:
-            client.answer_challenge(offered[0], offered[0].chall.response(client.net.key))
+            yield offered[0]
 
 
 def _why_invalid(client: ClientV2, order: messages.Order) -> str:

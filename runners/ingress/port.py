@@ -8,10 +8,12 @@ from functools import cached_property
 from itertools import zip_longest
 from pathlib import Path
 
+from fleet.cluster.firewall_commands import FirewallKind
 from fleet.ingress import haproxy, listeners, request_log
 from fleet.ingress.address import Address
 from fleet.ingress.proxy import Done, Proxy, ProxyError, RouteCounts, Statistics, Wanted
 
+from ..machine.firewall import firewall_kind
 from ..units.credentials import Credentials
 from . import logged_requests, requirements
 from .control import BACKENDS, FRONTENDS, SERVERS, Control, NotRunning
@@ -40,6 +42,9 @@ class HaproxyPort(Proxy):
 
     def open_ports(self) -> list[int]:
         return [address.port for address in self._addresses if not address.host]
+
+    def firewall(self) -> FirewallKind:
+        return firewall_kind()
 
     def is_set_up(self) -> bool:
         return self._files.exist()

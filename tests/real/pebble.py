@@ -124,8 +124,8 @@ def pebble(
         f"-dns01={dns}" + ("" if ip_address(address).is_loopback else f",{address}:53"),
         f"-management={dns_management}",
     )
-    # It rejects more nonces than it does by default, and validates every order anew.
-    variables = ("PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=20", "PEBBLE_AUTHZREUSE=0")
+    # It rejects more nonces than it does by default, and validates every order anew, after up to a second.
+    variables = ("PEBBLE_VA_SLEEPTIME=2", "PEBBLE_WFE_NONCEREJECT=20", "PEBBLE_AUTHZREUSE=0")
     acme = ("env", *variables, program, f"-config={folder / 'pebble.json'}", f"-dnsserver={dns}")
     server = Pebble(
         f"https://{listen}/dir",

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from fleet.cluster.firewall_commands import FirewallKind
+
 from ..arguments import Arguments
 from ..verb import Verb
 
@@ -62,6 +64,7 @@ class Entrance(Struct, frozen=True):
     machine: str
     transport: str  # the address of its host
     ports: list[int]
+    firewall: FirewallKind = FirewallKind.UFW  # also for a host that cannot tell
 
 
 ENABLE = Verb("ingress.enable", EnableArguments)
@@ -73,4 +76,5 @@ CHECK_FLOATING_HERE = Verb("host.check-floating", ShareArguments)
 HOLDING_HERE = Verb("host.floating", HoldingArguments)
 COUNT_HERE = Verb("host.ingress", Arguments)
 ENTRANCES = Verb("ingress.entrances", Arguments)
+FIREWALL_HERE = Verb("host.firewall", Arguments)
 PORTS_HERE = Verb("host.ingress-ports", Arguments)

@@ -17,7 +17,7 @@ from kernel.replicated import StorageError
 
 from .client import CONNECT_S, END_S, Client, is_local
 from .mount_table import Mount, mount_at
-from .programs import FORCED_S, LONG_S, PROGRAM_S
+from .programs import FORCED_S, LONG_S, PROGRAM_S, SYSCALLS
 
 RBD_BUS = Path("/sys/bus/rbd")
 #: The features of a new file system.  Any machine may have to repair it, and e2fsprogs before 1.47, as in Ubuntu 22.04,
@@ -93,7 +93,7 @@ class BlockClient(Client):
 
     def _prepare(self, device: str) -> int:
         """Format a new image, or recover one after a crash; returns the size of the file system that it had."""
-        head = self.programs.run("dd", f"if={device}", f"bs={_BLOCK}", "count=1", "iflag=direct", "status=none")
+        head = self.programs.run(*SYSCALLS, "read_head", device, str(_BLOCK))
         if len(head) != _BLOCK:
             raise StorageError(f"{device} cannot be read")
         if not self.helper.ask(bool, "block", "is_formatted", self.record.image):

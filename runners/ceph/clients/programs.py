@@ -45,7 +45,7 @@ class Programs:
         self, *argv: str | Path, stdin: str = "", timeout_s: float = PROGRAM_S, accept: Container[int] = (0,)
     ) -> bytes:
         """Run a program, which ends with the host process, and return its output."""
-        name = "mount" if argv[0] == SYSTEM_PYTHON else argv[0]
+        name = _name_of(argv)
         if argv in self._hung and self._hung[argv].returncode is None:
             raise StorageTimeout(f"an earlier {name} still waits for the storage", errno.ETIMEDOUT)
         self._check_interrupt()
@@ -93,6 +93,13 @@ def start_daemon(*argv: str | Path, log: Path) -> int:
         child = _spawn((*SYSCALLS, "flusher", *argv), nothing, output, output)
     _reap(child)
     return child.pid
+
+
+def _name_of(argv: tuple[str | Path, ...]) -> str | Path:
+    """Return what error messages call a program."""
+    if argv[0] != SYSTEM_PYTHON:
+        return argv[0]
+    return "read of the first block" if "read_head" in argv else "mount"
 
 
 def _spawn(argv: tuple[str | Path, ...], stdin: IO[bytes], out: IO[bytes], err: IO[bytes]) -> subprocess.Popen[bytes]:

@@ -1,6 +1,7 @@
 """A script for the system calls that no standard program makes.  Standard library only."""
 
 import ctypes
+import mmap
 import os
 import sys
 import time
@@ -21,6 +22,14 @@ def mount_ceph(source: str, folder: str) -> None:
 def remount(folder: str, mode: str, options: str) -> None:
     """Make a mount ``sync`` or ``async``."""
     _mount("none", folder, _MS_REMOUNT | (_MS_SYNCHRONOUS if mode == "sync" else 0), options)
+
+
+def read_head(device: str, size: str) -> None:
+    """Print the first bytes of a device, read past the page cache.  The ``dd`` of Rust's coreutils cannot do that."""
+    descriptor = os.open(device, os.O_RDONLY | os.O_DIRECT)
+    with mmap.mmap(-1, int(size)) as aligned:
+        count = os.readv(descriptor, [aligned])
+        sys.stdout.buffer.write(aligned[:count])
 
 
 def flusher(*argv: str) -> None:

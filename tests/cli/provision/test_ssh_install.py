@@ -216,3 +216,40 @@ def test_an_unsupported_program_is_named_and_the_machine_is_added(
     addition._install(addition.Target(remote, FIT), WANTED, None)
     (warning,) = capsys.readouterr().err.splitlines()
     assert "for the ingress: HAProxy 2.4.22 is not supported" in warning
+
+
+def test_the_advice_of_a_server_that_forbids_root_is_shown(tmp_path: Path) -> None:
+    """Cloud images force a command that names the right user."""
+    advice = 'Please login as the user "ubuntu" rather than the user "root".'
+    remote = Here(tmp_path)
+    remote._run = lambda _: subprocess.CompletedProcess([], 142, f"{advice}\x1b\n\n")
+    with pytest.raises(AddError) as caught:
+        remote.facts()
+    assert str(caught.value) == f"here: ssh ended with status 142; the server says: {advice}"
+
+
+ADDRESSES = """echo '2: eth0    inet 203.0.113.1/32 scope global eth0
+3: enp7s0    inet6 fd00::2/64 scope global
+3: enp7s0    inet 10.0.0.2/32 brd 10.0.0.2 scope global dynamic enp7s0'"""
+
+
+@pytest.mark.parametrize(
+    ("choice", "host"), [("enp7s0", "10.0.0.2"), ("10.0.0.0/16", "10.0.0.2"), ("fd00::/64", "[fd00::2]")]
+)
+def test_founder_and_joiners_listen_on_the_private_interface(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, choice: str, host: str
+) -> None:
+    wanted, started = replace(WANTED, private_interface=choice), []
+    probed = addition._target(Here(tmp_path, ip=ADDRESSES, iptables="true"), wanted, is_alone=False)
+    probed = replace(probed, facts=replace(probed.facts, found=ALL))
+    monkeypatch.setattr(addition, "invite_remote", lambda *_: Invitation(("10.0.0.1:7001",), "token", "voter"))
+    monkeypatch.setattr(addition, "_await_ready", lambda *_: None)
+    monkeypatch.setattr(ssh_install, "start", lambda _, invitation: started.append(invitation))
+    addition._start(Mock(), [probed], wanted, tmp_path / "context.toml")
+    for invitation in (probed.addressed(wanted.settings), started[0]):
+        assert f'transport = "{host}:7001"' in invitation.settings()
+
+
+def test_a_missing_private_interface_is_refused_with_those_that_exist(tmp_path: Path) -> None:
+    with pytest.raises(AddError, match=r"no address on eth1; it has eth0 \(203.0.113.1\), enp7s0"):
+        addition._probe([Here(tmp_path, ip=ADDRESSES, iptables="true")], replace(WANTED, private_interface="eth1"))

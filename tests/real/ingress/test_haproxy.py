@@ -114,6 +114,7 @@ def test_a_client_cannot_forge_its_address(ingress: Ingress) -> None:
 def test_nor_with_underscores_which_cgi_and_wsgi_read_as_hyphens(ingress: Ingress) -> None:
     ingress.route("underscores.test", "underscores")
     forged = dict.fromkeys(("X_Forwarded_For", "X-Forwarded_Proto", "X_Forwarded-Host", "X-Real_IP"), "forged")
+    forged |= dict.fromkeys(("X.Forwarded.For", "X-Forwarded.Proto", "X.Real.IP", "X~Forwarded+Host"), "forged")
     with closing(HTTPConnection("127.0.0.1", ingress.http, timeout=PATIENCE_S)) as connection:
         connection.request("GET", "/", headers={"Host": "underscores.test", "X_Other": "kept", **forged})
         seen = json.load(connection.getresponse())["headers"]

@@ -18,9 +18,11 @@ from runners.ceph import helper
 from runners.ceph.clients import block, shared, writeback
 from runners.ceph.clients.mount_table import mount_at
 from runners.ceph.clients.place import Place
+from runners.ceph.clients.programs import ENVIRONMENT
 from runners.ceph.clients.volumes import CephVolumes
 
 from ...waiting import wait_until
+from ..network.current_engine import unpacked
 
 pytestmark = pytest.mark.thorough
 MIB = 1 << 20
@@ -262,6 +264,26 @@ def test_trimming_gives_room_back(machine, volume) -> None:
     image = subprocess.check_output(["dd", f"if={mount_at(path.parent).source}", "bs=1M", "iflag=direct"])
     assert image.count(0) > 30 * MIB
     assert 20 * MIB <= port.snapshots(volume)[0].size <= 32 * MIB
+
+
+@only_block
+def test_a_volume_mounts_with_the_coreutils_of_rust(machine, volume, tmp_path, monkeypatch) -> None:
+    """Their ``dd`` does not align its buffer for a direct read, in Debian 13 and Ubuntu 26.04."""
+    root = unpacked("rust-coreutils", "rust-coreutils", suite="trixie", whole=True)
+    libraries = next((root / "usr/lib").glob("*-linux-gnu"))
+    loader = next(libraries.glob("ld-linux*"))
+    (tmp_path / "dd").write_text(
+        f'#!/bin/sh\nexec {loader} --library-path {libraries} {root}/usr/bin/coreutils dd "$@"\n'
+    )
+    (tmp_path / "dd").chmod(0o755)
+    assert "uutils" in subprocess.check_output([tmp_path / "dd", "--help"], text=True) + subprocess.check_output(
+        [tmp_path / "dd", "--version"], text=True
+    )
+    monkeypatch.setitem(ENVIRONMENT, "PATH", f"{tmp_path}:{ENVIRONMENT['PATH']}")
+    port = machine("a")
+    (mounted(port, volume) / "file").write_text("kept")
+    port.detach(volume)
+    assert (mounted(port, volume) / "file").read_text() == "kept"
 
 
 @only_block

@@ -17,7 +17,7 @@ import pytest
 from cryptography.x509 import IPAddress
 from msgspec.structs import replace
 
-from fleet.ingress.issuer import Account, AcmeError, Issued
+from fleet.ingress.issuer import Account, AcmeError, Issued, Pending
 from fleet.ingress.records import IngressConfig
 from runners.ingress import x509
 from runners.ingress.acme_client import thumbprint
@@ -167,6 +167,38 @@ def test_an_order_whose_authorization_has_ended_is_given_up(order: str, status: 
     with scripted(respond, tmp_path) as account, pytest.raises(AcmeError, match=status) as caught:
         HostIssuer().advance(account, f"{account.config.acme}order", "a.test", KEY)
     assert caught.value.is_refusal
+
+
+@pytest.mark.parametrize("outcome", ["ready", "invalid"])
+def test_a_validation_that_takes_time_is_awaited(outcome: str, tmp_path: Path) -> None:
+    """Let's Encrypt leaves the challenge pending meanwhile, and answers a second request for it with 409."""
+    status, requests = ["pending"], []
+
+    def respond(url: str, path: str) -> tuple[int, dict[str, str], str]:
+        requests.append(path)
+        headers = {"Replay-Nonce": "bm9uY2U", "Link": f'<{url}/authz>;rel="up"'}
+        if path == "/challenge" and requests.count(path) > 1:
+            return 409, headers, json.dumps({"type": "urn:ietf:params:acme:error:conflict", "detail": "under way"})
+        offered = {"type": "http-01", "url": f"{url}/challenge", "token": "t" * 44, "status": "pending"}
+        if status[0] == "invalid":
+            offered["error"] = {"type": "urn:ietf:params:acme:error:connection", "detail": "port 80 is silent"}
+        order = {"status": status[0], "authorizations": [f"{url}/authz"], "finalize": f"{url}/finalize"}
+        bodies = {"/challenge": offered, "/authz": {"status": status[0], "challenges": [offered]}}
+        return 200, headers, json.dumps(bodies.get(path, order))
+
+    with scripted(respond, tmp_path) as account:
+        arguments = account, f"{account.config.acme}order", "a.test", KEY
+        first, successor = HostIssuer(), HostIssuer()
+        for leader in (first, first, successor, successor):
+            assert isinstance(leader.advance(*arguments), Pending)
+        assert requests.count("/challenge") == 2
+        status[0] = outcome
+        if outcome == "ready":
+            successor.advance(*arguments)
+            assert requests[-1] == "/finalize"
+        else:
+            with pytest.raises(AcmeError, match="validation failed.*port 80 is silent"):
+                successor.advance(*arguments)
 
 
 LIMITED = json.dumps({"type": "urn:ietf:params:acme:error:rateLimited", "detail": "too many certificates"})

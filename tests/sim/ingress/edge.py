@@ -10,6 +10,7 @@ import pytest
 from actors.operator.access import FromToken
 from actors.operator.command import Command
 from actors.operator.commands import ingress
+from fleet.cluster.firewall_commands import FirewallKind
 from fleet.ingress.floating import FLOATING_UNIT, Holding, Share
 from fleet.ingress.proxy import Applied, Done, ProxyError, RouteCounts, Statistics, Wanted
 from fleet.ingress.records import ROUTES, RouteRecord
@@ -70,6 +71,9 @@ class SimProxy:
 
     def open_ports(self) -> list[int]:
         return []
+
+    def firewall(self) -> FirewallKind:
+        return FirewallKind.UFW
 
     def is_set_up(self) -> bool:
         return self.wanted is not None

@@ -12,6 +12,7 @@ from actors.agent import ingress_rights
 from actors.ingress.messages import INGRESS, AnnounceStop
 from actors.operator.commands import ingress
 from cli.doctor.examination import Examination
+from fleet.cluster.firewall_commands import FirewallKind
 from fleet.ingress.floating import FLOATING, Holding
 from fleet.ingress.front import FRONT, Front
 from fleet.records import PLACES, key_of
@@ -230,5 +231,7 @@ def test_the_doctor_tries_the_ingress_from_the_client(edge: Edge, monkeypatch: p
     session.ssh = session.reached_at
     assert [one.fix for one in examine(22).problems] == ["ufw allow 80/tcp && ufw allow 443/tcp"]
     assert [one.fix for one in examine(80).problems] == ["ufw allow 443/tcp"]
+    monkeypatch.setattr(edge.proxies["a1"], "firewall", lambda: FirewallKind.IPTABLES)
+    assert [one.fix for one in examine(80).problems] == ["iptables -I INPUT -p tcp --dport 443 -j ACCEPT"]
     edge.ask("ingress.enable", trusted_proxies=["192.0.2.1"])
     assert examine(7001).checks == {Check.NETWORK: "ok"}
