@@ -21,6 +21,7 @@ from kernel.system import System
 from transport.router import Router
 
 from .agent.agent import Agent, Voters
+from .agent.messages import removal_request
 from .agent.server import AgentServer
 from .events.messages import RECORDER
 from .events.recorder import EventRecorder
@@ -46,7 +47,7 @@ from .leader.scheduler import Scheduler
 from .leader.timers import Timers
 from .leader.volume_operations import VolumeOperations
 from .leader.voter_manager import VoterManager
-from .local.departure import DEPARTURE, Departure, removal_request
+from .local.departure import Departure
 from .local.volume_watch import VOLUME_WATCH, VolumeWatch
 from .lock_manager import LockManager
 from .machine import Identity, Machine
@@ -63,6 +64,7 @@ from .ports import Ports
 from .raft_peer import RaftPeer
 from .rehearsals.rehearser import Rehearser
 from .replica.etcd_voter import EtcdVoter
+from .replica.membership import DEPARTURE
 from .replica.messages import SnapshotChunk, StillMember
 from .replica.state import PeerSettings, Replica
 from .secret_keys import SecretKeys

@@ -24,9 +24,8 @@ from metrics.sample import Sample
 from transport.errors import NoLinkError, RemoteError
 from transport.router import Router
 
-from ..local.departure import depart
 from ..ports import Ports
-from ..replica.membership import RemovedError
+from ..replica.membership import RemovedError, depart
 from ..replica.messages import (
     CORRUPT,
     NO_LEADER,

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 from msgspec.structs import astuple, replace
 
 from brain.store import Item
+from fleet.records import REMOVED, key_of
 from transport.codec import wire
 
 from ..replica.messages import ReplicaStatus
@@ -34,6 +35,11 @@ class AgentRange:
     key: bytes
     end: bytes | None
     revision: int
+
+
+def removal_request(machine: str) -> AgentRange:
+    """Return the only read that a removed machine is allowed: that of the record of its removal."""
+    return AgentRange(key_of(REMOVED, machine), None, 0)
 
 
 @wire(42)

@@ -24,7 +24,6 @@ from kernel.mailbox import Promise
 from metrics.sample import Sample
 from transport.router import FromAgent
 
-from ..local.departure import removal_request
 from ..replica.messages import (
     TIMED_OUT,
     KeepAlive,
@@ -42,7 +41,7 @@ from ..store_client import StoreClient
 from . import rights
 from .errors import NotAllowed, UnknownAgent
 from .follows import ANSWER_BYTES_MAX, UNUSED_S, Follows
-from .messages import AgentFollow, AgentPropose, AgentRange, AgentStatus, VoterStatus, packed, unpacked
+from .messages import AgentFollow, AgentPropose, AgentRange, AgentStatus, VoterStatus, packed, removal_request, unpacked
 from .renewals import Renewals
 from .writes import SharedWrites, can_share
 

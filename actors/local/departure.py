@@ -8,24 +8,19 @@ from __future__ import annotations
 
 import logging
 import signal
-from collections.abc import Iterable
-from dataclasses import dataclass
 
 from fleet import workloads
-from fleet.records import REMOVED, key_of
 from fleet.storage.daemons import STORAGE_UNITS
 from kernel.actor import Actor, Ref, handles
-from kernel.system import System
 from transport.router import Router
 
-from ..agent.messages import AgentRange
+from ..agent.messages import removal_request
 from ..ports import Ports
+from ..replica.membership import Rejected
 from .shutdown import POLL_S, ShutDown
 
 logger = logging.getLogger("argosy.machine")
 
-#: The path of the actor.
-DEPARTURE = "departure"
 #: Seconds that the voters have to show the record of the removal.
 _ASK_S = 5.0
 #: Seconds that all units together have to stop.
@@ -34,26 +29,6 @@ _STOP_S = 900.0
 _UNKNOWN_STOP_S = 90.0
 _KILL_S = 10.0
 _REMEDY = "'apt remove argosy' or a reboot ends everything that Argosy has started here"
-
-
-@dataclass(frozen=True, slots=True)
-class _Rejected:
-    """The voters no longer accept this machine."""
-
-    error: Exception
-    voters: tuple[str, ...]
-
-
-def depart(system: System, error: Exception, voters: Iterable[str]) -> None:
-    """End a host that the voters reject, with this error.  One that runs only the store ends at once."""
-    departure = system.find(DEPARTURE)
-    if departure is None or not departure.offer(_Rejected(error, tuple(sorted(voters)))):
-        system.fatal(error)
-
-
-def removal_request(machine: str) -> AgentRange:
-    """Return the only read that a removed machine is allowed: that of the record of its removal."""
-    return AgentRange(key_of(REMOVED, machine), None, 0)
 
 
 class Departure(Actor):
@@ -67,8 +42,8 @@ class Departure(Actor):
         self._machine_ref = machine_ref
         self._has_begun = False
 
-    @handles(_Rejected)
-    async def _on_rejected(self, message: _Rejected) -> None:
+    @handles(Rejected)
+    async def _on_rejected(self, message: Rejected) -> None:
         if self._has_begun:
             return
         self._has_begun = True

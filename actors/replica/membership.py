@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import replace
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from brain.raft import Config, NotLeaderError, ProposalDroppedError
 from kernel.mailbox import Promise
+from kernel.system import System
 
-from ..local.departure import depart
 from .messages import TIMED_OUT, ChangeConfig, ReplicaError, StillMember
 from .reads import Reads
 from .state import Replica, Runtime
@@ -20,6 +20,8 @@ CHANGE_S = 5.0
 CAUGHT_UP_ENTRIES = 100
 #: Seconds without a leader after which a member asks whether it was removed, and between two such requests.
 ALONE_S = 3.0
+#: The path of the actor that stops the units of a removed machine.
+DEPARTURE = "departure"
 
 
 class RemovedError(Exception):
@@ -32,6 +34,21 @@ class RemovedError(Exception):
             "to use it again, empty its data directory and join it with a token"
         )
         self.index = index
+
+
+@dataclass(frozen=True, slots=True)
+class Rejected:
+    """The voters no longer accept this machine."""
+
+    error: Exception
+    voters: tuple[str, ...]
+
+
+def depart(system: System, error: Exception, voters: Iterable[str]) -> None:
+    """End a host that the voters reject, with this error.  One that runs only the store ends at once."""
+    departure = system.find(DEPARTURE)
+    if departure is None or not departure.offer(Rejected(error, tuple(sorted(voters)))):
+        system.fatal(error)
 
 
 def changed(config: Config, message: ChangeConfig, caught_up: Callable[[str], bool]) -> Config:
