@@ -194,13 +194,16 @@ class Client:
     def _choose(self, rivals: list[Client], deadline: float) -> None:
         """Take over the link to the best endpoint."""
         seconds = deadline - time.monotonic()
-        attempts, turn, wait_s = [], None, 0.0
+        attempts: list[Callable[[], Reached[Client]]] = []
+        previous: threading.Event | None = None
+        wait_s = 0.0
         for rival in rivals:
             if rival._route.tunnel is None:
                 attempts.append(partial(self._reach, rival, deadline))
             else:
-                after, turn = turn, threading.Event()
-                attempts.append(partial(self._reach_in_turn, rival, deadline, after, wait_s, turn))
+                failed = threading.Event()
+                attempts.append(partial(self._reach_in_turn, rival, deadline, previous, wait_s, failed))
+                previous = failed
                 wait_s += min(_LOGIN_S, seconds / 2 / len(rivals))
         try:
             chosen = race(attempts, Client.close, seconds, lambda: max(rival.distance_s for rival in rivals))

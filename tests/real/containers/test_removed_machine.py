@@ -11,7 +11,7 @@ from ..engine import IMAGE, EngineHere, missing
 from ..hosts import Hosts
 
 pytestmark = pytest.mark.skipif(bool(missing()), reason=missing())
-PINNED = "[X-Argosy]\nMachineID=h2\nOnPartition=keep\n"
+PINNED = "[X-Fleet]\nMachineID=h2\n[X-Argosy]\nOnPartition=keep\n"
 
 
 def script(folder: Path | str) -> str:
