@@ -276,9 +276,7 @@ def test_a_volume_mounts_with_the_coreutils_of_rust(machine, volume, tmp_path, m
         f'#!/bin/sh\nexec {loader} --library-path {libraries} {root}/usr/bin/coreutils dd "$@"\n'
     )
     (tmp_path / "dd").chmod(0o755)
-    assert "uutils" in subprocess.check_output([tmp_path / "dd", "--help"], text=True) + subprocess.check_output(
-        [tmp_path / "dd", "--version"], text=True
-    )
+    assert subprocess.check_output([tmp_path / "dd", "--version"]).startswith(b"dd 0.0.")
     monkeypatch.setitem(ENVIRONMENT, "PATH", f"{tmp_path}:{ENVIRONMENT['PATH']}")
     port = machine("a")
     (mounted(port, volume) / "file").write_text("kept")
