@@ -26,6 +26,7 @@ from fleet.network.port import NetworkState
 from fleet.problem_codes import ProblemCode
 from fleet.records import PLACES, SECRETS, STATES, DistributionState, MachineRecord, PlaceRecord, key_of, name_in
 from fleet.records.machines import Devices
+from fleet.storage.doubts import CUT_OFF
 from fleet.unitfile.draft import MachineSpecifiers
 from fleet.workloads import Containers
 from kernel.actor import ActorStop, Ref, handles
@@ -54,6 +55,7 @@ from .unit.messages import (
     AwaitConfirmed,
     AwaitPod,
     AwaitWithdrawn,
+    EngineDown,
     Gone,
     Here,
     IsOutdated,
@@ -75,6 +77,8 @@ logger = logging.getLogger("argosy.machine")
 
 #: Seconds between two checks of the container engine's version.
 ENGINE_LOOK_S = 5.0
+#: The same while an engine is missed: its containers move unless it is known to be back in time.
+_MISSED_LOOK_S = 1.0
 ENGINE_DOWN = (
     f"{ProblemCode.ENGINE_DOWN}: the container engine does not answer; start it, or "
     "restart this host if it was removed on purpose"
@@ -173,6 +177,7 @@ class Machine(StoreClient):
             self._writer.resume()
             self._states.lease_held()
             self.start_task(self._sweep())
+            self._direct_guard()
         for ref in self._units.values():
             ref.offer(LeaseState(self._lease.held))
 
@@ -242,10 +247,16 @@ class Machine(StoreClient):
         if message.problem != self._cannot_mount:
             self._cannot_mount = message.problem
             self._writer.changed()
+            self._end_released()
 
     @handles(RecordChanged, ProblemsChanged, NetworkState)
     def _on_record_changed(self, _: RecordChanged | ProblemsChanged | NetworkState) -> None:
         self._writer.changed()
+
+    def _direct_guard(self) -> None:
+        """Tell the container guard the voters, to which it reports if this process stalls."""
+        if self._ports.containers is not None and self._engine_version:
+            self._ports.containers.report_to(self._ports.net.peer_addresses())
 
     async def _follow_engine(self, containers: Containers) -> None:
         """Keep the engine's version up to date: it may be installed, started or stopped at any time.
@@ -263,12 +274,16 @@ class Machine(StoreClient):
                 logger.info("the container engine %s", f"has version {version}" if version else "does not answer")
                 self._engine_version = version
                 self._writer.changed()
+                self._end_released()
             if version:
                 await self._find_devices(containers)
             has_answered |= bool(version)
             is_missed = not version and (has_answered or bool(containers.existing()))
             self.system.problems.report("engine", ENGINE_DOWN if is_missed else "")
-            await self.sleep(ENGINE_LOOK_S)
+            self._direct_guard()
+            for unit in sorted(self._units.keys() - self._placements.keys()) if is_missed else ():
+                self._units[unit].offer(EngineDown())
+            await self.sleep(_MISSED_LOOK_S if is_missed else ENGINE_LOOK_S)
 
     async def _find_devices(self, containers: Containers) -> None:
         devices = await self.outcome(lambda done: containers.find_devices(lambda found: done(found, None)))
@@ -347,15 +362,29 @@ class Machine(StoreClient):
         placed = {name_in(self._places, key) for key in places} | set(self._placements)
         containers = self._ports.containers
         found = self._ports.processes.existing() + (containers.existing() if containers else [])
-        for unit in found:
-            if unit not in placed and unit not in self._units:
-                logger.info("unit %s is not placed here: ending it", unit)
-                self._supervise(unit)
+        self._end_unplaced([unit for unit in found if unit not in placed])
         self._predecessors.on_found(found, self.now())
         self._volumes.on_found(unit for unit in self._units if unit not in self._placements)
         self._states.delete_stale(states)
         if self._ports.files is not None:
             self._ports.files.sweep(self._units)
+
+    def _end_released(self) -> None:
+        """Clean up after the units that were given up while the engine or the storage did not answer."""
+        if (
+            self._ports.containers is not None
+            and self._swept
+            and self._engine_version
+            and self._cannot_mount != CUT_OFF
+        ):
+            self._end_unplaced(self._ports.containers.existing())
+
+    def _end_unplaced(self, found: list[str]) -> None:
+        """Supervise those of these units that are not placed here, until nothing of them is left."""
+        for unit in found:
+            if unit not in self._placements and unit not in self._units and self.system.find(f"units/{unit}") is None:
+                logger.info("unit %s is not placed here: ending it", unit)
+                self._supervise(unit)
 
     def _sweep_containers(self) -> None:
         """Remove containers that belong to no unit of this machine."""

@@ -21,6 +21,7 @@ from fleet.records import StateRecord
 from fleet.recovery import CONTENT_CHARS_MAX, Notes
 from fleet.service import Service
 from fleet.service_types import Sub
+from fleet.storage.doubts import CUT_OFF
 from fleet.unitfile import parser
 from fleet.unitfile.spec import Condition, UnitSpec
 from kernel.actor import Actor, Ref, handles
@@ -34,7 +35,19 @@ from .unit.drivers import driver_of
 from .unit.executor import Callbacks, Executor
 from .unit.hooks.runner import RETRY_S as SECRETS_AGAIN_S
 from .unit.main_process import FIND_MAIN_S, GUESSES_MAX
-from .unit.messages import Assign, Enter, Exchange, Gone, Halt, Here, LeaseState, Placement, Reload, SetGrace
+from .unit.messages import (
+    Assign,
+    EngineDown,
+    Enter,
+    Exchange,
+    Gone,
+    Halt,
+    Here,
+    LeaseState,
+    Placement,
+    Reload,
+    SetGrace,
+)
 from .unit.metrics import unit_metrics
 from .unit.permission import ASK_AGAIN_S, Permission
 from .unit.secrets import UnitSecrets
@@ -48,6 +61,8 @@ __all__ = ["ASK_AGAIN_S", "FIND_MAIN_S", "GUESSES_MAX", "LEFTOVERS_S", "SECRETS_
 SHIM_RETRY_S = 1.0
 #: Seconds between killing the processes that a previous run left and checking for them again.
 LEFTOVERS_S = 0.2
+#: Seconds that a killed container gets to end, while its machine cannot reach the storage.
+_KILLED_S = 2.0
 
 
 class UnitManager(Actor):
@@ -67,6 +82,7 @@ class UnitManager(Actor):
         self._permission = Permission(self, owner)
         self._is_starting = False  # a start is waiting for permission, or for its conditions to be evaluated
         self._is_halted = False  # the machine shuts down
+        self._is_releasing = False  # a killed container is waiting for the storage
         self._is_start_asked = False  # somebody on the machine waits for a start
         self._secrets = UnitSecrets(unit, here.id, ports.rng, ports.processes.credentials)
         context = UnitContext(unit, here, self, owner, ports, self.workload, self._secrets, self.system)
@@ -234,6 +250,8 @@ class UnitManager(Actor):
             return True
         if not self.workload.empty:
             self.workload.kill_all()
+            if message.problem == CUT_OFF and not self._is_releasing:
+                self.start_task(self._release_hung())
         elif service.active == "activating" and service.sub is not Sub.AUTO_RESTART:
             self._stop_now()
         elif service.active != "failed" or service.spec.type == "oneshot":
@@ -242,6 +260,31 @@ class UnitManager(Actor):
         self._status.set_problem(f"the mount of its volume {message.volume} broke: {message.problem}", Cause.STORAGE)
         self._retry_after_fence()
         return True
+
+    async def _release_hung(self) -> None:
+        """With Ceph's kernel client, even a killed container waits for the storage.  Its successor must not."""
+        self._is_releasing = True
+        while not self.workload.empty and self.workload.link is Link.UP:
+            await self.sleep(_KILLED_S)
+            if not self.workload.empty:
+                await self._release(kills=True)
+        self._is_releasing = False
+
+    @handles(EngineDown)
+    async def _on_engine_down(self, _: EngineDown) -> None:
+        if self.service is None or self.service.is_idle or self.workload.link is not Link.UP:
+            await self._release(kills=False)
+
+    async def _release(self, kills: bool) -> None:
+        """Give up an unplaced container on the kernel's word.  Its files stay, and the machine cleans up later."""
+        containers = self._ports.containers
+        if self.placement is not None or containers is None or self.workload.runner is not containers:
+            return
+        if await self.outcome(lambda done: containers.release(self.unit, lambda found: done(found, None), kills)):
+            self.workload.link = Link.ENDING
+            if self.service is not None:
+                self._executor.hooks.clean_up(self.service.spec, False)
+            self._owner.offer(Gone(self.unit))
 
     @handles(Halt)
     def _on_halt(self, _: Halt) -> bool:

@@ -441,6 +441,21 @@ class Processes(Runner, Protocol):
 class Containers(Runner, Protocol):
     """The containers of units."""
 
+    #: the hash of the token in the reports of the container guard
+    guard: str = ""
+
+    def report_to(self, voters: Sequence[str]) -> None:
+        """Let the container guard report to these transport addresses.  Repeating them costs nothing."""
+        return
+
+    def release(self, unit: str, done: Callable[[bool], None], kills: bool = False) -> None:
+        """Close a unit's handle without the engine, if nothing of it runs and a returning engine cannot start it.
+
+        ``done`` gets whether that is so.  The unit's files and its stopped container stay.  ``kills``: its processes
+        are killed first, and count as ended even if they still wait for a device.
+        """
+        done(False)
+
     def fetch(self, unit: str, source: ImageSource, done: Callable[[str], None]) -> None:
         """Pull an image before a unit needs it; ``done`` gets the reason of a failure, or an empty string."""
 

@@ -16,6 +16,7 @@ from ._aliases import keep_old_names
 from .backups import Repository, Snapshot
 from .boot_record import BootRecord
 from .findings import Findings, Question
+from .guard_reports import GuardReport
 
 T = TypeVar("T")
 #: Disk operations, in order.
@@ -113,6 +114,14 @@ class Net(Protocol):
     def knocks(self) -> dict[str, bool]:
         """By address, whether a knock was accepted or refused since the last call; silence has no entry."""
         return {}
+
+    def peer_addresses(self) -> list[str]:
+        """The transport addresses of the machines to which links are kept: the members of the store."""
+        return []
+
+    def guard_report(self, guard: str) -> GuardReport | None:
+        """The last report that this host has received from a container guard, given the hash of its token."""
+        return None
 
 
 class PrivateFile(Protocol):

@@ -130,6 +130,9 @@ class Replicated(Protocol):
     def missing(self) -> str:
         """What this machine lacks to mount volumes, with the remedy; empty if nothing."""
 
+    def probe(self, seconds: float, writes: bool = False, reconnects: bool = False) -> None:
+        """Read some empty objects, or write them, within this time.  ``reconnects``: on a connection of its own."""
+
     def create(self, volume: Stored, size: int) -> None:
         """Create an empty volume of so many bytes, unless it exists."""
 

@@ -26,6 +26,7 @@ from mypy_extensions import mypyc_attr
 
 from .current import current
 from .dispatch import Turn
+from .guard_reports import Finding, GuardReport
 from .mailbox import Mailbox
 from .ports import KNOCK_S, Disk, DiskError, Net, Operations
 
@@ -392,6 +393,8 @@ class SimNet(Net):
         self._peers: dict[str, str] = {}
         self._acknowledged_at: dict[str, float] = {}  # by machine, in the world's time
         self._knocks: dict[str, bool] = {}
+        #: by the hash of its token, the last finding of each container guard, and when it arrived
+        self.guard_reports: dict[str, tuple[Finding, float]] = {}
         self._on_frame: Callable[[str, bytes], None] = lambda machine, frame: None
         self._on_link: Callable[[str, bool], None] = lambda machine, up: None
 
@@ -435,6 +438,15 @@ class SimNet(Net):
     def knocks(self) -> dict[str, bool]:
         knocks, self._knocks = self._knocks, {}
         return knocks
+
+    def peer_addresses(self) -> list[str]:
+        return sorted(machine for machine in self._peers if machine != self._machine.name)
+
+    def guard_report(self, guard: str) -> GuardReport | None:
+        if guard not in self.guard_reports:
+            return None
+        finding, arrived_at = self.guard_reports[guard]
+        return GuardReport(finding, (self._machine.world.now - arrived_at) * self._machine.rate)
 
     def listen(self, on_frame: Callable[[str, bytes], None]) -> None:
         self._on_frame = on_frame

@@ -34,6 +34,7 @@ from kernel._aliases import keep_old_names
 from kernel.atomic_file import write_atomically
 from kernel.unix_http import UnixConnection
 from runners.fence import FENCE_S_MAX, KILL_POLL_S, LeaseFile, Stage, boottime
+from runners.guard_reports import Reporter
 from runners.machine.daemon import daemonize
 from runners.machine.errand import Errand
 from runners.machine.processes import is_same_process, visible_start
@@ -110,6 +111,7 @@ class Guard:
         self._lease = LeaseFile(lease_path)
         self._machine = machine
         self._folder = os.path.dirname(lease_path)
+        self._reporter = Reporter(self._folder)
         self.running: dict[str, FirstProcess] = {}  # by container
         self.ended = self.read_ended()  # when each container got its first signal
         self._stage = Stage.RUN
@@ -181,6 +183,7 @@ class Guard:
         self._kill([one for one, watch in self._watches.items() if watch.must_end(has_lease, is_in_doubt)])
         if self._cut_off_path and not has_lease and any(watch.verdict.refuses for watch in self._watches.values()):
             self._announcing.run()
+        self._reporter.step({name: watch.verdict.refuses for name, watch in self._watches.items()}, has_lease)
 
     def _announce_cut_off(self) -> None:
         folder = os.path.dirname(self._cut_off_path)

@@ -22,12 +22,14 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 
+from kernel.guard_reports import GuardReport
 from kernel.host_port import join_host_port, split_host_port
 from metrics.sample import Sample
 
 from .attendant import Attendant
 from .codec import FrameError
 from .frames import FrameReader, frame
+from .guard_reports import GuardReports
 from .handshake import AGENT, CLIENT, GUEST, HANDSHAKE_S_MAX, HELLO_BYTES_MAX, MACHINE, Handshake, HandshakeError, Hello
 from .knocks import Knocker
 from .peer_tls import PeerTls
@@ -414,6 +416,7 @@ class TcpNet:
         self.held_bytes = 0
         self._attendant = Attendant(self.lock)
         self._knocker = Knocker(loop)
+        self._guard_reports = GuardReports(loop)
         self._peers: dict[tuple[str, int], _Peer] = {}
         self._clients: dict[str, _Link] = {}
         self._inbound: set[_Link] = set()
@@ -498,6 +501,14 @@ class TcpNet:
         """By address, whether a knock was accepted or refused since the last call."""
         return self._knocker.outcomes()
 
+    def peer_addresses(self) -> list[str]:
+        """The transport addresses of the machines to which links are kept."""
+        return sorted({peer.address for peer in self._peers.values()})
+
+    def guard_report(self, guard: str) -> GuardReport | None:
+        """The last report of a container guard, given the hash of its token."""
+        return self._guard_reports.of(guard)
+
     def listen(self, on_frame: Callable[[str, bytes], None]) -> None:
         """Set what receives incoming frames."""
         self._on_frame = on_frame
@@ -570,6 +581,9 @@ class TcpNet:
     async def _meet(self, link: _Link, connection: socket.socket) -> None:
         """Accept TLS; the hello has a deadline of its own."""
         try:
+            if not await self._begins_handshake(link, connection):
+                self._strangers.pop(link, None)
+                return
             if self.peer_tls is not None:
                 await self._meet_peer(link, connection, self.peer_tls)
                 return
@@ -577,6 +591,15 @@ class TcpNet:
                 await link.open(connection, self.server_tls)
         except (TimeoutError, OSError):  # ssl.SSLError is one, too
             self._strangers.pop(link, None)
+
+    async def _begins_handshake(self, link: _Link, connection: socket.socket) -> bool:
+        """Whether a new connection is a link.  One that stays silent, or brings a guard's report, is closed."""
+        try:
+            async with asyncio.timeout(HANDSHAKE_S_MAX):
+                return not await self._guard_reports.take(connection)
+        except TimeoutError:
+            self.refuse(link, f"no hello within {HANDSHAKE_S_MAX:g} s")
+            return False
 
     async def _meet_peer(self, link: _Link, connection: socket.socket, tls: PeerTls) -> None:
         """Accept TLS with the user's certificates; nothing is read until the peer's is accepted."""

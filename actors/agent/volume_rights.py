@@ -14,12 +14,13 @@ from brain.commands import Operation, PutView
 from brain.store import Item, Store, prefix_end
 from fleet.records import PLACES, VOLUME_OPERATIONS, VOLUMES, PlaceRecord, VolumeOperation, key_of, name_in
 from fleet.storage.cluster import CLIENT_KEY
+from fleet.storage.doubts import DOUBTS, PADDING, TESTIMONIES, Testimony, host_doubt
 from fleet.storage.snapshots import SNAPSHOTS
 from fleet.storage.volumes import CLIENTS, REFUSAL_CHARS_MAX, REPLICATED, USAGE, Clients, ReplicatedVolume, VolumeUsage
 
 from .storage_keys import serves_with
 
-PREFIXES = (REPLICATED, CLIENTS, USAGE, SNAPSHOTS)
+PREFIXES = (REPLICATED, CLIENTS, USAGE, SNAPSHOTS, DOUBTS, TESTIMONIES)
 _ADDRESS = re.compile(r"[\w.:\[\]-]{1,64}:\d{1,5}/[1-9]\d{0,19}", re.ASCII)
 
 
@@ -40,11 +41,23 @@ def is_client(store: Store, agent: str) -> bool:
 def may_write(store: Store, agent: str, write: Operation) -> bool:
     """Clients record themselves and what they measure, and remove the records of a deleted volume."""
     key = commands.key_of(write)
+    if key in (host_doubt(agent), key_of(TESTIMONIES, agent)):
+        return commands.name_of(write) != commands.PUT or (is_client(store, agent) and _is_statement(PutView(write)))
     for own, item in _below(store, REPLICATED) if is_client(store, agent) else []:
         record = ReplicatedVolume.load(item.value)
         if key == own or key in [key_of(prefix, record.name) for prefix in (CLIENTS, USAGE, SNAPSHOTS)]:
             return _is_valid(PutView(write)) if commands.name_of(write) == commands.PUT else record.is_deleted
     return False
+
+
+def _is_statement(put: PutView) -> bool:
+    """Whether a write is a doubt or a testimony that ends with the machine's lease."""
+    if not put.lease or put.value is None:
+        return False
+    try:
+        return put.value == (Testimony.load(put.value).dump() if put.key.startswith(TESTIMONIES) else PADDING)
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        return False
 
 
 def _is_valid(put: PutView) -> bool:

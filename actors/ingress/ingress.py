@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from functools import partial
 
 from fleet.ingress.front import Front
@@ -25,6 +26,7 @@ from ..store_client import StoreClient
 from .messages import OUTDATED, AnnounceStop, CountInstances, FindRequests, KeepServing, PrepareProxy, ReleaseProxy
 from .presence import Presence
 from .sources import Sources
+from .stalled_instances import StalledInstances
 
 logger = logging.getLogger("argosy.ingress")
 
@@ -49,6 +51,7 @@ class Ingress(StoreClient):
         self._proxy = proxy
         self._presence: Presence | None = None
         self._sources: Sources | None = None  # None while this machine has no ingress
+        self._stalled: StalledInstances | None = None  # likewise
         self._is_due = self._is_applying = False
         self._next: Timer | None = None
         self._pause_s = BUSY_S
@@ -69,6 +72,7 @@ class Ingress(StoreClient):
         if self._sources is None:
             table = RouteTable(self._identity.id, self._identity.host)
             self._sources = Sources(self, table, key_of(PLACES, self._identity.id, UNIT), self._on_change)
+            self._stalled = StalledInstances(self, table, self._proxy, self._on_change)
             self.start_task(self._count(self._sources))
         return self._sources
 
@@ -102,7 +106,9 @@ class Ingress(StoreClient):
     def _on_release(self, _: ReleaseProxy) -> None:
         if self._sources is not None:
             self._sources.stop()
-        self._sources = self._statistics = None
+        if self._stalled is not None:
+            self._stalled.stop()
+        self._sources = self._stalled = self._statistics = None
         self._proxy.remove()
         self._report("")
         if self._presence is not None:
@@ -143,6 +149,8 @@ class Ingress(StoreClient):
         wanted, withdrawn = sources.wanted(), dict(sources.table.withdrawn)
         if wanted is None:
             return False
+        if self._stalled is not None and (remaining := self._stalled.remaining(wanted.servers)):
+            wanted = replace(wanted, servers={**wanted.servers, **remaining})
         try:
             applied: Applied = await self.outcome(partial(self._proxy.apply, wanted))
         except ProxyError as error:

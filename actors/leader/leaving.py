@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from itertools import islice
 
 from msgspec.structs import replace
@@ -9,8 +10,9 @@ from msgspec.structs import replace
 from brain import commands
 from brain.store import Item
 from fleet.records import REBALANCE, Desired, RebalancePlan
-from fleet.scheduling import placement
+from fleet.scheduling import impairments, placement
 from fleet.storage.daemons import STORAGE_UNITS
+from fleet.unitfile.spec import UnitSpec
 
 from . import sidecars
 from .decisions import Pass
@@ -34,8 +36,19 @@ def drop_unwanted(turn: Pass) -> None:
         elif machine in view.alive:
             why = placement.refusal(spec, view.placements.machines[machine], view.placements)
             why = why or placement.port_refusal(spec, view.changed_before(unit, machine), view.placements)
-            if why and not sidecars.must_wait(view, unit, machine):
+            if why and _awaits_storage(turn, spec, machine):
+                turn.waiting.add(unit)
+            elif why and not sidecars.must_wait(view, unit, machine):
                 turn.leave(unit, machine, why, "constraint")
+
+
+def _awaits_storage(turn: Pass, spec: UnitSpec, machine: str) -> bool:
+    """Whether LostAfter= or the brake keeps a unit on a machine that only the storage makes unfit for it."""
+    state = turn.view.placements
+    known = state.machines[machine]
+    if not impairments.lacks_storage(known) or known.draining or not turn.losses.holds(machine, spec.lost_after):
+        return False
+    return not placement.refusal(spec, dataclasses.replace(known, cannot_mount=""), state)
 
 
 def leave_halted(turn: Pass) -> None:

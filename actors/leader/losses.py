@@ -24,6 +24,7 @@ class Losses:
     def __init__(self) -> None:
         self.braking = False
         self._since: dict[str, float] = {}  # by machine, monotonic; -inf: before this host led
+        self._impaired_since: dict[str, float] = {}  # by live machine without its engine or the storage
         self._has_polled = False
         self._together: set[str] = set()  # the losses that engaged the brake
         self._of_outages: set[str] = set()  # those of them that are still lost, also after its release
@@ -38,6 +39,7 @@ class Losses:
         for machine in lost - self._since.keys():
             is_old = not self._has_polled and not view.has_place(machine)  # another leader moved its units
             self._since[machine] = -math.inf if is_old else now
+        self._impaired_since = {machine: self._impaired_since.get(machine, now) for machine in view.impaired}
         self._has_polled = True
 
     @property
@@ -72,6 +74,11 @@ class Losses:
     def are_pending(self, view: View) -> bool:
         """Whether units wait for lost machines to return, or to be given up."""
         return self.braking or any(view.has_place(machine) for machine in self._since)
+
+    def holds(self, machine: str, patience_s: float) -> bool:
+        """Whether a machine is impaired, and the brake or a patience such as LostAfter= still keeps units on it."""
+        since = self._impaired_since.get(machine)
+        return since is not None and (self.braking or self._now - since < patience_s)
 
     def age(self, machine: str) -> float:
         """Seconds since a machine was lost; 0 for one that is not known to be."""

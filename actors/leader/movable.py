@@ -7,6 +7,7 @@ import logging
 from msgspec.structs import replace
 
 from brain import commands
+from fleet.cluster.grace import PAST_STALLS, PastStalls
 from fleet.container.section import named_volumes
 from fleet.records import ALIVE, LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VOLUMES, VolumePhase, key_of
 from fleet.scheduling import placement
@@ -63,6 +64,8 @@ def _leave_behind(turn: Pass, spec: UnitSpec, machine: str, volumes: list[str]) 
     """Turn the volumes on a lost machine into old copies, if the unit can then start on another."""
     view, known = turn.view, turn.view.placements.volumes
     patience = movable.patience(spec, turn.losses.is_expected(view, machine))
+    if (past := view.kept(PAST_STALLS, machine)) is not None:  # a shorter grace period must not cost data
+        patience += PastStalls.load(past.value).early_ms / 1000
     if turn.losses.braking or (view.is_known(machine) and turn.losses.age(machine) < patience):
         return False
     if not all(_is_dispensable(view, volume, machine) for volume in volumes) or not _target(view, spec, may_evict=True):

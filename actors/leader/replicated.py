@@ -100,7 +100,10 @@ def _may_move(turn: Pass, group: Group) -> bool:
         elif home in view.shutting_down:  # it stops its units in their order
             if patience or any(state.is_busy for unit in units for state in view.states(unit).values()):
                 return False
-        elif home in view.draining and any(too_many_down(view, unit) for unit in units):
+        elif home in view.draining:
+            if any(too_many_down(view, unit) for unit in units):
+                return False
+        elif turn.losses.holds(home, patience):
             return False
     is_stored = all(view.kept(VOLUMES, f"{home}/{volume}") is not None for volume, home in group.homes.items())
     return is_stored and not homes.is_busy(group, view.placements)

@@ -21,6 +21,7 @@ from typing import Any, ClassVar, get_args
 
 from brain.store import Item
 from fleet.apps.records import APPS
+from fleet.cluster.grace import PAST_STALLS
 from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LARGE_FLEET, LEASE_S
 from fleet.cluster.stalls import STALLS
 from fleet.records import (
@@ -57,6 +58,7 @@ from ..ports import Ports
 from ..replica.messages import Silent
 from .decisions import Pass, Reason
 from .downgrade import mark_volumes
+from .impaired import leave_engineless
 from .leader_actor import LeaderActor, NotWritten
 from .leaving import drain, drop_unwanted, leave_failed, leave_halted, leave_stalled, rebalance
 from .losses import Losses
@@ -137,6 +139,7 @@ class Scheduler(LeaderActor):
         SNAPSHOTS,
         STALLS,
         APPS,
+        PAST_STALLS,
     )
     STANDS_BY: ClassVar[bool] = True
 
@@ -356,6 +359,7 @@ class Scheduler(LeaderActor):
         drain(turn)
         leave_halted(turn)
         leave_stalled(turn)
+        leave_engineless(turn)
         rebalance(turn, self.items(REBALANCE).get(REBALANCE))
         leave_failed(turn)
         update_places(turn)

@@ -35,6 +35,7 @@ from fleet.records import (
 from fleet.scheduling.availability import Availability
 from fleet.scheduling.dependencies import Graph, started_after
 from fleet.scheduling.host_ports import fixed_ports
+from fleet.scheduling.impairments import lacks_engine, lacks_storage
 from fleet.scheduling.members import Members, keep
 from fleet.scheduling.placement import Candidate
 from fleet.scheduling.specs import Specs
@@ -62,6 +63,10 @@ def _mark(units: set[str], unit: str, belongs: bool) -> None:
         units.add(unit)
     else:
         units.discard(unit)
+
+
+def _is_impaired(machine: Candidate) -> bool:
+    return lacks_engine(machine) or lacks_storage(machine)
 
 
 def _may_displace(before: UnitSpec, spec: UnitSpec) -> bool:
@@ -136,6 +141,8 @@ class ViewIndex:
         self.lost = {name_in(MACHINES, key) for key in items(MACHINES)} - self.alive.keys()
         self.draining = {m for m, known in self.placements.machines.items() if known.draining}
         self.shutting_down = {m for m, known in self.placements.machines.items() if known.shuts_down}
+        #: live machines without their engine or the storage
+        self.impaired = {m for m, known in self.placements.machines.items() if _is_impaired(known)}
         #: by live machine, when this view learned of its lease; and the machines that the next pass adds
         self._seen_since: dict[str, float] = {}
         self._arrived = set(self.alive)
@@ -375,6 +382,7 @@ class ViewIndex:
         self.lost.discard(machine)
         self.draining.discard(machine)
         self.shutting_down.discard(machine)
+        self.impaired.discard(machine)
         if item is not None and key_of(MACHINES, machine) in self._items(MACHINES):
             if not was_alive or self.alive[machine].lease != item.lease:
                 self._arrived.add(machine)
@@ -384,6 +392,8 @@ class ViewIndex:
                 self.draining.add(machine)
             if self.placements.machines[machine].shuts_down:
                 self.shutting_down.add(machine)
+            if _is_impaired(self.placements.machines[machine]):
+                self.impaired.add(machine)
             if not was_alive:
                 self.placements.prepare([machine])
         else:

@@ -128,7 +128,8 @@ class MachineLease:
             self._on_unregistered()
 
     async def _register(self, lease: int) -> int:
-        alive = AliveRecord(self._name, self._boot_id, restarting=self._is_on_trial, writes_endpoints=True).dump()
+        guard = self._ports.containers.guard if self._ports.containers is not None else ""
+        alive = AliveRecord(self._name, self._boot_id, self._is_on_trial, writes_endpoints=True, guard=guard).dump()
         return await self._store.write(
             [put(self._machine_key, self._record().dump()), put(self._alive_key, alive, lease)]
         )

@@ -421,6 +421,14 @@ class FleetMirror:
         record = self.find(MachineRecord, MACHINES, machine)
         return record.name if record is not None else machine
 
+    def is_stalled(self, machine: str) -> bool:
+        """Whether a machine is up but does not renew its lease, so that the stored states of its units may be wrong."""
+        return key_of(STALLS, machine) in self.items(STALLS)
+
+    def has_stalled_copy(self, unit: str) -> bool:
+        """Whether a unit has a state on such a machine."""
+        return bool(self.items(STALLS)) and any(map(self.is_stalled, self.states_of(unit)))
+
     def is_alive(self, machine: str) -> bool:
         """Whether a machine holds its lease."""
         return key_of(ALIVE, machine) in self.items(ALIVE)

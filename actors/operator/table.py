@@ -73,6 +73,7 @@ from .commands import (
     services,
     sessions,
     shipped,
+    stalls,
     storage,
     store,
     synced,
@@ -270,6 +271,7 @@ _ROWS = (
     _define(machine.SHOW, LOOK, machines.show),
     _define(machine.DRAIN, ADMINISTER, drains.drain),
     _define(machine.UNDRAIN, ADMINISTER, drains.undrain),
+    _define(machine.END_GRACE, ADMINISTER, stalls.end_grace),
     _define(machine.METADATA, ADMINISTER, machines.set_metadata),
     _define(machine.REBOOT, ADMINISTER, reboots.reboot),
     _define(machine.OUTAGES, LOOK, reboots.outages),
@@ -358,6 +360,7 @@ _ROWS = (
     _define(cluster_verbs.STATUS, LOOK, cluster.show_status),
     _define(cluster_verbs.OPERATIONS, LOOK, operations.list_operations),
     _define(cluster_verbs.RAFT_STATUS, LOOK, cluster.show_raft),
+    _define(cluster_verbs.STALL_GRACE, ADMINISTER, stalls.stall_grace, only_shows=lambda args: args.grace_s is None),
     _define(cluster_verbs.VOTERS, ADMINISTER, members.voters, only_shows=lambda args: not args.size),
     _define(
         cluster_verbs.HISTORY,

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from sortedcontainers import SortedList
 
+from fleet.cluster.stalls import STALLS
 from fleet.records import DONE, PLACES, STATES, TIMERS, UNITS, name_in, names_in
 from fleet.severity import UNIT_STATES
 
@@ -20,19 +21,21 @@ from .fleet_mirror import FleetMirror
 
 #: Seconds for which the index follows changes after its last use.
 KEPT_S = 900.0
+#: The states of entries, in the order of a page.  A unit on a stalled machine is unknown.
+PAGE_STATES = ("unknown", *UNIT_STATES)
 
 
 class Entry(NamedTuple):
     """What the index knows of a unit."""
 
-    state: str  # one of UNIT_STATES
+    state: str  # one of PAGE_STATES
     app: str
 
 
 #: Most units have the same entry as many others.
 shared_entry = lru_cache(10_000)(Entry)
 #: The records on which an entry depends.
-FOLLOWED = (UNITS, PLACES, STATES, DONE, TIMERS)
+FOLLOWED = (UNITS, PLACES, STATES, DONE, TIMERS, STALLS)
 
 
 class UnitIndex:
@@ -46,7 +49,7 @@ class UnitIndex:
     def reset(self) -> None:
         """Forget everything, until the next :meth:`use`."""
         old, self.entries = self.entries, {}
-        self.by_state: dict[str, SortedList[str]] = {state: SortedList() for state in UNIT_STATES}
+        self.by_state: dict[str, SortedList[str]] = {state: SortedList() for state in PAGE_STATES}
         self.by_app: dict[str, set[str]] = {}
         self._unread: Iterator[bytes] | None = None
         self._unread_count = 0  # an estimate: units come and go while they are read
@@ -72,6 +75,9 @@ class UnitIndex:
             return
         if self._fleet.wall() - self._used > KEPT_S:
             self.reset()
+            return
+        if prefix == STALLS:
+            self._changed.update(self._fleet.units_on(name_in(STALLS, key)))
             return
         unit = names_in(prefix, key)[1] if prefix in (PLACES, STATES) else name_in(prefix, key)
         self._changed.add(unit)

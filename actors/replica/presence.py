@@ -9,6 +9,7 @@ import heapq
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import chain, islice
 from typing import Final
 
 from brain import commands
@@ -20,10 +21,11 @@ from fleet.cluster.leases import LARGE_FLEET, LEASE_S
 from fleet.cluster.stalls import STALL_S_MAX, STALLS, StallRecord
 from fleet.records import AGENTS, ALIVE, PLACES, STATES, AliveRecord, PlaceRecord, StateRecord, key_of, name_in
 from fleet.storage.daemons import STORAGE_UNITS
-from fleet.version import OUTLASTS_STALLS, lacking
+from fleet.version import JUDGES_STALLS, OUTLASTS_STALLS, lacking
 from kernel.ports import KNOCK_S, Net
 
 from .distance import stored_machines
+from .grace import Grace
 from .state import Replica
 
 #: Seconds of silence after which the leader knocks; an idle link is acknowledged once a second.
@@ -45,6 +47,10 @@ _DELAY_S: Final = 10.0
 _CROWD_DELAY_S, _LATE_MAX = 60.0, 10
 #: Placements after which no more are read until the next look, in such a crowd.
 _PLACES_MAX: Final = 100
+#: Seconds between two looks after which the reports of container guards may still be waiting to be read.
+_DEAF_S: Final = 2.0
+#: Stalls that one transaction judges, and that it closes.
+_BATCH_MAX: Final = 16
 
 
 @dataclass(slots=True)
@@ -74,14 +80,15 @@ class Presence:
         self._replica = replica
         self._net = net
         self._leases = leases
-        self._began = self._now = replica.now()
+        self._grace = Grace(replica, net)
+        self._began = self._now = self._listening_since = replica.now()
         self._machines: dict[int, _Machine] = {}  # by lease
         self._suspects: list[_Machine] = []
         self._late: list[_Machine] = []  # whose leases are about to run out, or have
         self._indexed_at = self._looked_at = self._records_read_at = -math.inf
         self._indexed_revision = 0
         self._places_read = 0  # since the last look
-        self._is_on = self._is_large = False
+        self._is_on = self._judges = self._is_large = False
         self._addresses: dict[str, str] = {}
 
     def look(self, now: float) -> bool:
@@ -89,6 +96,8 @@ class Presence:
         self._now = now
         if now - self._looked_at < _LOOK_S:
             return False
+        if now - self._looked_at > _DEAF_S:
+            self._listening_since = now
         self._looked_at, self._places_read = now, 0
         self._index()
         outcomes, since = self._net.knocks(), now - _SUSPECT_S
@@ -184,11 +193,14 @@ class Presence:
 
     def _may_stall(self, machine: _Machine) -> bool:
         stalled_s = self._now - self._leases.deadline(machine.lease)
-        if (record := self._record_of(machine)) is not None:  # another leader may have seen the beginning
-            stalled_s = max(
-                stalled_s, (self._replica.log_time_ms() - StallRecord.load(record.value).since_ms) / 1000 - _NOTICE_S
-            )
-        if stalled_s >= STALL_S_MAX or not self._is_holder(machine) or not self._is_enabled():
+        if (item := self._record_of(machine)) is not None:  # another leader may have seen the beginning
+            record = StallRecord.load(item.value)
+            if record.is_over:
+                return False
+            stalled_s = max(stalled_s, (self._replica.log_time_ms() - record.since_ms) / 1000 - _NOTICE_S)
+        if stalled_s >= max(STALL_S_MAX, self._grace.seconds):  # even if a full store refuses the verdict
+            return False
+        if not self._is_holder(machine) or not self._is_enabled():
             return False
         if not self._is_member(machine):
             return False
@@ -213,6 +225,7 @@ class Presence:
         if self._now - self._records_read_at >= age_s:
             self._records_read_at, records = self._now, stored_machines(self._replica.store)
             self._is_on = not lacking(OUTLASTS_STALLS, records)
+            self._judges = not lacking(JUDGES_STALLS, records)
             self._addresses = stalls.knock_addresses(records, self._replica.machine)
 
     def _places(self, machine: _Machine) -> dict[str, PlaceRecord]:
@@ -226,6 +239,7 @@ class Presence:
     def record_changes(self) -> list[Operation]:
         """The writes that make the records of stalls true."""
         late = [machine for machine in self._late if self._answers(machine)]
+        verdicts = self._verdicts(late)
         if self._is_large:
             delay_s = _CROWD_DELAY_S if len(late) > _LATE_MAX else _DELAY_S
             late = [machine for machine in late if self._now - machine.late_at >= delay_s or self._is_vital(machine)]
@@ -234,7 +248,29 @@ class Presence:
             for machine in late
             if self._record_of(machine) is None and self._may_stall(machine)
         ]
-        return changes + [commands.delete(key) for key, item in self._below(STALLS) if self._has_renewed(item.lease)]
+        ends = self._ends()
+        return verdicts + ends + changes if verdicts or ends or changes else self._grace.tidy(self._now)
+
+    def _verdicts(self, late: list[_Machine]) -> list[Operation]:
+        """Overloaded voters make a crowd late, and miss reports as well, so a guard's silence means nothing then."""
+        is_crowd = self._is_large and len(late) > _LATE_MAX
+        listened_s = 0.0 if is_crowd else self._now - self._listening_since
+        verdicts = (
+            self._grace.judge(machine.id, stall, self._now - machine.renewed_at, listened_s)
+            for machine in late
+            if self._judges and (stall := self._record_of(machine)) is not None
+            if not self._has_renewed(machine.lease)
+        )
+        return list(chain.from_iterable(islice(filter(None, verdicts), _BATCH_MAX)))
+
+    def _ends(self) -> list[Operation]:
+        changes: list[Operation] = []
+        ended = ((key, item) for key, item in self._below(STALLS) if self._has_renewed(item.lease))
+        for key, item in islice(ended, _BATCH_MAX):
+            changes.append(commands.delete(key))
+            if self._is_enabled() and self._judges:
+                changes += self._grace.on_recovered(name_in(STALLS, key), item)
+        return changes
 
     def _is_vital(self, machine: _Machine) -> bool:
         """Whether a machine is a member of the store or of the storage, which must know of its stall at once."""

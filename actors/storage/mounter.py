@@ -11,8 +11,10 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from brain.store import Item
-from fleet.records import AGENTS, ALIVE, MACHINES, MachineRecord, key_of, name_in
+from fleet.problem_codes import ProblemCode
+from fleet.records import AGENTS, ALIVE, MACHINES, PLACES, MachineRecord, key_of, name_in
 from fleet.storage.cluster import StorageCluster
+from fleet.storage.doubts import CUT_OFF, DOUBTS, host_doubt
 from fleet.storage.status import STATUS, Health
 from fleet.storage.volumes import CLIENTS, REPLICATED, Client, Clients, ReplicatedVolume
 from kernel.actor import Ref, handles
@@ -20,7 +22,7 @@ from kernel.errors import Missing
 from kernel.replicated import Attachment, Connection, Replicated, StorageError, StorageTimeout, Stored, lineage
 
 from ..store_client import Mirror, StoreClient
-from . import chores, takeover
+from . import chores, reach, takeover
 from .access import follow_cluster, read_key, status_of
 from .link import POLL_S, Link
 from .messages import Connect, Hold, MountAbility, MountBroke, Release, Repair, Settle, UsersOf, VolumeUsers, WriteOut
@@ -37,9 +39,9 @@ CONSOLIDATE_AFTER_S, CONSOLIDATE_S = 60.0, 600.0
 ADOPT_S = 60.0
 #: Seconds for which the deletion of a volume is left to the first member that is alive and reaches the storage.
 DELETE_AFTER_S = 600.0
-#: Probes in a row without an answer, while the storage serves others, after which the machine counts as cut off.
+#: Probes in a row without an answer, while the storage's status is good, after which the machine counts as cut off.
+#: This needs no witness; with one, :mod:`actors.storage.reach` finds it out sooner.
 SILENCES_MAX = 3
-CUT_OFF = "the replicated storage does not answer this machine; check its private network"
 _UNKNOWN = VolumeUsers({}, is_complete=False)
 
 
@@ -62,8 +64,9 @@ class Mounter(StoreClient):
         self._due: dict[tuple[str, Stored | None], float] = {}  # by chore; infinite while it runs
         self._failures: dict[tuple[str, Stored | None], str] = {}
         self._deleted_at: dict[Stored, float] = {}  # when each volume was first seen to be marked for deletion
-        self._problem = ""
+        self._problem = self._missing = ""
         self._silences = 0
+        self._reach = reach.Reach(self._link, self._announce_ability)
         self._began = 0.0
         self._is_looking = self._is_outdated = self._is_ticking = self._is_cluster_read = False
 
@@ -79,9 +82,10 @@ class Mounter(StoreClient):
         self._is_cluster_read = True
         before, self._cluster = self._cluster, cluster if cluster is not None and cluster.is_ready else None
         if before is not None and (self._cluster is None or self._cluster.fsid != before.fsid):
-            self._key, self._problem, self._silences = "", "", 0
+            self._key, self._missing, self._silences = "", "", 0
+            self._reach.is_cut_off = False
             self._port.configure(None)
-            self.system.publish(MountAbility(""))
+            self._announce_ability()
             while self._followed:
                 self.drop_mirror(self._followed.popitem()[1])
         if cluster is not None and cluster.is_external:
@@ -109,7 +113,7 @@ class Mounter(StoreClient):
             if cluster is self._cluster and not self._key:
                 self._key = key
                 self._configure()
-                for prefix in () if self._followed else (REPLICATED, CLIENTS, ALIVE):
+                for prefix in () if self._followed else (REPLICATED, CLIENTS, ALIVE, DOUBTS):
                     self._followed[prefix] = self.mirror(prefix, lambda _: self._wake(), lambda *_: self._wake())
 
     async def _probe(self) -> None:
@@ -121,7 +125,14 @@ class Mounter(StoreClient):
         elif self._silences < SILENCES_MAX:
             serves = status_of(await link.store.get(STATUS)).health not in (Health.BLOCKED, Health.UNKNOWN)
             self._silences = self._silences + 1 if serves else 0
-        self._problem = missing or (CUT_OFF if self._silences >= SILENCES_MAX else "")
+        self._missing = missing
+        self._announce_ability()
+
+    def _announce_ability(self) -> None:
+        is_cut_off = self._reach.is_cut_off or self._silences >= SILENCES_MAX
+        self._problem = self._missing or (CUT_OFF if is_cut_off else "")
+        problem = f"{ProblemCode.STORAGE_UNREACHABLE}: {CUT_OFF}" if is_cut_off else ""
+        self.system.problems.report("storage-access", problem)
         self.system.publish(MountAbility(self._problem))
 
     # -- requests -------------------------------------------------------------------------------
@@ -232,6 +243,8 @@ class Mounter(StoreClient):
             manager = self.system.find(f"units/{unit}")
             if manager is not None and not await self.ask(manager, MountBroke(volume, problem), LOOK_S):
                 raise StorageError(f"its mount is broken ({problem}), and {unit} cannot be stopped yet")
+        if problem == CUT_OFF:  # the next machine must not wait for an unmount that waits for the storage
+            await link.abandon(stored, found.client)
         await link.call(self._port.detach, stored, force=True)
         self._on_detached(stored)
         await link.abandon(stored, found.client)
@@ -244,7 +257,15 @@ class Mounter(StoreClient):
             return found.problem
         if Client(link.machine, found.client) not in (await link.clients(stored))[0]:
             return "another machine has fenced its client"
-        return CUT_OFF if self._problem == CUT_OFF and await link.home_guard(volume) is None else ""
+        return CUT_OFF if self._problem == CUT_OFF and await self._is_given_up(volume, stored) else ""
+
+    async def _is_given_up(self, volume: str, stored: Stored) -> bool:
+        """Whether the scheduler has taken a block volume, or a user of a shared one, off this machine."""
+        link = self._link
+        if stored.kind == "block":
+            return await link.home_guard(volume) is None
+        keys = [key_of(PLACES, link.machine, unit) for unit in self._users.units.get(volume, ())]
+        return not keys or None in [await link.store.get(key) for key in keys]
 
     async def _settle(self, volume: str, stored: Stored) -> None:
         """Remove an attachment if it is broken or unused.  Unsynced data is given up only with a broken one."""
@@ -319,6 +340,11 @@ class Mounter(StoreClient):
 
     def _find_chores(self, attached: dict[Stored, Attachment], is_caretaker: bool) -> None:
         link, others = self._link, dict(attached)
+        has_doubt = host_doubt(link.machine) in self._followed[DOUBTS].items
+        if attached or has_doubt or self._reach.is_cut_off:
+            self._begin("reach", None, partial(self._reach.check, has_doubt), reach.REACH_S)
+        if is_caretaker and reach.newest_doubt(link.machine, self._followed[DOUBTS]):
+            self._begin("test", None, partial(reach.testify, link, self._followed[DOUBTS]))
         deleted_at, self._deleted_at = self._deleted_at, {}
         for key, item in self._followed[REPLICATED].items.items():
             volume, record = name_in(REPLICATED, key), ReplicatedVolume.load(item.value)

@@ -177,6 +177,11 @@ class Exchange:
 
 
 @dataclass(frozen=True, slots=True)
+class EngineDown:
+    """Tell a supervisor whose unit must leave: the container engine does not answer, so it cannot confirm the end."""
+
+
+@dataclass(frozen=True, slots=True)
 class Halt:
     """Ask a supervisor, repeatedly, to stop its unit until the machine has booted again.  Answer: whether it has."""
 

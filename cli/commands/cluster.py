@@ -7,10 +7,11 @@ from typing import Any
 import click
 
 from actors.operator.verbs import cluster as cluster_verbs
+from fleet.unitfile import syntax
 
 from ..output import show
 from ..output.show import Answer, Table
-from ..session import ClientSession
+from ..session import USAGE, ClientSession, die
 from . import complete
 from .lazy import LazyGroup
 from .machine import machine_remove
@@ -113,6 +114,24 @@ def cluster_voters(session: ClientSession, size: int | None) -> Answer:
         f"at most {answer['size']} vote: {', '.join(answer['voters'])}",
         f"stand by: {', '.join(answer['standby']) or 'none'}",
     )
+
+
+@cluster.command("stall-grace")
+@click.argument("duration", required=False)
+@answers
+@pass_session
+def cluster_stall_grace(session: ClientSession, duration: str | None) -> Answer:
+    """Show or set how long a stalled machine keeps its units.
+
+    DURATION is between 0 and 5min; the default is 2min. It counts from the end of the machine's lease, which it never
+    shortens. The grace period ends sooner if the machine's services are known to be down.
+    """
+    try:
+        seconds = syntax.duration(duration) if duration is not None else None
+    except ValueError as error:
+        die(f"DURATION: {error}", USAGE)
+    answer = session.call(cluster_verbs.STALL_GRACE(grace_s=seconds))
+    return Answer(answer, f"a stalled machine keeps its units for at most {answer['seconds']:g} s")
 
 
 @cluster.command("move-store")

@@ -141,6 +141,20 @@ def machine_undrain(session: ClientSession, name: str) -> Answer:
     return Answer(answer, f"{answer['machine']}: ready")
 
 
+@machine.command("end-grace")
+@click.argument("name", shell_complete=complete.machines)
+@answers
+@pass_session
+def machine_end_grace(session: ClientSession, name: str) -> Answer:
+    """Stop waiting for a stalled machine, so that its units fail over.
+
+    The machine counts as lost as soon as its lease has run out, which the command waits for. LostAfter= and the brake
+    still apply.
+    """
+    answer = session.call(machine_verbs.END_GRACE(machine=name, within=session.timeout), session.timeout + 5)
+    return Answer(answer, f"{answer['machine']}: lost")
+
+
 @machine.command("metadata")
 @click.argument("name", shell_complete=complete.machines)
 @click.argument("changes", nargs=-1, metavar="[KEY=VALUE]...")

@@ -10,15 +10,17 @@ from kernel.host_port import is_loopback
 from ..records import MachineRecord, PlaceRecord, Record, StateRecord
 from ..unitfile import parser
 
-#: Seconds after the end of its lease for which a machine keeps its units, if its kernel answers.
+#: Seconds after the end of its lease for which a machine keeps its units, if its kernel answers; by default.
 STALL_S_MAX = 120.0
 STALLS = b"/_argosy/stalls/"  # StallRecord by machine, bound to its lease
 
 
-class StallRecord(Record, frozen=True):
+class StallRecord(Record, frozen=True, omit_defaults=True):
     """A machine is up, but its host process does not renew the lease.  The leader writes it."""
 
     since_ms: int  # in the log's time
+    is_canceled: bool = False  # an administrator wants its grace period to end now
+    is_over: bool = False  # its grace period has ended, so its lease ends with its TTL
 
 
 def knock_addresses(machines: Sequence[MachineRecord], leader: str) -> dict[str, str]:

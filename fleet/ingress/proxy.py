@@ -97,6 +97,13 @@ class RouteCounts(NamedTuple):
     servers_up: int
 
 
+class Traffic(NamedTuple):
+    """The requests that one instance has been sent on one route since the last reload, and its responses."""
+
+    requests: int
+    responses: int
+
+
 @dataclass(frozen=True, slots=True)
 class Statistics:
     """What the proxy has counted since the last reload."""
@@ -136,6 +143,9 @@ class Proxy(Protocol):
 
     def statistics(self, routes: tuple[str, ...], done: Done) -> None:
         """Read the :class:`Statistics` of these routes."""
+
+    def traffic(self, routes: tuple[str, ...], done: Done) -> None:
+        """Read the :class:`Traffic` of these routes, by route and instance.  TCP routes have none."""
 
     def requests(self, search: Search, routes: tuple[str, ...], done: Done) -> None:
         """Search the log; the result is a list of :class:`~fleet.ingress.request_log.Request`."""

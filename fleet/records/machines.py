@@ -70,6 +70,7 @@ class AliveRecord(Record, frozen=True):
     boot_id: str = ""
     restarting: bool = False  # its host process ends on purpose, and the lease lasts until the next one has started
     writes_endpoints: bool = False  # hosts before 0.3.0 neither write nor delete endpoint records
+    guard: str = ""  # the hash of the token in the reports of its container guard
 
 
 #: Who drains a machine before it installs an update.

@@ -23,14 +23,18 @@ FREE_SPACE = "Free space on that disk, or enlarge it. To remove all unused image
 RESTART_HOST = "systemctl restart argosy"
 #: The problem of a machine with a record in ``STALLS``.
 STALLED = (
-    f"{ProblemCode.HOST_STALLED}: the machine is up, but its host process does not renew "
-    "its lease; its services keep running "
-    f"without supervision, and move after {STALL_S_MAX:g} s"
+    f"{ProblemCode.HOST_STALLED}: the machine is up, but its host process does not renew its lease; its services keep "
+    f"running without supervision, and move when its grace period ends (by default after {STALL_S_MAX:g} s)"
 )
 #: By the summary of a machine's problem: the remedy, and the command that root runs there.
 _REPAIRS: dict[str, tuple[str, str]] = {
     ProblemCode.HOST_STALLED: (
         "Check for a hung disk, and for a lack of CPU or memory. Otherwise restart the host process",
+        RESTART_HOST,
+    ),
+    ProblemCode.STORAGE_UNREACHABLE: (
+        "Check the firewalls and the MTU between this machine and the storage's servers. Then restart the host process "
+        "if the problem persists",
         RESTART_HOST,
     ),
     ProblemCode.ENGINE_DOWN: ("Start the container engine", "systemctl restart docker"),

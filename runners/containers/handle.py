@@ -40,7 +40,7 @@ from ..images.pull import Cancelled, PullFailed
 from ..machine.processes import descendants, send_signal, visible_start
 from ..storage_watch import STORAGE_LABEL
 from ..units.sessions import UnitSession
-from . import anchors, channels
+from . import anchors, certainty, channels
 from .engine import ContainerState, EngineUnavailable, Refused
 from .engine_calls import BackOff
 from .engine_log import Tail, write_note
@@ -72,6 +72,7 @@ class ContainerHandle(Handle):
         self.is_fenced = fenced
         self._on_event = on_event
         self._ready = False  # Hello was reported; until then there is nothing to command
+        self._knows_commands = False  # those that an earlier handle has started on the machine
         self._folder = context.folder(unit)
         self._record = ContainerRecord.read(self._folder).in_boot(context.boot_id)
         labels = {anchors.UNIT: unit, anchors.MACHINE: context.labels.get(MACHINE, "")}
@@ -213,6 +214,20 @@ class ContainerHandle(Handle):
         if self._tail is not None:
             self._tail.close()
 
+    async def release(self, kills: bool) -> bool:
+        """Close the handle if the kernel shows that nothing runs, and nothing can start; returns whether it did."""
+        running, has_ended = self._record.running, certainty.kill if kills else certainty.is_gone
+        if running is not None and not await self._calls.stream(partial(has_ended, running)):
+            return False
+        is_idle = self._start is None and not self._stale and self._knows_commands and self._commands.is_empty
+        if self.is_closed or not is_idle or self._record.running is not running:
+            return False
+        if not certainty.is_certain(self._folder):
+            return False
+        self.close()
+        self._context.secrets.drop(self.unit)
+        return True
+
     # -- what others must know -----------------------------------------------------------------
 
     @property
@@ -280,6 +295,7 @@ class ContainerHandle(Handle):
     async def _open(self) -> None:
         """Report ``Hello``: from the engine, or from a live process if the engine does not answer."""
         await self._commands.adopt()
+        self._knows_commands = True
         back_off, began = BackOff(), time.monotonic()
         while True:
             async with self._calls.lock(self.unit):
@@ -351,6 +367,11 @@ class ContainerHandle(Handle):
         self._seal.may_exist = any(seen.labels.get(SEAL) for seen in found) or bool(recorded and recorded.seal)
         if current is None and all(seen.started for seen in found):
             await self._seal.remove()
+        if self._stale:
+            with suppress(OSError):
+                certainty.forget(self._folder)
+        elif current is None and all(seen.started for seen in found):
+            certainty.note(self._folder, self._record)
         return current
 
     def _note_end(self, container: ContainerState | RunningContainer, end: Exit) -> Ended:
@@ -386,6 +407,8 @@ class ContainerHandle(Handle):
             seen.labels.get(SEAL),
         )
         self._record.save(self._folder)
+        if seen.name and not self._stale:  # without a name, it was taken from the record and not from the engine
+            certainty.note(self._folder, self._record)
         self._watch = ContainerWatch(self._calls, self.unit, recorded, self._tail, weakly(self._report_health))
         self._watching = self._spawn(self._until_end(seen, self._watch))
         if self.is_fenced:

@@ -11,7 +11,8 @@ import asyncio
 import logging
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -32,6 +33,7 @@ from .engine import ContainerState, Engine, EngineUnavailable, Refused
 from .engine_calls import EngineCalls
 from .engine_networks import StandIns
 from .fence import ContainerFence
+from .guard_contacts import GuardContacts
 from .handle import ContainerHandle
 from .record import CLUSTER, HOLDS, MACHINE, UNIT, ContainerContext
 from .secrets import ContainerSecrets
@@ -80,6 +82,9 @@ class Containers(workloads.Containers):
             self.bridge,
             self.images,
         )
+        self._contacts = GuardContacts(base)
+        self.guard = self._contacts.token_hash
+        self._releases: dict[str, asyncio.Task[None]] = {}
         self._handles: dict[str, ContainerHandle] = {}
         self._sweep_grace_s = sweep_grace_s
         self._unknown: dict[str, float] = {}  # containers that no unit owns, and since when
@@ -111,6 +116,29 @@ class Containers(workloads.Containers):
                 except OSError:
                     pass  # the next check tries again; no fenced container starts without it
 
+    def report_to(self, voters: Sequence[str]) -> None:
+        async def update() -> None:
+            with suppress(OSError):  # the next call tries again
+                await self._calls.stream(partial(self._contacts.update, voters))
+
+        is_busy = "contacts" in self._tasks and not self._tasks["contacts"].done()
+        if not is_busy and not self._contacts.is_current(voters):
+            self._tasks["contacts"] = self._loop.create_task(update())
+
+    def release(self, unit: str, done: Callable[[bool], None], kills: bool = False) -> None:
+        async def release(handle: ContainerHandle) -> None:
+            is_released = False
+            with suppress(OSError):
+                is_released = await handle.release(kills)
+            del self._releases[unit]
+            done(is_released)
+
+        handle = self._open_handles().get(unit)
+        if handle is None or unit in self._releases:
+            done(False)
+        else:
+            self._releases[unit] = self._loop.create_task(release(handle))
+
     def _open_handles(self) -> dict[str, ContainerHandle]:
         return {unit: handle for unit, handle in self._handles.items() if not handle.is_closed}
 
@@ -129,7 +157,7 @@ class Containers(workloads.Containers):
         """Disconnect from the engine; the containers and the guard stay."""
         for handle in self._open_handles().values():
             handle.close()
-        for task in (*self._tasks.values(), *self._fetches.values()):
+        for task in (*self._tasks.values(), *self._fetches.values(), *self._releases.values()):
             task.cancel()
         self._context.fence.close()
         self.images.close()

@@ -15,6 +15,7 @@ from fleet.workloads import EngineSilent, Event, Pulled, Pulling
 
 from ..images.pull import Cancelled, ImagePull, shown
 from ..storage_watch import STORAGE_LABEL
+from . import certainty
 from .engine import INVOCATION, STEP, ContainerState, EngineUnavailable, Missing, Refused
 from .engine_calls import BackOff
 from .engine_log import write_note
@@ -107,6 +108,7 @@ class ContainerStart:
                 await self._rendezvous.await_client(existing.id, is_detached, self._raise_if_cancelled)
             async with self._connector.admitting():
                 await self._call(self._check_fence)
+                certainty.forget(self._context.folder(self._unit))
                 self.sent.add(existing.id)
                 await self._call(lambda: self._engine.start(existing.id))
         except (Cancelled, LeaseOver, OSError, Refused):

@@ -11,7 +11,7 @@ from pathlib import Path
 from fleet.cluster.firewall_commands import FirewallKind
 from fleet.ingress import haproxy, listeners, request_log
 from fleet.ingress.address import Address
-from fleet.ingress.proxy import Done, Proxy, ProxyError, RouteCounts, Statistics, Wanted
+from fleet.ingress.proxy import Done, Proxy, ProxyError, RouteCounts, Statistics, Traffic, Wanted
 
 from ..machine.firewall import firewall_kind
 from ..units.credentials import Credentials
@@ -20,7 +20,8 @@ from .control import BACKENDS, FRONTENDS, SERVERS, Control, NotRunning
 from .driver import Driver
 from .files import Files
 
-_COLUMNS = ("pxname", "scur", "stot", "act", *(f"hrsp_{digit}xx" for digit in range(1, 6)))
+_RESPONSES = tuple(f"hrsp_{digit}xx" for digit in range(1, 6))
+_COLUMNS = ("pxname", "scur", "stot", "act", *_RESPONSES)
 
 
 class HaproxyPort(Proxy):
@@ -58,6 +59,9 @@ class HaproxyPort(Proxy):
     def statistics(self, routes: tuple[str, ...], done: Done) -> None:
         self._readings.submit(_run, lambda: self._statistics(routes), done)
 
+    def traffic(self, routes: tuple[str, ...], done: Done) -> None:
+        self._readings.submit(_run, lambda: self._traffic(routes), done)
+
     def requests(self, search: request_log.Search, routes: tuple[str, ...], done: Done) -> None:
         self._readings.submit(_run, lambda: self._requests(search, routes), done)
 
@@ -81,6 +85,16 @@ class HaproxyPort(Proxy):
     def _requests(self, search: request_log.Search, routes: tuple[str, ...]) -> list[request_log.Request]:
         logs = logged_requests.read(self._control(), self._files)
         return request_log.find(logs, search, {haproxy.backend_name(route): route for route in routes})
+
+    def _traffic(self, routes: tuple[str, ...]) -> dict[tuple[str, str], Traffic]:
+        """HAProxy counts a response when its header arrives, and leaves those columns empty for TCP."""
+        control, found = self._control(), {}
+        for route in routes:
+            rows = control.table(SERVERS, ("svname", "stot", *_RESPONSES), haproxy.backend_name(route))
+            for server, requests, *responses in rows:
+                if server != haproxy.HOLD and all(responses):
+                    found[route, haproxy.instance_of(server)] = Traffic(int(requests), sum(map(int, responses)))
+        return found
 
     def _statistics(self, routes: tuple[str, ...]) -> Statistics:
         kinds, columns = FRONTENDS + BACKENDS + SERVERS, ("svname", *_COLUMNS)

@@ -20,6 +20,7 @@ from fleet.workloads import (
     Credentials,
     Empty,
     Ended,
+    EngineSilent,
     Event,
     Handle,
     Hello,
@@ -41,12 +42,15 @@ from fleet.workloads import (
 from kernel.sim import SimMachine, SimTimer
 
 from ..storage_watch import Verdict
+from .guard import SimGuard
 from .ledger import ProcessLedger
 
 #: Virtual seconds until an image was fetched.
 IMAGE_S = 3.0
 #: Virtual seconds between two checks of a container that follows its storage.
 _FOLLOW_S = 0.25
+#: Virtual seconds between two requests to an engine that does not answer.
+_ENGINE_RETRY_S = 1.0
 
 
 class _Shim:
@@ -96,6 +100,7 @@ class _Shim:
             self.workloads.ledger.following.add((self.unit, self.workloads.machine.name))
             self.verdict = Verdict(world.now)
             self._follow_storage(self.main)
+            self.workloads.guard.start()
 
     def _follow_storage(self, main: KnownProcess) -> None:
         """The container guard's rule; the simulated firewall never fails."""
@@ -104,7 +109,7 @@ class _Shim:
             return
         if all(map(workloads.accepts_writes, self.follows)):
             self.verdict.answered_at = now
-        if self.verdict.must_end(now, now < workloads.stop_at, is_refused=True):
+        if not workloads.guard.is_stuck and self.verdict.must_end(now, now < workloads.stop_at, is_refused=True):
             self.was_fenced = True
             self.end(9)
         else:
@@ -176,6 +181,23 @@ class Workloads:
         self.accepts_writes: Callable[[str], bool] = lambda mount: False
         #: who is logged in
         self.users: list[str] = []
+        self.guard = SimGuard(machine, self._refused, lambda: self.world.now < self.stop_at)
+        #: whether the container engine answers
+        self.has_engine = True
+        #: whether processes wait for a device in the kernel, so that no signal ends them
+        self.are_hung = False
+
+    def _refused(self) -> dict[str, bool]:
+        followers = (shim for shim in self.shims.values() if shim.fenced and shim.follows and shim.main is not None)
+        return {shim.unit: shim.verdict.refuses for shim in followers}
+
+    def stop_engine(self, ends_containers: bool) -> None:
+        """The engine is shut down with its containers, or is killed and leaves them running."""
+        self.world.note(f"the engine of {self.machine.name} {'stops' if ends_containers else 'is killed'}")
+        self.has_engine = False
+        for shim in list(self.shims.values()) if ends_containers else ():
+            if shim.in_container and shim.main is not None:
+                shim.end(15)
 
     def power_off(self) -> None:
         """Lose all shims and processes at once."""
@@ -185,6 +207,7 @@ class Workloads:
                 shim.main = None  # a signal that is still in flight has no effect
                 self.ledger.ended(shim.unit, self.machine.name)
         self.shims.clear()
+        self.guard.power_off()
         self.stop_at = self.kill_at = 0.0
         self.boots += 1
 
@@ -238,6 +261,7 @@ class SimHandle(Handle):
         self._on_event = on_event
         self._closed = False
         self._shim: _Shim | None = None
+        self._awaited = ""  # the step whose start waits for the engine
         owner.machine.later(0.02, self._connect)
 
     def _connect(self) -> None:
@@ -291,7 +315,9 @@ class SimHandle(Handle):
     def run(self, step: str, command: Process | Inside | ContainerRun) -> None:
         if self._shim is None or not self._shim.alive or self._closed:
             return
-        if isinstance(command, ContainerRun):
+        if isinstance(command, ContainerRun) and not self._owner.workloads.has_engine:
+            self._await_engine(step, command)
+        elif isinstance(command, ContainerRun):
             self._shim.follows = command.follows
             self._shim.start(step, True, int(command.create["Labels"]["argosy.generation"]))
         elif isinstance(command, Process) and command.main:
@@ -299,18 +325,33 @@ class SimHandle(Handle):
         else:
             self._shim.start(step, False, 0)
 
+    def _await_engine(self, step: str, command: ContainerRun) -> None:
+        def again() -> None:
+            if self._awaited == step:
+                self._awaited = ""
+                self.run(step, command)
+
+        self._awaited = step
+        self.report(EngineSilent("the engine does not answer"))
+        self._owner.machine.later(_ENGINE_RETRY_S, again)
+
     def kill(self, number: int, whole: bool) -> None:
         """Signal; the workload takes a moment to end."""
         del whole
         shim = self._shim
         if shim is None or self._closed:
             return
+        if step := self._awaited:
+            self._awaited = ""
+            self._owner.machine.later(0.001, lambda: shim.emit(Ended(step, True, signal=number)))
         shim.note_signal()
         delay = 0.001 if number == 9 else self._owner.machine.world.random.random() * 0.3
         main = shim.main
 
         def arrive() -> None:
-            if shim.alive and shim.main is main:  # a signal is for what ran when it was sent
+            if (
+                shim.alive and shim.main is main and not shim.workloads.are_hung
+            ):  # a signal is for what ran when it was sent
                 shim.end(number)
 
         self._owner.machine.world.call_later(delay, arrive)
@@ -338,7 +379,10 @@ class SimHandle(Handle):
 
     def quit(self) -> None:
         shim = self._shim
-        if shim is None:
+        if shim is None or self._closed:
+            return
+        if shim.in_container and not self._owner.workloads.has_engine:
+            self._owner.machine.later(_ENGINE_RETRY_S, self.quit)
             return
         if shim.main is not None:
             shim.note_signal()
@@ -468,6 +512,21 @@ class SimContainers(SimRunner, Containers):
 
     in_containers = True
 
+    def __init__(self, machine: SimMachine, workloads: Workloads) -> None:
+        super().__init__(machine, workloads)
+        self.guard = f"{machine.name}-{machine.life}"
+
+    def report_to(self, voters: Sequence[str]) -> None:
+        self.workloads.guard.report_to(self.guard, voters)
+
+    def release(self, unit: str, done: Callable[[bool], None], kills: bool = False) -> None:
+        shim = self.workloads.shims.get(unit)
+        handle = shim.listener if shim is not None and (kills or shim.main is None) else None
+        if shim is not None and handle is not None:
+            handle.close()
+            shim.end(9)
+        self.machine.later(0.001, lambda: done(handle is not None))
+
     def fetch(self, unit: str, source: ImageSource, done: Callable[[str], None]) -> None:
         """The registry lacks whatever has the tag ``missing``."""
         del unit
@@ -475,8 +534,7 @@ class SimContainers(SimRunner, Containers):
         self.machine.later(IMAGE_S, lambda: done(why if source.image.endswith(":missing") else ""))
 
     def find_version(self, done: Callable[[str], None]) -> None:
-        """The engine always answers."""
-        self.machine.later(0.001, lambda: done("28.0.0"))
+        self.machine.later(0.001, lambda: done("28.0.0" if self.workloads.has_engine else ""))
 
     def find_devices(self, done: Callable[[Devices | None], None]) -> None:
         """Nothing is known about them."""

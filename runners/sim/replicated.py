@@ -85,6 +85,20 @@ class SimStorage:
         return True
 
 
+class _ProbeTimeout(StorageTimeout):
+    """A probe has a deadline of its own."""
+
+    def __init__(self, seconds: float) -> None:
+        super().__init__(f"the storage did not answer within {seconds:g} s")
+        self.seconds = seconds
+
+
+def _duration_s(error: BaseException | None) -> float:
+    if isinstance(error, _ProbeTimeout):
+        return error.seconds
+    return TIMEOUT_S if isinstance(error, StorageTimeout) else STEP_S / 2
+
+
 class SimReplicated(Replicated):
     """The port of one host process."""
 
@@ -95,9 +109,7 @@ class SimReplicated(Replicated):
         self._connection: Connection | None = None
 
     def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
-        call_later(
-            self._machine, work, done, lambda error: TIMEOUT_S if isinstance(error, StorageTimeout) else STEP_S / 2
-        )
+        call_later(self._machine, work, done, _duration_s)
 
     def configure(self, connection: Connection | None) -> None:
         self._connection = connection
@@ -107,6 +119,12 @@ class SimReplicated(Replicated):
 
     def missing(self) -> str:
         return self._storage.lacking.get(self._machine.name, "")
+
+    def probe(self, seconds: float, writes: bool = False, reconnects: bool = False) -> None:
+        try:
+            self._reach()
+        except StorageTimeout:
+            raise _ProbeTimeout(seconds) from None
 
     def create(self, volume: Stored, size: int) -> None:
         _check_name(volume.name)

@@ -15,16 +15,19 @@ from rich.console import Console
 from rich.progress import Progress
 
 from .fleet import FleetFailure, play
+from .half_dead import play as play_half_dead
 from .progress import play as play_mixed
 from .run import PLAIN_EVERY, _seeds
 from .stalls import play as play_stalls
 
 
-def run_job(job: tuple[int, int, int, bool, bool, bool, bool]) -> tuple[int, str]:
+def run_job(job: tuple[int, int, int, bool, bool, bool, bool, bool]) -> tuple[int, str]:
     """Run one seed; returns it with its report, which is empty on success."""
-    seed, size, agents, keep, external, is_mixed, has_stalls = job
+    seed, size, agents, keep, external, is_mixed, has_stalls, is_half_dead = job
     try:
-        if has_stalls:
+        if is_half_dead:
+            play_half_dead(seed, size)
+        elif has_stalls:
             play_stalls(seed, size)
         elif is_mixed:
             play_mixed(seed, size, agents)
@@ -44,13 +47,14 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--external", action="store_true", help="etcd keeps the log")
     parser.add_argument("--progress", action="store_true", help="releases amid faults, which must make progress")
     parser.add_argument("--stalls", action="store_true", help="stalls amid deaths, with three agents; no unit may end")
+    parser.add_argument("--half-dead", action="store_true", help="half-dead machines amid stalls and deaths")
     parser.add_argument("--seeds", type=_seeds, default=range(100), help="FIRST:END, END not run")
     parser.add_argument("--seed", type=int, help="run this one seed and print its whole report")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="processes to run seeds in")
     options = parser.parse_args(argv)
     logging.disable(logging.CRITICAL)
     seeds = [options.seed] if options.seed is not None else list(options.seeds)
-    kind = options.keep, options.external, options.progress, options.stalls
+    kind = options.keep, options.external, options.progress, options.stalls, options.half_dead
     jobs = [(seed, options.size, options.agents, *kind) for seed in seeds]
     console = Console()
     failed: dict[int, str] = {}

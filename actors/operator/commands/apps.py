@@ -268,6 +268,13 @@ def _services(fleet: FleetMirror, name: str, record: AppRecord) -> list[ServiceR
         units = own if one.hash and is_scaled else list(dict.fromkeys([*part.units, *own]))
         down = [run for run in units if fleet.is_outdated or not one.is_up(run)]
         state, detail = _condition(part, one, units, down)
+        unseen = [
+            run for run in units if fleet.has_stalled_copy(run) and run not in down and not one.runs[run].has_ended
+        ]
+        if unseen and not down:
+            state = "unknown" if len(unseen) == len(units) else "degraded"
+            detail = f"the machine of {unseen[0]} is stalled"
+        down += unseen
         if deployment is not None and unit in newest.changes:
             if stage := _stage(unit, newest.changes[unit], deployment, one, part):
                 state, detail = stage, _about_stage(unit, stage, deployment, one, part)

@@ -264,6 +264,8 @@ def _why_there(fleet: FleetMirror, unit: str, alive: list[str], snapshot: Placem
     on = ", ".join(map(fleet.machine_name, alive))
     if fleet.is_outdated:
         return f"placed on {on}; no leader has been known here for {fleet.last_seen_s:.0f} s, so its state is unknown"
+    if stalled := [fleet.machine_name(machine) for machine in alive if fleet.is_stalled(machine)]:
+        return f"placed on {on}; the host of {', '.join(stalled)} is stalled, so its state there is unknown"
     hold = start_hold(fleet, unit)
     held = f", held: {hold.hold}" if hold is not None else ""
     state = next(iter(fleet.states_of(unit).values()), None)

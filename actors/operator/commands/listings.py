@@ -67,6 +67,7 @@ class UnitRow(Struct):
     memory_limit_bytes: int | None = None
     network_in_bytes_per_s: float | None = None
     network_out_bytes_per_s: float | None = None
+    stalled: bool = False  # its machine is, so its state is unknown
 
 
 async def list_units(call: Call, _: Arguments) -> list[UnitRow]:
@@ -119,10 +120,10 @@ def rows(fleet: FleetMirror, units: list[str]) -> list[UnitRow]:
 
 
 def as_seen(fleet: FleetMirror, found: list[UnitRow]) -> list[UnitRow]:
-    """Add the age of the mirrors to rows; their states are unknown if those are outdated."""
+    """Add the age of the mirrors to rows; states are unknown if those are outdated, or on a stalled machine."""
     for row in found:
         row.last_seen_s = fleet.last_seen_s
-        if fleet.is_outdated and row.machine:
+        if (fleet.is_outdated and row.machine) or (row.stalled and not row.completed):
             row.active = row.sub = row.health = "unknown"
     return found
 
@@ -166,6 +167,7 @@ def _row(fleet: FleetMirror, unit: str, machine: str, record: UnitRecord, state:
         result=state.result,
         ports=state.ports,
         fence=state.fence,
+        stalled=fleet.is_stalled(machine),
         **asdict(figures),
     )
 

@@ -65,6 +65,7 @@ class MachineRow(Struct):
     disk_free_bytes: int | None
     disk_used: float | None
     argosy: str = ""  # the version of the program; ``version`` may be that of a system release
+    stalled: bool = False  # it is up, but its host process does not renew its lease
 
 
 class MachineDetails(MachineRow, kw_only=True):
@@ -145,6 +146,7 @@ def _row(
         disk_free_bytes=figures.disk_free_bytes,
         disk_used=figures.disk_used,
         argosy=record.argosy,
+        stalled=fleet.is_stalled(machine),
     )
 
 

@@ -10,14 +10,14 @@ from msgspec.structs import asdict
 
 from fleet.apps.records import owner_of
 from fleet.records import MACHINES, MachineRecord, name_in
-from fleet.severity import UNIT_STATES, unit_state
+from fleet.severity import unit_state
 from fleet.unitfile import names
 
 from ..arguments import PageArguments
 from ..call import Call
 from ..completion import Completion
 from ..fleet_mirror import FleetMirror
-from ..unit_index import Entry, UnitIndex, shared_entry
+from ..unit_index import PAGE_STATES, Entry, UnitIndex, shared_entry
 from ..verbs.unit import UnitPageArguments
 from . import listings, machines
 from .listings import UnitRow
@@ -55,7 +55,7 @@ class UnitPage(Struct):
 
 async def list_units(call: Call, args: UnitPageArguments) -> UnitPage:
     """A page of the units."""
-    args.check(("unknown", *UNIT_STATES))
+    args.check(PAGE_STATES)
     fleet, pending = call.fleet, 0
     machine = fleet.find_machine(args.machine) if args.machine else ""
     groups: Mapping[str, Sequence[str]]
@@ -74,7 +74,7 @@ async def list_units(call: Call, args: UnitPageArguments) -> UnitPage:
     counts: Counter[str] = Counter()
     chosen: list[str] = []
     total = 0
-    for state in UNIT_STATES:
+    for state in PAGE_STATES:
         units, shown_as = groups.get(state, ()), "unknown" if fleet.is_outdated else state
         counts[shown_as] += len(units)
         if args.state in ("", shown_as):
@@ -127,10 +127,12 @@ class _Reader:
     def _rows_of(self, unit: str) -> list[UnitRow]:
         rows = listings.rows_of(self._call.fleet, unit, self._completion, self._machine)
         self._rows += len(rows)
-        return sorted(rows, key=lambda row: UNIT_STATES.index(_state(row)))
+        return sorted(rows, key=lambda row: PAGE_STATES.index(_state(row)))
 
 
 def _state(row: UnitRow) -> str:
+    if row.stalled and not row.completed:
+        return "unknown"
     return unit_state(row.active, row.health, row.waits, row.completed)
 
 

@@ -74,7 +74,7 @@ def _network(store: Store) -> tuple[IPv4Network | None, dict[str, str]]:
 
 def _row(fleet: FleetMirror, machine: str, state: StateRecord, containers: IPv4Network | None) -> EndpointRow:
     endpoint = state.endpoint
-    if fleet.is_outdated:
+    if fleet.is_outdated or fleet.is_stalled(machine):
         shown = "unknown"
     elif endpoint is not None and endpoint.withdrawal:
         shown = "withdrawn"

@@ -42,6 +42,12 @@ class TransferArguments(Arguments, frozen=True):
     to: str = ""
 
 
+class StallGraceArguments(Arguments, frozen=True):
+    """``grace_s``: the new grace period of stalled machines; without it, the command only shows it."""
+
+    grace_s: float | None = None
+
+
 class VotersArguments(Arguments, frozen=True):
     """``size``: another number of voters."""
 
@@ -87,6 +93,7 @@ VERSION = Verb("version", Arguments)
 STATUS = Verb("cluster.status", Arguments)
 OPERATIONS = Verb("cluster.operations", Arguments)
 RAFT_STATUS = Verb("raft.status", Arguments)
+STALL_GRACE = Verb("cluster.stall-grace", StallGraceArguments)
 VOTERS = Verb("cluster.voters", VotersArguments)
 HISTORY = Verb("cluster.history", HistoryArguments)
 FORMAT = Verb("cluster.format", FormatArguments)

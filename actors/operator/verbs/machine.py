@@ -31,6 +31,12 @@ class DrainArguments(MachineArguments, frozen=True):
     no_block: bool = False
 
 
+class EndGraceArguments(MachineArguments, frozen=True):
+    """``within``: seconds to wait until the lease has run out."""
+
+    within: float = 30.0
+
+
 class MetadataArguments(MachineArguments, frozen=True):
     """``metadata``: keys to set over those of the machine's configuration; an empty value removes one."""
 
@@ -75,6 +81,7 @@ PAGE = Verb("machine.page", PageArguments)
 SHOW = Verb("machine.show", MachineArguments)
 DRAIN = Verb("machine.drain", DrainArguments)
 UNDRAIN = Verb("machine.undrain", MachineArguments)
+END_GRACE = Verb("machine.end-grace", EndGraceArguments)
 METADATA = Verb("machine.metadata", MetadataArguments)
 REBOOT = Verb("machine.reboot", RebootArguments).answering(RoundStatus)
 OUTAGES = Verb("machine.outages", RebootArguments)

@@ -4,13 +4,18 @@ from __future__ import annotations
 
 import errno
 import json
+import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
+from functools import partial
+from itertools import product
 
 import rados
 import rbd
 
 _FORMATTED = "argosy.formatted"
+#: Several objects have several primary OSDs.  With such long names, requests and answers need packets of full size.
+_PROBES = tuple(f"argosy-probe.{number}.".ljust(1500, "0") for number in range(3))
 
 
 class Images:
@@ -19,6 +24,20 @@ class Images:
     def __init__(self, cluster: rados.Rados, pool: str) -> None:
         self._cluster = cluster
         self._pool = pool
+
+    def probe(self, seconds: float, writes: bool) -> None:
+        """Look for the probes' objects, which needs their primary OSDs, or write and remove them, which needs all.
+
+        It begins no request after its time is up, so that a slow storage does not make the helper look hung.
+        """
+        deadline = time.monotonic() + seconds
+        with self._cluster.open_ioctx(self._pool) as pool:
+            requests = (partial(pool.write_full, data=b""), pool.remove_object) if writes else (pool.stat,)
+            for name, request in product(_PROBES, requests):
+                if time.monotonic() > deadline:
+                    raise OSError(errno.ETIMEDOUT, "the storage is slow")
+                with suppress(rados.ObjectNotFound):  # another machine may have removed it
+                    request(name)
 
     def create(self, name: str, size: int) -> None:
         """Create an image, unless it exists."""

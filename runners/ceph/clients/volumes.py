@@ -7,7 +7,7 @@ import re
 import secrets
 import shutil
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import TypeVar
 
@@ -96,6 +96,14 @@ class CephVolumes(Replicated):
             missing = LACKS_AES256K
         self._lacks_nothing = not missing and needs_aes256k == self._needs_aes256k
         return missing
+
+    def probe(self, seconds: float, writes: bool = False, reconnects: bool = False) -> None:
+        if not reconnects:
+            self._helper.do("block", "probe", seconds, writes, timeout_s=seconds)
+            return
+        with closing(Helper()) as helper:
+            helper.configure(self._helper.connection)
+            helper.do("block", "probe", seconds, writes, timeout_s=seconds)
 
     def create(self, volume: Stored, size: int) -> None:
         with self._about(volume, "created"):
@@ -290,10 +298,10 @@ class CephVolumes(Replicated):
         if force:
             place.programs = Programs()
         if client := self._client(place):
+            if force:  # first, because a change of the device's queue waits for the requests in it
+                client.abort()
             writeback.end(place, client.record, force)
-        if client and force:
-            client.abort()
-        elif not force and mount_at(place.mount):  # umount would not report lost writes
+        if not force and mount_at(place.mount):  # umount would not report lost writes
             place.programs.run("sync", "--file-system", place.mount)
         place.unmount(place.mount, force)
         if client:

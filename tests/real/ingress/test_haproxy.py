@@ -308,3 +308,21 @@ def test_a_missing_program_and_a_taken_port_are_named(tmp_path: Path) -> None:
             requirements.check(machine, str(tmp_path))
         with pytest.raises(ProxyError, match=rf"port {machine.https.port} is in use by process {os.getpid()} .*-https"):
             requirements.check(machine)
+
+
+def test_the_traffic_shows_an_instance_that_accepts_a_request_and_answers_nothing(ingress: Ingress) -> None:
+    route = "silent.test"
+
+    def traffic() -> dict[str, tuple[int, int]]:
+        return {instance: counts for (_, instance), counts in ingress._call(ingress.port.traffic, (route,)).items()}
+
+    ingress.route(route, "answering")
+    assert get(ingress.http, route).status == 200
+    assert traffic() == {"answering": (1, 1)}
+    with socket.create_server(("127.0.0.1", 0)) as stopped:
+        ingress.servers[route] = frozenset([Server("stopped", "127.0.0.1", stopped.getsockname()[1])])
+        ingress.apply()
+        with socket.create_connection(("127.0.0.1", ingress.http)) as client:
+            client.sendall(f"GET / HTTP/1.1\r\nHost: {route}\r\n\r\n".encode())
+            wait_until("the request", lambda: traffic()["stopped"] == (1, 0))
+    ingress.route(route)

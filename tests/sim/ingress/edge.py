@@ -12,7 +12,7 @@ from actors.operator.command import Command
 from actors.operator.commands import ingress
 from fleet.cluster.firewall_commands import FirewallKind
 from fleet.ingress.floating import FLOATING_UNIT, Holding, Share
-from fleet.ingress.proxy import Applied, Done, ProxyError, RouteCounts, Statistics, Wanted
+from fleet.ingress.proxy import Applied, Done, ProxyError, RouteCounts, Statistics, Traffic, Wanted
 from fleet.ingress.records import ROUTES, RouteRecord
 from fleet.ingress.request_log import Request, Search
 from fleet.ingress.unit import unit_file
@@ -65,6 +65,7 @@ class SimProxy:
         self.can_connect = True
         self.has_exited = False
         self.health_checks = 0
+        self.counted: dict[tuple[str, str], Traffic] = {}  # by route and instance
         self.logged = [Request(1.0, "192.0.2.7", "GET", "shop.test", "/", "shop.test", 200, 0.01, 100, "", "")]
         self.announcer = SimAnnouncer()
         self.history: list[dict[str, int]] = []  # the number of servers by route, at each change
@@ -95,6 +96,9 @@ class SimProxy:
         servers = self.wanted.servers if self.wanted is not None else {}
         counts = {route: RouteCounts((), len(found) * self.can_connect) for route, found in servers.items()}
         done(Statistics(counts, 0, 0, self.health_checks), None)
+
+    def traffic(self, routes: tuple[str, ...], done: Done) -> None:
+        done(dict(self.counted), None)
 
     def requests(self, search: Search, routes: tuple[str, ...], done: Done) -> None:
         done(self.logged, ProxyError(self.error) if self.error else None)

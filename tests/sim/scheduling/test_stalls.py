@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from actors.replica import presence
+from actors.replica.grace import Grace
 from actors.replica.presence import Presence
 from fleet.cluster import stalls as rules
 from fleet.cluster.leases import LEASE_S
@@ -202,7 +202,7 @@ def test_the_simulator_notices_a_long_lease_that_ends_before_its_fence(
     [
         (Presence, "spares", lambda *_: False, (2, 4, 5, 7), "without need"),
         (Presence, "_is_dead", lambda *_: False, (2, 4, 5, 7), "have not moved"),
-        (presence, "STALL_S_MAX", 1000.0, (9,), "have not moved"),
+        (Grace, "seconds", 1000.0, (9,), "have not moved"),
     ],
     ids=["no knocks", "silence counts as an answer", "no limit"],
 )

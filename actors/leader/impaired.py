@@ -1,0 +1,51 @@
+"""Takes units off live machines on which they cannot work, because the container engine or the storage is out of reach.
+
+See docs/decisions/107-engine-and-storage.md.
+"""
+
+from __future__ import annotations
+
+from fleet.records import Desired
+from fleet.scheduling import impairments, placement
+from fleet.storage import homes
+from fleet.unitfile.spec import UnitSpec
+from fleet.version import RELEASES_CONTAINERS, is_older
+
+from .decisions import Pass
+from .leaving import must_stay
+from .view import View
+
+
+def leave_engineless(turn: Pass) -> None:
+    """A container that is down leaves a machine whose engine stays silent, if it could run elsewhere."""
+    view = turn.view
+    for machine, unit, _ in view.places_of(turn.units) if view.impaired else ():
+        spec = view.specs.get(unit) if machine in view.impaired else None
+        if spec is None or spec.container is None or spec.is_global or spec.one_off:
+            continue
+        if not impairments.lacks_engine(view.placements.machines[machine]):
+            continue
+        turn.waiting.add(unit)
+        is_wanted = view.units[unit].desired is Desired.LAUNCHED and view.job_end(unit) is None
+        if not is_wanted or not impairments.is_down(spec, view.states(unit).get(machine)):
+            continue
+        if turn.losses.holds(machine, max(spec.lost_after, impairments.ENGINE_S)) or _lack_most_engines(view):
+            continue
+        if not is_older(view.version(machine), RELEASES_CONTAINERS) and _could_run_elsewhere(view, spec, machine):
+            turn.leave(unit, machine, "the container engine of its machine does not answer", "constraint")
+
+
+def _lack_most_engines(view: View) -> bool:
+    """The brake, for engines: when most of them fail at once, the others could not take all their containers."""
+    machines = view.placements.machines
+    silent = sum(impairments.lacks_engine(machines[machine]) for machine in view.impaired)
+    return placement.brake(silent, sum(machine.has_engine for machine in machines.values()))
+
+
+def _could_run_elsewhere(view: View, spec: UnitSpec, machine: str) -> bool:
+    """Block volumes follow a unit that its machine refuses.  Local ones cannot be copied without the engine."""
+    state = view.placements
+    if not homes.block_volumes(spec, state):
+        return not must_stay(view, spec.name.full, machine)
+    volumes = (volume for user in (spec, *state.in_pod(spec)) for volume in user.volumes)
+    return all(volume in state.volumes.replicated for volume in volumes) and not homes.obstacle(spec, state)

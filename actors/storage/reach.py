@@ -1,0 +1,127 @@
+"""Finds out whether this machine alone cannot reach the storage, and helps others to find that out.
+
+These are parts of the mounter.  See :mod:`fleet.storage.doubts`.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from collections.abc import Callable
+
+from brain import commands
+from fleet.records import ALIVE, key_of, names_in
+from fleet.storage import doubts
+from fleet.storage.doubts import DOUBTS, TESTIMONIES, Testimony
+from kernel.replicated import StorageError, StorageTimeout
+
+from ..store_client import Mirror
+from .link import Link
+
+logger = logging.getLogger("argosy.storage")
+
+#: The fewest seconds between two probes of a machine that has volumes mounted.
+REACH_S = 2.0
+#: Seconds without an answer after which it has a doubt, and after which it tries a new connection for as long again.
+_DOUBT_S = 5.0
+_RECONNECT_AFTER_S = 14.0
+#: Seconds between two probes while there is a doubt.
+_STEP_S = 1.0
+#: A witness testifies after so many seconds in which no write has taken longer than this.
+_STEADY_S = 4.0
+_PROMPT_S = 2.0
+
+
+async def _put_leased(link: Link, key: bytes, value: bytes) -> int:
+    """Write a key that ends with this machine's lease; returns the revision, or 0 if there is no lease."""
+    alive = await link.store.get(key_of(ALIVE, link.machine))
+    return await link.store.write([commands.put_leased(key, value, alive.lease)]) if alive is not None else 0
+
+
+class Reach:
+    """This machine's own access to the storage."""
+
+    def __init__(self, link: Link, on_change: Callable[[], None]) -> None:
+        #: whether the storage has served another machine while it did not answer this one, and has not answered since
+        self.is_cut_off = False
+        self._link = link
+        self._on_change = on_change
+
+    async def check(self, has_doubt: bool) -> None:
+        """Probe the storage.  Without an answer, go on until there is one, or a verdict.  Raises the store's errors.
+
+        ``has_doubt``: an earlier check has left its doubt in the store.
+        """
+        link, began = self._link, self._link.actor.now()
+        if await self._is_answered(_DOUBT_S):
+            self._set(False)
+        elif not self.is_cut_off:
+            logger.info("the storage has not answered for %g s; other machines are asked to test it", _DOUBT_S)
+            has_doubt = True
+            revision = await _put_leased(link, doubts.host_doubt(link.machine), doubts.PADDING)
+            self._set(bool(revision) and await self._is_alone(revision, began))
+        if has_doubt:
+            await link.store.write([commands.delete(doubts.host_doubt(link.machine))])
+
+    async def _is_alone(self, revision: int, began: float) -> bool:
+        """After an outage of the network, TCP may take long to resume an old connection, so a new one decides."""
+        link = self._link
+        while not await self._is_answered(_STEP_S):
+            if await link.store.get(doubts.host_doubt(link.machine)) is None:  # it has ended with the lease
+                return False
+            if link.actor.now() - began >= _RECONNECT_AFTER_S and await self._has_witness(revision):
+                if await self._is_answered(_DOUBT_S, reconnects=True) or await self._is_answered(_STEP_S):
+                    return False
+                if await self._has_witness(revision):
+                    return True
+        return False
+
+    async def _has_witness(self, revision: int) -> bool:
+        found = await self._link.store.list(TESTIMONIES)
+        return doubts.is_alone(self._link.machine, revision, ((key, item.value) for key, item in found.items()))
+
+    async def _is_answered(self, seconds: float, reconnects: bool = False) -> bool:
+        """A refusal is an answer."""
+        try:
+            await self._link.call(self._link.port.probe, seconds, reconnects=reconnects)
+        except StorageError as error:
+            return not isinstance(error, StorageTimeout)
+        return True
+
+    def _set(self, is_cut_off: bool) -> None:
+        if is_cut_off != self.is_cut_off:
+            self.is_cut_off = is_cut_off
+            self._on_change()
+
+
+async def testify(link: Link, mirror: Mirror) -> None:
+    """Write to the storage for as long as other machines have doubts, which ``mirror`` has, and store the outcome."""
+    key, stated = key_of(TESTIMONIES, link.machine), 0
+    writes: deque[tuple[float, int]] = deque()  # prompt ones in a row: when each began, and the newest doubt then
+    try:
+        while newest := newest_doubt(link.machine, mirror):
+            began = link.actor.now()
+            try:
+                await link.call(link.port.probe, _PROMPT_S, writes=True)
+                writes.append((began, newest))
+            except StorageError:
+                writes.clear()
+            revision = stated if writes else 0
+            while writes and link.actor.now() - writes[0][0] >= _STEADY_S:
+                revision = writes.popleft()[1]
+            if revision > stated:
+                logger.info("the storage answers this machine, while another has doubts")
+                stated = revision
+                await _put_leased(link, key, Testimony(revision).dump())
+            elif stated and not revision:
+                await link.store.write([commands.delete(key)])
+                stated = 0
+            await link.actor.sleep(max(0.0, began + _STEP_S - link.actor.now()))
+    finally:
+        if stated:
+            link.actor.propose(commands.delete(key))
+
+
+def newest_doubt(witness: str, mirror: Mirror) -> int:
+    """The revision of the newest doubt of another machine; 0 if there is none."""
+    return max((item.mod for key, item in mirror.items.items() if names_in(DOUBTS, key)[0] != witness), default=0)

@@ -1,0 +1,33 @@
+"""Machines that hold their leases, but have lost their container engine or their access to the storage.  Pure."""
+
+from __future__ import annotations
+
+from ..records import StateRecord
+from ..storage.doubts import CUT_OFF
+from ..unitfile.spec import UnitSpec
+from .placement import Candidate
+
+#: Seconds for which containers wait for a silent engine, so that they outlast its restart.
+ENGINE_S = 24.0
+
+
+def lacks_engine(machine: Candidate) -> bool:
+    """Whether a machine has containers, and their engine does not answer."""
+    return machine.has_engine and machine.engine_version == ""
+
+
+def lacks_storage(machine: Candidate) -> bool:
+    """Whether the storage serves other machines, but not this one."""
+    return machine.cannot_mount == CUT_OFF
+
+
+def is_down(spec: UnitSpec, state: StateRecord | None) -> bool:
+    """Whether a container unit that should run needs its engine to serve, or to do its work."""
+    if state is None:
+        return True
+    is_job = spec.type == "oneshot"
+    if not state.is_busy:
+        return not is_job if state.active == "failed" else state.last_exit is None
+    if is_job:  # its state has no process id
+        return state.active == "activating" and bool(state.problem)
+    return state.sub != "exited" and (not state.pid or (state.health == "failing" and not state.starting))

@@ -1,0 +1,231 @@
+"""Machines whose kernels answer although their services do not work, mixed with stalls and deaths.
+
+Beside the invariants of ``fleet.py``: a volume has one writer, and a service that is down, and that could run elsewhere,
+runs again within the time that docs/concepts/failover.md states.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+from collections.abc import Callable, Collection
+from typing import Any
+
+from msgspec.structs import replace
+
+from actors.machine import Identity
+from fleet.cluster.leases import LEASE_S
+from fleet.cluster.stalls import STALL_S_MAX
+from fleet.storage.status import STATUS, Health, StorageStatus
+from kernel.replicated import StorageError
+from kernel.sim import Faults, World
+
+from .fleet import Fleet, FleetFailure
+from .stalls import freeze_disk
+from .storage.volume_site import VolumeSite
+
+CONTAINER = "[Container]\nImage=app:1\n{container}\n[Service]\nRestart=always\n[X-Argosy]\nPort=http\n{more}\n"
+WEB = CONTAINER.format(container="", more="")
+SOLO = CONTAINER.format(container="", more="OnPartition=stop")
+DB = CONTAINER.format(container="Volume=data:/data", more="VolumeStorage=data block\nOnPartition=keep")
+#: By fault, the virtual seconds within which a service that it has struck runs elsewhere.
+STATED_S = {"stuck": 15.0, "small packets": 15.0, "no storage": 30.0, "no engine": 35.0}
+#: The grace period of the seeds, which is shorter than the default so that they cost less.
+GRACE_S = 20.0
+#: In every so many seeds, some hosts have the previous version.
+MIXED_EVERY = 3
+_SAMPLE_S = 0.25
+
+
+class _PreviousIdentity(Identity):
+    def record(self, engine_version: str, has_containers: bool) -> Any:
+        return replace(super().record(engine_version, has_containers), argosy="0.5.0")
+
+
+def _no_probe(*_: object, **__: object) -> None:
+    raise StorageError("0.5.0 has no such probe")
+
+
+def _act_as_previous(fleet: Fleet, names: Collection[str]) -> None:
+    """These hosts announce 0.5.0.  Like it, they direct no guard, release no container, and neither doubt nor testify."""
+    ports_of = fleet._ports
+
+    def previous(machine: Any) -> Any:
+        ports, identity, fatal = ports_of(machine)
+        if machine.name in names:
+            identity = _PreviousIdentity(*(getattr(identity, field.name) for field in dataclasses.fields(identity)))
+            ports.containers.guard = ""
+            ports.containers.report_to = lambda voters: None
+            ports.containers.release = lambda unit, done, kills=False: done(False)
+            ports.replicated.probe = _no_probe
+        return ports, identity, fatal
+
+    fleet._ports = previous
+
+
+class HalfDeadSite(VolumeSite):
+    """Machines with engines and replicated storage, and the faults that leave them half dead."""
+
+    def __init__(self, world: World, seed: int = 1, size: int = 3, agents: int = 0, previous: Collection[str] = ()):
+        def prepare(fleet: Fleet) -> None:
+            fleet.has_engines = True
+            _act_as_previous(fleet, previous)
+
+        self.previous = set(previous)
+        #: the fault of each machine that has one
+        self.struck: dict[str, str] = {}
+        carry = world.carry
+
+        def carry_small_packets(source: Any, target: str, *rest: Any) -> None:
+            if "small packets" not in (self.struck.get(source.name), self.struck.get(target)):
+                carry(source, target, *rest)
+
+        world.carry = carry_small_packets
+        super().__init__(world, seed, agents, size=size, before=prepare)
+
+    def start(self, **files: str) -> None:
+        """Run containers, given by name."""
+        self.fleet.do("unit.submit", files=[{"name": f"{n}.container", "content": text} for n, text in files.items()])
+        self.fleet.books.kept |= {f"{name}.service" for name, text in files.items() if "OnPartition=stop" not in text}
+        self.do("unit.start", *files)
+        self.world.run(1)
+
+    def copies(self, unit: str) -> set[str]:
+        """The machines on which a unit runs."""
+        return set(self.fleet.books.running.get(f"{unit}.service", ()))
+
+    def strike(self, name: str, fault: str, seconds: float = 1000.0) -> None:
+        """Begin one of the faults in :data:`STATED_S`."""
+        machine = self.machine(name)
+        self.world.note(f"{name}: {fault} for {seconds:.1f} s")
+        self.struck[name] = fault
+        if fault == "stuck":
+            machine.pause(seconds)
+            machine.place.guard.is_stuck = True
+        elif fault == "no engine":
+            machine.place.stop_engine(ends_containers=True)
+        else:
+            self.storage.cut_off.add(name)
+        self.world.call_later(seconds, lambda: self.repair(name))
+
+    def repair(self, name: str) -> None:
+        """End a machine's fault; a pause lasts its time."""
+        place = self.machine(name).place
+        self.struck.pop(name, None)
+        self.storage.cut_off.discard(name)
+        place.guard.is_stuck, place.has_engine = False, True
+
+    def serves(self, unit: str) -> bool:
+        """Whether a copy of a unit runs where clients can use it."""
+        fatal = {"stuck", "small packets", "no storage"} if unit == "db" else {"stuck", "small packets"}
+        for name in self.copies(unit):
+            machine = self.machine(name)
+            shim = machine.place.shims[f"{unit}.service"]
+            is_writing = not shim.verdict.refuses and all(map(machine.place.accepts_writes, shim.follows))
+            if self.struck.get(name) not in fatal and (not shim.follows or is_writing):
+                return True
+        return False
+
+
+class HalfDead(HalfDeadSite):
+    """A replicated database, an exclusive service, and two stateless ones."""
+
+    def __init__(self, world: World, seed: int, size: int) -> None:
+        names = [*(f"m{number}" for number in range(1, size + 1)), "a1", "a2"]
+        previous = world.random.sample(names, world.random.choice((1, 2))) if seed % MIXED_EVERY == 0 else []
+        super().__init__(world, seed, size, 2, previous)
+        self.fleet.replay = "--half-dead"
+        self.units = ("db", "solo", "web", "api")
+        self._judges = not any(name.startswith("m") for name in previous)
+        self._calm_at = 0.0  # when the last brief fault is over
+        self.store(STATUS, StorageStatus(Health.DEGRADED))
+        if self._judges:
+            self.fleet.do("cluster.stall-grace", grace_s=GRACE_S)
+        self.start(db=DB, solo=SOLO, web=WEB, api=WEB)
+        self._stored = self.record("data").stored
+
+    def _stated_s(self, fault: str, victim: str) -> float:
+        """With 0.5.0 involved, and for a stall without a guard that reports, the times are longer."""
+        is_previous = victim in self.previous
+        if fault == "no engine":
+            return math.inf if is_previous else STATED_S[fault]
+        if fault == "no storage":
+            has_witness = any(name not in (victim, *self.previous) for name in self.fleet.members)
+            is_refused = victim in self.fleet.agents and not self._judges  # by a voter of 0.5.0
+            return 70.0 if is_previous or is_refused or not has_witness else STATED_S[fault]
+        if not self._judges:
+            return STALL_S_MAX + 2 * LEASE_S
+        has_guard = victim in self.copies("db") and not is_previous
+        return STATED_S[fault] if has_guard else GRACE_S + 2 * LEASE_S
+
+    def play_round(self) -> None:
+        """One machine is half dead for a little longer than its services may be down, or now and then for less."""
+        world, draw = self.world, self.world.random
+        fault = draw.choice(sorted(STATED_S))
+        (victim,) = self.copies("db" if fault == "no storage" else draw.choice(("db", *self.units)))
+        stated_s, began = self._stated_s(fault, victim), world.now
+        for _ in range(draw.randrange(3)):
+            self._disturb_others(victim, draw.random() * 8)
+        seconds = max(self._calm_at - began, 0.0) + stated_s + 1.0
+        if seconds > 100.0 or draw.random() < 0.25:
+            seconds = draw.uniform(1.0, 35.0)
+        self.strike(victim, fault, seconds)
+        is_overdue_at = max(began, self._calm_at) + stated_s
+        while world.now < max(began + seconds, self._calm_at):
+            world.run(_SAMPLE_S)
+            self._check_writers()
+            if victim in self.struck and world.now >= is_overdue_at:
+                self._require_service(f"{stated_s:g} s after {victim} got '{fault}'")
+        self._settle()
+
+    def _disturb_others(self, victim: str, delay_s: float) -> None:
+        """Plan a brief fault of another machine, or of all.  No time is stated until it is over."""
+        world, draw = self.world, self.world.random
+        other = draw.choice([machine for machine in self.fleet.machines if machine.name != victim])
+        seconds, kind = draw.uniform(1.0, 8.0), draw.choice(("pause", "frozen", "power", "process", "loss", "storage"))
+        faults: dict[str, tuple[Callable[[], object], Callable[[], object]]] = {
+            "pause": (lambda: other.pause(seconds), lambda: None),
+            "frozen": (lambda: other.alive and not other.paused and freeze_disk(other, seconds), lambda: None),
+            "power": (other.crash, lambda: other.alive or other.start()),
+            "process": (lambda: other.crash(power=False), lambda: other.alive or other.start()),
+            "loss": (lambda: setattr(world.faults, "loss", 0.2), lambda: setattr(world.faults, "loss", 0.0)),
+            "storage": (
+                lambda: setattr(self.storage, "is_down", True),
+                lambda: setattr(self.storage, "is_down", False),
+            ),
+        }
+        world.note(f"{kind} ({other.name}) in {delay_s:.1f} s, for {seconds:.1f} s")
+        world.call_later(delay_s, faults[kind][0])
+        world.call_later(delay_s + seconds, faults[kind][1])
+        self._calm_at = max(self._calm_at, world.now + delay_s + seconds + LEASE_S)
+
+    def _check_writers(self) -> None:
+        writers = [one.name for one in self.fleet.machines if self.storage.write(one.name, self._stored, b"row")]
+        if len(writers) > 1:
+            raise FleetFailure(self.fleet.report(f"the volume has the writers {writers}"))
+
+    def _require_service(self, when: str) -> None:
+        if down := [unit for unit in self.units if not self.serves(unit)]:
+            raise FleetFailure(self.fleet.report(f"{', '.join(down)} still down {when}"))
+
+    def _settle(self) -> None:
+        def is_settled() -> bool:
+            is_served = all(len(self.copies(unit)) == 1 and self.serves(unit) for unit in self.units)
+            return is_served and all(
+                row["state"] == "ready" and not row["problems"] for row in self.fleet.do("machine.list")
+            )
+
+        self.world.run(LEASE_S)
+        self.wait(is_settled, 60.0)
+
+
+def play(seed: int, size: int = 3) -> None:
+    """One run of a seed; raises :class:`FleetFailure` when an invariant is violated."""
+    with World(seed, Faults(clock_rate_spread=0.02)) as world:
+        site = HalfDead(world, seed, size)
+        try:
+            site.play_round()
+        except FleetFailure:
+            raise
+        except AssertionError as error:  # of a wait
+            raise FleetFailure(str(error)) from None

@@ -1,0 +1,166 @@
+"""A machine that holds its lease gives up the units that need an engine or a storage which it cannot reach."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from fleet.scheduling.impairments import ENGINE_S
+from fleet.storage.doubts import DOUBTS, TESTIMONIES
+from fleet.storage.status import STATUS, Health, StorageStatus
+from kernel.sim import Faults, World
+
+from ..half_dead import CONTAINER, DB, SOLO, STATED_S, WEB, HalfDeadSite
+from .test_grace import has_moved
+
+SHARED = CONTAINER.format(container="Volume=files:/files", more="VolumeStorage=files shared")
+ON_AGENTS = "[X-Fleet]\nMachineMetadata=pool=yes\n"
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    with World(1, Faults()) as world:
+        yield world
+
+
+@pytest.fixture
+def site(world: World) -> HalfDeadSite:
+    return HalfDeadSite(world)
+
+
+# -- the engine ----------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("text", [WEB, SOLO, DB], ids=["stateless", "exclusive", "replicated"])
+def test_a_container_leaves_a_machine_without_an_engine(site: HalfDeadSite, text: str) -> None:
+    site.start(app=text)
+    home = site.where("app")
+    site.strike(home, "no engine")
+    assert has_moved(site, "app", home, STATED_S["no engine"])
+    site.repair(home)
+    site.wait(lambda: not site.machine(home).place.shims, 3)
+    assert site.log() == ["+app", "-app", "+app"] and not site.storage.fenced
+
+
+def test_containers_that_outlive_their_engine_stay_until_they_end(site: HalfDeadSite) -> None:
+    site.start(db=DB)
+    home = site.where("db")
+    site.machine(home).place.stop_engine(ends_containers=False)
+    site.world.run(STATED_S["no engine"])
+    assert site.log() == ["+db"]
+    site.end("db")
+    assert has_moved(site, "db", home, 5)
+
+
+@pytest.mark.parametrize("phase_s", [0.0, 2.0, 3.9])
+def test_a_restart_of_the_engine_moves_nothing(site: HalfDeadSite, phase_s: float) -> None:
+    site.start(db=DB)
+    home = site.where("db")
+    site.world.run(phase_s)
+    site.strike(home, "no engine", 20)
+    assert not has_moved(site, "db", home, 32)
+    assert site.where("db") == home
+
+
+@pytest.mark.parametrize("text", [SOLO, DB], ids=["exclusive", "replicated"])
+@pytest.mark.parametrize("ends_containers", [True, False])
+def test_a_drain_needs_no_engine(site: HalfDeadSite, text: str, ends_containers: bool) -> None:
+    site.start(app=text)
+    home = site.where("app")
+    site.machine(home).place.stop_engine(ends_containers)
+    site.fleet.command("machine.drain", machine=home)
+    assert has_moved(site, "app", home, 8)
+
+
+@pytest.mark.parametrize("more", ["", "MovableVolumes=data\nOnVolumeLoss=start-empty"], ids=["fixed", "of an image"])
+def test_a_container_with_a_local_volume_waits_for_the_engine(site: HalfDeadSite, more: str) -> None:
+    site.start(app=CONTAINER.format(container="Volume=data:/data", more=more))
+    home = site.where("app")
+    site.strike(home, "no engine", 65)
+    assert not has_moved(site, "app", home, 68)
+    assert site.where("app") == home
+
+
+def test_the_brake_applies_to_engines(site: HalfDeadSite) -> None:
+    site.start(web=WEB, api=WEB)
+    home, other = site.where("web"), site.where("api")
+    site.machine(other).place.stop_engine(ends_containers=True)
+    site.strike(home, "no engine")
+    assert not has_moved(site, "web", home, 2 * ENGINE_S)
+    site.repair(other)
+    assert has_moved(site, "web", home, 8)
+
+
+def test_a_host_of_the_previous_version_keeps_its_containers(world: World) -> None:
+    """It would never release them."""
+    site = HalfDeadSite(world, previous={"m1"})
+    site.start(web=WEB)
+    site.strike("m1", "no engine", 35)
+    site.world.run(38)
+    assert site.where("web") == "m1" and not [
+        row for row in site.fleet.do("unit.history", unit="web") if row["event"] == "left"
+    ]
+
+
+# -- the storage ---------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("text", [DB, SHARED], ids=["block", "shared"])
+@pytest.mark.parametrize("is_agent", [False, True], ids=["voter", "agent"])
+def test_a_machine_that_alone_cannot_reach_the_storage_gives_up_its_volumes(
+    world: World, text: str, is_agent: bool
+) -> None:
+    site = HalfDeadSite(world, agents=2 if is_agent else 0)
+    for name in site.fleet.agents or site.fleet.members:
+        site.fleet.do("machine.metadata", machine=name, metadata={"pool": "yes"})
+    site.start(app=text + ON_AGENTS)
+    home = site.where("app")
+    site.strike(home, "no storage")
+    assert has_moved(site, "app", home, STATED_S["no storage"])
+
+    def is_reported() -> bool:
+        return f"{home}: storage unreachable" in [one["summary"] for one in site.fleet.do("troubles")["troubles"]]
+
+    assert is_reported()
+    site.wait(lambda: not [key for key in site.live if key.startswith((DOUBTS, TESTIMONIES))], 3)
+    site.repair(home)
+    site.wait(lambda: not is_reported(), 10)
+
+
+def test_a_killed_container_that_waits_for_the_storage_does_not_hold_up_its_successor(site: HalfDeadSite) -> None:
+    site.start(db=DB)
+    home = site.where("db")
+    site.machine(home).place.are_hung = True
+    site.strike(home, "no storage")
+    assert has_moved(site, "db", home, STATED_S["no storage"])
+    site.machine(home).place.are_hung = False
+    site.repair(home)
+    site.wait(lambda: not site.machine(home).place.shims, 15)
+    assert site.writers("data") == [site.where("db")]
+
+
+def test_nothing_moves_when_the_storage_is_down_for_all_even_if_its_status_is_good(site: HalfDeadSite) -> None:
+    """This machine also reaches it some seconds later than the others."""
+    site.store(STATUS, StorageStatus(Health.HEALTHY))
+    site.start(db=DB)
+    site.storage.is_down = True
+    site.strike(site.where("db"), "no storage", 33)
+    site.world.run(27)
+    site.storage.is_down = False
+    site.world.run(12)
+    assert site.log() == ["+db"] and site.serves("db")
+
+
+@pytest.mark.parametrize(
+    ("fault", "text"),
+    [("no engine", WEB), ("no storage", DB), ("no storage", SHARED)],
+    ids=["engine", "block", "shared"],
+)
+def test_lost_after_applies(site: HalfDeadSite, fault: str, text: str) -> None:
+    site.start(app=text + "LostAfter=35s\n")
+    home = site.where("app")
+    site.strike(home, fault)
+    assert not has_moved(site, "app", home, 35)
+    assert fault == "no engine" or site.log() == ["+app"]
+    assert has_moved(site, "app", home, STATED_S[fault])
