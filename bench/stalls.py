@@ -42,11 +42,12 @@ from .waiting import until
 AFTERMATH_S, RECOVERY_S = 10.0, 300.0
 #: Patterns of command lines.
 _HOST, _ENGINE = r".*python.* start --name=", r"(\S*/)?dockerd "
+SWARM_LABEL = "com.docker.swarm.service.name"
 #: The labels of each system's containers.
-_LABELS = {"argosy": "argosy.unit", "swarm": "com.docker.swarm.service.name"}
-_DATABASE, _WEB = "blog-db.service", "blog-web@1.service"
+_LABELS = {"argosy": "argosy.unit", "swarm": SWARM_LABEL}
+DATABASE, _WEB = "blog-db.service", "blog-web@1.service"
 #: The unit whose machine loses power, and whether that machine leads.
-_CUTS = ((_WEB, False), (_WEB, True), (_DATABASE, False), (_DATABASE, True))
+_CUTS = ((_WEB, False), (_WEB, True), (DATABASE, False), (DATABASE, True))
 #: Seconds within which a stateless unit must run again.
 FAILOVER_S = 5.0
 
@@ -86,14 +87,14 @@ def power_cuts(lab: Lab) -> list[Row]:
 
 
 @contextmanager
-def _site(lab: Lab, has_data_disks: bool) -> Iterator[_Site]:
+def _site(lab: Lab, has_data_disks: bool) -> Iterator[Site]:
     with running(lab, has_data_disks=has_data_disks) as demo:
         hosts = [demo.cluster.machines[name] for name in machines.NAMES]
-        yield _Site(lab, demo.cluster, hosts, demo.session, demo.blogs, demo.post)
+        yield Site(lab, demo.cluster, hosts, demo.session, demo.blogs, demo.post)
 
 
-def _faults(site: _Site, is_quick: bool) -> list[Fault]:
-    home, minute = site.home_of(_DATABASE), 20 if is_quick else 60
+def _faults(site: Site, is_quick: bool) -> list[Fault]:
+    home, minute = site.home_of(DATABASE), 20 if is_quick else 60
     others = [machine for machine in site.machines if machine is not home]
     loss, cut = partial(site.dropping, "numgen random mod 100 < 20"), partial(site.dropping, "")
     return [
@@ -129,7 +130,7 @@ def _frozen(machine: Machine) -> Iterator[None]:
         run("fsfreeze", "--unfreeze", folder)
 
 
-class _Site(NamedTuple):
+class Site(NamedTuple):
     """The blog, and the machines that serve it."""
 
     lab: Lab
@@ -142,21 +143,21 @@ class _Site(NamedTuple):
     def home_of(self, unit: str) -> Machine:
         return next(one for one in self.machines if _running(one, f"argosy.unit={unit}"))
 
-    def _starts(self, label: str) -> set[float]:
+    def starts(self, label: str) -> set[float]:
         """When each running container began, which also tells a restarted one from its previous run."""
         return {start for machine in self.machines if machine.is_on for start in _running(machine, label)}
 
     def endure(self, system: str, fault: Callable[[], AbstractContextManager[object]], seconds: float) -> int:
         """How many of a system's containers a fault ends."""
-        before = self._starts(_LABELS[system])
+        before = self.starts(_LABELS[system])
         assert before, f"{system} has no containers"
         with fault():
             time.sleep(seconds)  # the measurement itself
         time.sleep(AFTERMATH_S)
-        return len(before - self._starts(_LABELS[system]))
+        return len(before - self.starts(_LABELS[system]))
 
     def measure(self, fault: Fault) -> Row:
-        until("a healthy site", self._is_whole, RECOVERY_S, 1.0)
+        self.await_health()
         with Readers(self.blogs, self.post) as readers:
             ended = self.endure("argosy", fault.begin, fault.seconds)
         failed, work = len(readers.failures), f"WordPress: {fault.what} for {fault.seconds:.0f} s"
@@ -168,14 +169,14 @@ class _Site(NamedTuple):
 
     def cut_power(self, unit: str, is_leader: bool) -> Row:
         work = f"WordPress: {'the leader' if is_leader else 'a follower'} loses power -> its {unit} runs elsewhere"
-        if unit == _DATABASE:
+        if unit == DATABASE:
             return Row(work, f"{self._cut_once(unit, is_leader):.1f} s", note="the row storage-power has the goal")
         taken = sorted(self._cut_once(unit, is_leader) for _ in range(self.lab.effort.losses))
         result = f"{median(taken):.1f} s; {taken[0]:.1f} to {taken[-1]:.1f} s in {len(taken)} cuts"
         return Row(work, result, goal=f"all <= {FAILOVER_S:g} s", met=taken[-1] <= FAILOVER_S)
 
     def _cut_once(self, unit: str, is_leader: bool) -> float:
-        until("a healthy site", self._is_whole, RECOVERY_S, 1.0)
+        self.await_health()
         victim = self.home_of(unit)
         leader = next(one.name for one in self.machines if (one is victim) == is_leader)
         if self.session.call(cluster_verbs.STATUS())["leader"] != leader:
@@ -188,12 +189,15 @@ class _Site(NamedTuple):
 
     def _failover_s(self, victim: Machine, label: str) -> float:
         """By the engine's own record, so that polling adds nothing."""
-        before = self._starts(label)
+        before = self.starts(label)
         victim.ok("ip", "link", "set", "eth0", "down")
         begun = time.time()
         self.cluster.cut_power(victim.name)
-        until("a replacement", lambda: bool(self._starts(label) - before), RECOVERY_S, 2.0)
-        return min(self._starts(label) - before) - begun
+        until("a replacement", lambda: bool(self.starts(label) - before), RECOVERY_S, 2.0)
+        return min(self.starts(label) - before) - begun
+
+    def await_health(self) -> None:
+        until("a healthy site", self._is_whole, RECOVERY_S, 1.0)
 
     def _is_whole(self) -> bool:
         with suppress(ArgosyError, OSError, HTTPException):
@@ -258,25 +262,25 @@ class _Site(NamedTuple):
         options = ("--detach", "--no-resolve-image", "--replicas=6", "--stop-grace-period=1s", "--name=idle")
         first.ok("docker", "service", "create", *options, "localhost/idle", "busybox", "sleep", "100000")
 
-    def _await_swarm(self) -> None:
+    def await_swarm(self) -> None:
         """Swarm moves nothing back by itself, so its containers are spread again."""
         first, label = self.machines[0], _LABELS["swarm"]
         nodes = partial(first.run, "docker", "node", "ls", "--format={{.Status}}")
         until("Swarm's machines", lambda: nodes().stdout.split() == ["Ready"] * 3, RECOVERY_S, 1.0)
-        until("Swarm's containers", lambda: len(self._starts(label)) == 6, RECOVERY_S, 1.0)
+        until("Swarm's containers", lambda: len(self.starts(label)) == 6, RECOVERY_S, 1.0)
         if not all(_running(machine, label) for machine in self.machines):
             for count in (0, 6):
                 first.ok("docker", "service", "scale", "--detach", f"idle={count}")
-                until("Swarm's containers", lambda: len(self._starts(label)) == count, RECOVERY_S, 1.0)  # noqa: B023
+                until("Swarm's containers", lambda: len(self.starts(label)) == count, RECOVERY_S, 1.0)  # noqa: B023
 
     def measure_swarm(self, fault: Callable[[], AbstractContextManager[object]], seconds: float) -> str:
-        self._await_swarm()
+        self.await_swarm()
         result = f"Docker Swarm: {self.endure('swarm', fault, seconds)} of 6 ended"
         self.lab.say(result)
         return result
 
     def cut_power_of_swarm(self) -> float:
-        self._await_swarm()
+        self.await_swarm()
         return self._failover_s(self.machines[-1], _LABELS["swarm"])
 
 

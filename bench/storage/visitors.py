@@ -59,7 +59,14 @@ def power_cuts(lab: Lab) -> list[Row]:
 
 
 def _outage(steps: Steps, victim: str) -> float:
-    """Visitors keep arriving, and the first who gets the login page publishes."""
+    begun = time.monotonic()
+    steps._cluster.cut_power(victim)
+    steps.alive.remove(victim)
+    return until_published(steps, begun)
+
+
+def until_published(steps: Steps, begun: float, arrival_s: float = _ARRIVAL_S) -> float:
+    """Seconds from ``begun`` to a write.  Visitors keep arriving, and the first who gets the login page publishes."""
     written: list[float] = []
     turn = threading.Lock()
 
@@ -71,13 +78,10 @@ def _outage(steps: Steps, victim: str) -> float:
                     blog.write(steps.password)
                     written.append(time.monotonic())
 
-    begun = time.monotonic()
-    steps._cluster.cut_power(victim)
-    steps.alive.remove(victim)
     while not written:
         if time.monotonic() > begun + STEP_S:
             raise OverdueError(f"no visitor has published for {STEP_S:g} s")
         if not turn.locked():
             threading.Thread(target=visit, daemon=True).start()  # it inherits the workstation's network
-        time.sleep(_ARRIVAL_S)
+        time.sleep(arrival_s)
     return written[0] - begun
