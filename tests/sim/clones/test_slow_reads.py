@@ -102,7 +102,7 @@ def test_the_copy_of_a_backup_begins_although_the_read_after_its_record_is_slow(
     async def keep_plan(call, clone, plan):
         plans.append(plan)
 
-    async def record_only(call, clone, guards):
+    async def record_only(call, clone, *_):
         await call.transaction([], [commands.put(key_of(CLONES, "trial"), clone.record.dump())])
         return Clone("trial", clone.record)
 
