@@ -104,20 +104,25 @@ def platforms_of(image: str, login: Login | None, settings: EngineSettings) -> d
     path = repository.removeprefix(f"{registry}/")
     if registry == DEFAULT_REGISTRY and "/" not in path:
         path = f"library/{path}"
-    deadline, busy, problem = time.monotonic() + _TOTAL_S, 0, ""
+    deadline, busy, problem = time.monotonic() + _TOTAL_S, "", ""
     for source in _sources(registry, login, settings.registry_config or _Registries()):
         try:
             answer = _Client(source, settings, deadline).manifest(path, digest)
             if answer.status == HTTPStatus.OK:
                 return _platforms_in(answer.body, digest)
+        except urllib3.exceptions.ReadTimeoutError:  # it has accepted the connection, so it is merely slow
+            busy = "does not answer in time"
+            continue
         except (urllib3.exceptions.HTTPError, OSError, ValueError) as error:
             problem = type(error).__name__  # its text may quote a proxy's password
             continue
         problem = f"status {answer.status}"
         if answer.status == HTTPStatus.TOO_MANY_REQUESTS or answer.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
-            busy = answer.status
+            busy = f"answers with status {answer.status}"
+        elif answer.status == HTTPStatus.NOT_FOUND:
+            busy = ""  # a broken mirror must not hide for ever that the registry has deleted the index
     if busy:
-        raise Failed(f"{registry} answers with status {busy}")
+        raise Failed(f"{registry} {busy}")
     logger.info("the index of %s cannot be read (%s), so only its digest is compared", names.shortened(image), problem)
     return {}
 

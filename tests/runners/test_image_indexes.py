@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import base64
 import json
+import socket
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -13,6 +15,7 @@ import pytest
 from fleet.images.manifest import digest_of
 from fleet.images.platforms import runnable
 from kernel.errors import Failed
+from runners.images import indexes
 from runners.images.indexes import EngineSettings, platforms_of
 
 PLATFORMS = {"a": "linux/amd64", "b": "linux/arm64", "c": "linux/386", "d": "unknown/unknown"}
@@ -76,6 +79,12 @@ def test_a_rate_limit_is_an_error(registry):
     registry.answer = (429, b"")
     with pytest.raises(Failed, match="status 429"):
         read(registry)
+
+
+def test_a_registry_that_accepts_the_connection_and_does_not_answer_is_an_error(monkeypatch):
+    monkeypatch.setattr(indexes, "_STEP_S", 0.05)
+    with socket.create_server(("127.0.0.1", 0)) as silent, pytest.raises(Failed, match="does not answer in time"):
+        read(SimpleNamespace(name=f"127.0.0.1:{silent.getsockname()[1]}"))
 
 
 def test_nothing_is_sent_without_tls_unless_the_engine_allows_it(registry):

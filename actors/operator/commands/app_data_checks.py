@@ -62,7 +62,7 @@ async def _with_data(call: Call, release: Contents) -> dict[str, UnitSpec]:
 
 
 def _successions(live: dict[str, UnitSpec], new: dict[str, UnitSpec]) -> Iterator[tuple[UnitSpec, UnitSpec]]:
-    """The services that get another image.  One that was renamed is known by its repository and its volume."""
+    """The services that get another image or data path.  A renamed one is known by its repository and volume."""
     renamed = {
         (names.split(_image(spec))[0], source): spec
         for name, spec in new.items()
@@ -72,8 +72,12 @@ def _successions(live: dict[str, UnitSpec], new: dict[str, UnitSpec]) -> Iterato
     for name, before in live.items():
         heirs = (renamed.get((names.split(_image(before))[0], source)) for source in _written(before))
         after = new.get(name) or next(filter(None, heirs), None)
-        if after is not None and _image(after) != _image(before):
+        if after is not None and (_image(after), _data_path(after)) != (_image(before), _data_path(before)):
             yield before, after
+
+
+def _data_path(spec: UnitSpec) -> str:
+    return Database(spec).data_path
 
 
 def _written(spec: UnitSpec) -> list[str]:

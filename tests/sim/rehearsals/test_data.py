@@ -36,6 +36,15 @@ def test_a_deployment_stops_before_it_leaves_a_database_behind(theatre):
     assert theatre.production("db") == ["17", "18", "17"]
 
 
+def test_a_deployment_stops_if_only_the_data_path_changes(theatre):
+    deploy_database(theatre)
+    theatre.write(
+        db=container(DB, "Volume=pg:/var/lib/postgresql/data\nEnvironment=PGDATA=/var/lib/postgresql/data/pg\n")
+    )
+    assert "leave the existing data behind in shop.pg" in theatre.app("deploy", status=1)
+    assert theatre.production("db") == ["17"]
+
+
 def test_nothing_advises_a_pull_of_another_major_version(theatre):
     deploy_database(theatre)
     theatre.ask("notify.add", {"url": URL, "name": "hook"})
