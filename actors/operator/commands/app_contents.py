@@ -38,9 +38,7 @@ async def read_deployed(call: Call, args: DeployArguments, is_plan: bool = False
     """Check the files of a release; those for a clone are sealed first."""
     await targets.check(call, args)
     if (clone := sealing.target_of(call, args)) is None:
-        files, new = await read_files(call, args, is_plan)
-        _refuse_forgotten_choices(call, args, new)
-        return files, new
+        return await read_files(call, args, is_plan)
     _refuse_many_files(len(args.files), args.size)
     args, notes = await sealing.sealed(call, args, clone.source, args.name)
     files, new = await read_files(call, args, is_plan)
@@ -124,10 +122,10 @@ async def files_of(call: Call, old: Contents) -> CheckedFiles:
     return files
 
 
-def _refuse_forgotten_choices(call: Call, args: DeployArguments, new: Contents) -> None:
+def refuse_forgotten_choices(call: Call, args: DeployArguments, new: Contents) -> None:
     """Older clients and other programs know nothing of choices.  A rehearsed release was checked when it was sent."""
     record = call.fleet.find(AppRecord, APPS, args.name)
-    if record is None or args.rehearsal:
+    if record is None or args.rehearsal or sealing.target_of(call, args) is not None:
         return
     live = contents(call.fleet, args.name, record.current)
     for choice in choices.forgotten(live.texts(), new.texts(), args.dropped_choices):

@@ -9,7 +9,7 @@ from fleet.apps import choices
 from fleet.apps.records import Change, Contents, Part
 from fleet.images import names as image_names
 from fleet.ingress.records import CONFIG, ROUTES, IngressConfig
-from fleet.ingress.routes import TCP, tcp_port
+from fleet.ingress.routes import TCP, TLS, tcp_port
 from fleet.ingress.settings import is_selected
 from fleet.records import key_of, name_in
 from fleet.scheduling.host_ports import HostPort, fixed_ports, is_unbound
@@ -33,24 +33,35 @@ async def refuse_collisions(call: Call, draft: Draft) -> None:
     if not draft.is_new:
         return
     live = contents(call.fleet, draft.name, draft.record.current if draft.record is not None else 0)
-    stored = {choice.key for choice in choices.read(live.texts())}
-    added = [
-        choice.subject
-        for choice in choices.read(draft.new.texts())
-        if choice.kind == choices.Kind.ROUTE and choice.key not in stored
-    ]
+    specs, before = await _specs(call, draft.new), await _specs(call, live)
+    added = _new_stored_routes(specs.values(), draft.new, live)
     config, forwarded = await call.read(_read, linearizable=False)
     if config is None:
         if added:
             raise Failed(f"nothing would serve the route {added[0]}; run 'argosy ingress enable' first")
         return
-    specs = await _specs(call, draft.new)
-    forwarded -= _given_up(await _specs(call, live), live, draft.new)
+    forwarded -= _given_up(before, live, draft.new)
     forwarded |= _forwarded_by(specs.values())
     for name, machines in draft.machines.items():
         if name in specs and machines and draft.changes[name] in (Change.CREATE, Change.UPDATE):
-            _refuse_taken(call, config, specs[name], machines, forwarded)
+            kept = set(fixed_ports(before[name])) if name in before else set()
+            wanted = [port for port in fixed_ports(specs[name]) if port.protocol == "tcp" and port not in kept]
+            if port := _taken_everywhere(call, config, wanted, machines, forwarded):
+                raise Failed(
+                    f"{name}: the ingress has port {port} on every machine that could run it; "
+                    f"{_remedy(specs[name], port)}. Nothing was changed"
+                )
     await _refuse_published(call, draft.name, set(filter(None, map(tcp_port, added))))
+
+
+def _new_stored_routes(specs: Iterable[UnitSpec], new: Contents, live: Contents) -> list[str]:
+    """The routes that ``--route`` adds.  A clone has the choices of its source, but not their routes."""
+    routes = {route.name.removeprefix(TLS) for spec in specs for route in spec.routes}
+    if not routes:
+        return []
+    stored = {choice.key for choice in choices.read(live.texts())}
+    added = (choice for choice in choices.read(new.texts()) if choice.key not in stored)
+    return [choice.subject for choice in added if choice.kind == choices.Kind.ROUTE and choice.subject in routes]
 
 
 def _read(store: Store) -> tuple[IngressConfig | None, set[int]]:
@@ -83,10 +94,10 @@ def _overlaps(old: Part, new: Part | None) -> bool:
     return new is None or len(old.units) > 1 or new.policy.order == "start-first"
 
 
-def _refuse_taken(
-    call: Call, config: IngressConfig, spec: UnitSpec, machines: list[str], forwarded: Collection[int]
-) -> None:
-    wanted = [port for port in fixed_ports(spec) if port.protocol == "tcp"]
+def _taken_everywhere(
+    call: Call, config: IngressConfig, wanted: list[HostPort], machines: list[str], forwarded: Collection[int]
+) -> HostPort | None:
+    """A port that the ingress has, if each of these machines has one; preferably that of HTTPS."""
     taken: list[HostPort] = []
     for machine in machines if wanted else ():
         if machine not in call.fleet.machines():
@@ -95,13 +106,8 @@ def _refuse_taken(
         ports = {*known.ingress_ports, *forwarded} if is_selected(config, known.facts) else set()
         taken = [port for port in wanted if port.number in ports]
         if not taken:
-            return
-    if taken:
-        port = max(taken, key=lambda port: (port.number in _HTTP_PORTS, port.number))
-        raise Failed(
-            f"{spec.name.full}: the ingress has port {port} on every machine that could run it; "
-            f"{_remedy(spec, port)}. Nothing was changed"
-        )
+            return None
+    return max(taken, key=lambda port: (port.number in _HTTP_PORTS, port.number), default=None)
 
 
 def _remedy(spec: UnitSpec, port: HostPort) -> str:

@@ -41,7 +41,7 @@ from ..fleet_mirror import FleetMirror
 from ..troubles import survival
 from ..verbs.app import DeployArguments, RollbackArguments
 from .admission import admit
-from .app_contents import files_of, read_deployed, read_stored
+from .app_contents import files_of, read_deployed, read_stored, refuse_forgotten_choices
 from .app_data import homes_transaction
 from .app_drafts import Draft, draft_release
 from .app_plans import AppPlan, plan_of
@@ -69,6 +69,7 @@ class DataRestores:
 async def plan(call: Call, args: DeployArguments) -> AppPlan:
     """Show what ``app.deploy`` would change."""
     files, new = await read_deployed(call, args, is_plan=True)
+    refuse_forgotten_choices(call, args, new)
     draft = await draft_release(call, args.name, files, new, args.search)
     await refuse_collisions(call, draft)
     answer = await plan_of(call, draft, files, no_snapshot=args.no_snapshot, is_backed_up=bool(args.backed_up))
@@ -79,6 +80,7 @@ async def plan(call: Call, args: DeployArguments) -> AppPlan:
 async def deploy(call: Call, args: DeployArguments) -> AppPlan:
     """Begin a release with these files, unless the application has them."""
     files, new = await read_deployed(call, args)
+    refuse_forgotten_choices(call, args, new)
     return await _begin(
         call,
         args.name,

@@ -16,12 +16,13 @@ from cli.images.archive import open_archive
 from fleet.container.arguments import ImageSource
 from fleet.container.build_file import BuildFile
 from fleet.images import names
-from fleet.images.manifest import digest_of
+from fleet.images.manifest import digest_of, runs_on
 from fleet.images.port import Download, LocalImage
 from runners.containers.engine import Engine
 from runners.containers.port import Containers
 from runners.images.pulled import PulledImages
 from runners.images.space import Space
+from runners.machine.facts import architecture
 
 from ...image_archives import tar_of, write_archive
 from ..engine import EngineHere, missing
@@ -163,6 +164,8 @@ def test_an_image_of_a_registry_is_removed_only_if_argosy_pulled_it(
             image = f"{registry.host}/box:2"
             digest = pulled.registry_digest(image, None)
             fixed = names.canonical(f"{image}@{digest}")
+            (platform,) = pulled.find_in_registry(image, None).platforms
+            assert runs_on(platform, architecture())
             assert pulled.find(image) is None
             assert fetch(engine, tmp_path, image, {}) == ("", set())
             assert pulled.find(image) == LocalImage(digest) and pulled.brought() == [image, fixed]

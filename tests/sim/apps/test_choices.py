@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.apps import choices
+from fleet.apps import choices, confinement
 from fleet.apps.choices import Choice, Kind
+from fleet.unitfile.dialect import marked
 from kernel.sim import Faults, World
 
 from ..stage import Stage
-from .shop import Shop, arguments, service
+from .shop import Shop, arguments, container, service
 
 ROUTE = Choice(Kind.ROUTE, "shop.test", "web", "shop.test,port=80")
 
@@ -17,6 +18,12 @@ ROUTE = Choice(Kind.ROUTE, "shop.test", "web", "shop.test,port=80")
 @pytest.mark.parametrize("choice", [ROUTE, Choice("path", '/opt/50% "off"\n$HOME\\'), Choice("later", "a", "", "b")])
 def test_a_choice_is_read_as_it_was_written(choice):
     assert choices.read([f"[X-Argosy]\n{choice.line}\n"]) == [choice]
+
+
+def test_an_operator_adds_no_choice_but_a_backup_brings_one_back():
+    text = marked(container("1", f"{ROUTE.line}\n"))
+    assert "only administrators can write Choice=" in confinement.problem("shop", "shop-web.service", text, "", ())
+    assert not confinement.problem("shop", "shop-web.service", text, "", (), is_restored=True)
 
 
 @pytest.fixture

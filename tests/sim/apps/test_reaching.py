@@ -139,8 +139,11 @@ def test_a_clone_and_a_rehearsal_leave_the_route_with_the_original(shop):
     shop.enable_ingress()
     shop.write(web={"ports": ["8080:80"]})
     shop.run(0, "deploy", "--route", "web=shop.test")
+    as_administrator = shop.yard.relay
+    shop.yard.act_as(role="operator", applications=["shop"])
     assert "routes" in shop.run(0, "clone", "copy")
-    assert "left out of the clone: routes" in shop.run(0, "deploy", "--name", "copy")
+    assert "left out of the clone: routes" in shop.run(0, "deploy", "--clone", "copy")
+    shop.yard.relay = as_administrator
     assert [row["service"] for row in shop.yard.ask("ingress.list", {})["routes"]] == ["web.shop"]
     shop.run(0, "deploy", "--rehearse", "--no-route", "shop.test", "--route", "web=new.test")
     assert shop.published() == ["new.test"]
