@@ -424,8 +424,9 @@ def _show_plan(plan: dict[str, Any]) -> None:
     changed = [row for row in plan["rows"] if row["change"] != "none"]
     for note in plan.get("notes", ()):
         click.echo(note)
-    for line in _verdict(plan["survival"]) if plan.get("survival") else ():
-        click.echo(line)
+    if plan.get("survival") and (changed or _is_for_person()):  # a script may compare the output of an empty plan
+        for line in _verdict(plan["survival"]):
+            click.echo(line)
     if not changed:
         click.echo(f"nothing to change: {plan['app']} has release {plan['release']}")
         return
