@@ -109,8 +109,8 @@ class Context:
     secrets: dict[str, bytes] = field(default_factory=dict)
     secret_names: Names = field(default_factory=Names)
     imports: list[Import] = field(default_factory=list)
-    build_variables: dict[str, str] = field(default_factory=dict)
     _shippable: dict[str, bool] = field(default_factory=dict)
+    build_variables: dict[str, str] = field(default_factory=dict)
     #: the stored choices that no longer apply, and that the next release lacks
     dropped_choices: list[ChoiceKey] = field(default_factory=list)
 

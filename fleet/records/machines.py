@@ -49,7 +49,6 @@ class MachineRecord(Record, frozen=True):
     network: str = ""  # whether containers can join the private network; see ``fleet/network/attachments.py``
     engine: bool = True  # it can have containers, or has some
     engine_version: str | None = None  # empty while no engine answers; None: its version does not report it
-    devices: Devices | None = None
     system: str = ""  # the hash of the running system image; empty on a machine without one
     system_damaged: bool = False  # a block of it does not match that hash
     problems: tuple[str, ...] = ()  # what an operator has to repair, one sentence each
@@ -59,6 +58,7 @@ class MachineRecord(Record, frozen=True):
     shuts_down: bool = False  # from the beginning of an orderly shutdown until its host is back
     cannot_mount: str | None = None  # why it cannot mount replicated volumes; None: its version does not know them
     distribution: DistributionState | None = None  # None: its host cannot reboot it
+    devices: Devices | None = None
     ingress_ports: tuple[int, ...] = ()  # where its ingress listens on all addresses, if it runs one
     lacks_emulator: bool = False  # it is known to run only the programs of its own architecture
 

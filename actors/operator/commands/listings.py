@@ -41,7 +41,14 @@ LISTED_MAX = 200_000
 T = TypeVar("T")
 
 
-class UnitRow(Struct):
+class _UnitRowKeywords(Struct, kw_only=True):
+    """Keyword-only fields, which leave the positions of the fields of subclasses as they were released."""
+
+    #: The unit's machine is stalled, so its state is unknown.
+    stalled: bool = False
+
+
+class UnitRow(_UnitRowKeywords):
     """A unit on a machine; ``machine`` is empty where it is on none."""
 
     unit: str
@@ -67,7 +74,6 @@ class UnitRow(Struct):
     memory_limit_bytes: int | None = None
     network_in_bytes_per_s: float | None = None
     network_out_bytes_per_s: float | None = None
-    stalled: bool = False  # its machine is, so its state is unknown
 
 
 async def list_units(call: Call, _: Arguments) -> list[UnitRow]:
