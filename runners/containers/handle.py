@@ -515,6 +515,9 @@ class ContainerHandle(Handle):
 
     async def _run_inside(self, step: str, command: Inside) -> None:
         current = self._current
+        if current is None and command.hook:  # it has exited by itself, which is no fault of the hook
+            self._report(Ended(step, False, 0))
+            return
         if current is None:
             self._report(Failed(step, False, "its container is not running"))
             return

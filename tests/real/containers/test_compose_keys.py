@@ -161,6 +161,10 @@ def test_hooks_subpaths_and_cdi_devices(workstation: Workstation) -> None:
     workstation.argosy("app", "restart", "keys")
     hooks = workstation.run("docker", "run", "--rm", "--network=none", "-v", "parts:/v", IMAGE, "cat", "/v/one/hooks")
     assert hooks.splitlines()[-2:] == ["stop 0 / made-up", "start 0 /tmp "]
+    workstation.run("docker", "kill", "--signal=TERM", workstation.cluster.row("keys-web")["pid_or_container"])
+    wait_until("a restart", lambda: workstation.cluster.row("keys-web")["restarts"])
+    wait_until("the unit", lambda: workstation.cluster.row("keys-web")["sub"] == "running")
+    assert workstation.inside("keys", "tail -n 2 /one/hooks") == "start 0 /tmp \n" * 2
 
 
 @pytest.mark.thorough
