@@ -1,0 +1,28 @@
+"""The report on folders of Compose files."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from bench.real_files import main
+
+from . import docker_compose
+
+
+@pytest.mark.thorough
+def test_the_report_counts_what_options_achieve_and_names_the_rest(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv("ARGOSY_COMPOSE", str(docker_compose.program()))
+    projects = {
+        "shop": {"ports": ["8080:80"], "volumes": ["/opt/shop:/data"]},
+        "vpn": {"ports": ["51820:51820/udp"], "volumes": ["/etc/wireguard:/config"]},
+    }
+    for name, service in projects.items():
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "compose.yaml").write_text(json.dumps({"services": {"web": {"image": "a", **service}}}))
+    lines = CliRunner().invoke(main, [str(tmp_path)], catch_exceptions=False).output.splitlines()
+    assert {"| projects | 2 |", "| **get both** | 1 |", "| published-port | 1 |", "| host-path | 1 |"} <= set(lines)
+    assert "| shop | `--route web=web.example.com,port=80 --adopt-path /opt/shop` |  |" in lines
