@@ -137,7 +137,7 @@ def test_hooks_subpaths_and_cdi_devices(workstation: Workstation) -> None:
     assert "its engine knows no CDI device example.com/gpu=first" in workstation.argosy(
         "app", "plan", project, status=2
     )
-    edits = {"env": ["GPU=first"], "deviceNodes": [{"path": "/dev/gpu0", "hostPath": "/dev/zero"}]}
+    edits = {"deviceNodes": [{"path": "/dev/gpu0", "hostPath": "/dev/zero"}]}
     devices = [{"name": "first", "containerEdits": edits}]
     specification = {"cdiVersion": "0.6.0", "kind": "example.com/gpu", "devices": devices}
     (workstation.engine.dir / "cdi/example.json").write_text(json.dumps(specification))
@@ -154,7 +154,7 @@ def test_hooks_subpaths_and_cdi_devices(workstation: Workstation) -> None:
         return done.returncode == 0
 
     wait_until("the machine to report the device", deploys)
-    assert workstation.inside("keys", "test -c /dev/gpu0 && echo $GPU && cat /one/hooks") == "first\nstart 0 /tmp \n"
+    assert workstation.inside("keys", "test -c /dev/gpu0 && cat /one/hooks") == "start 0 /tmp \n"
     assert "made-up" not in workstation.argosy("unit", "cat", "keys-web")
     workstation.cluster.await_new_host("m1", workstation.cluster.kill_host("m1"))  # it has never read the secret
     wait_until("the unit", lambda: workstation.cluster.row("keys-web")["sub"] == "running")

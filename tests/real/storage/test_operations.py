@@ -12,7 +12,6 @@ from ...waiting import wait_until
 from ..apps import stock_images
 from ..network import images
 from ..network.site import Site
-from . import opt_shop
 from .site import missing, storage_site
 
 pytestmark = [
@@ -137,7 +136,3 @@ def test_edits_arrive_in_replicated_volumes_and_roll_back_on_another_machine(sit
     site.ok("app", "rollback", "edited")
     assert files() == ["one", "own"] * 2 and site.container(unit)[0] is not first
     site.ok("app", "remove", "edited", "--volumes")
-
-
-def test_postgresql_under_opt_keeps_its_writes_through_a_power_cut(site: Site) -> None:
-    opt_shop.migrate_and_cut_power(site)

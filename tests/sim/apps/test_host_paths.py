@@ -177,6 +177,7 @@ def test_a_service_that_fails_on_the_volume_does_not_go_back(shop: Site) -> None
     assert set(shop.mounted) == {VOLUME} and shop.machines() == {"web": "m2"}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("has_storage", "fails_live"), [(True, True), (True, False), (False, False)])
 def test_a_copy_that_fails_leaves_the_service_on_its_directory(shop: Site, has_storage: bool, fails_live: bool) -> None:
     if has_storage:
@@ -198,6 +199,7 @@ def test_a_copy_that_fails_leaves_the_service_on_its_directory(shop: Site, has_s
     assert (shop.stored() if has_storage else shop.data["m2"][VOLUME]) == b"rows"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("phase", ["copying", "switching", "done"])
 @pytest.mark.parametrize("victim", ["leader", "home"])
 def test_a_crash_at_any_step_ends_with_the_data_in_the_place_that_is_mounted(

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import shutil
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 from .... import docker_compose
 from ....waiting import wait_until
+from ...engine import BUSYBOX
 from ...network.site import Site
 from ...pebble import Pebble
 from .. import stock_images
@@ -86,4 +88,27 @@ class OwnCaddy(Story):
         assert "https://blog.test/" in self.project.deploy("--route", "caddy=blog.test")
 
 
-STORIES: tuple[type[Story], ...] = (PublishedPort, OwnCaddy)
+class PostgresUnderOpt(Story):
+    name, url, service = "stock", "http://stock.test:8081/cgi-bin/notes", "db"
+    images = (stock_images.POSTGRES,)
+
+    def __init__(self, site: Site, acme: Pebble) -> None:
+        super().__init__(site, acme)
+        shutil.copy(BUSYBOX, self.project.folder / "www")
+        for machine in site.machines.values():  # they would share the /opt of the computer that runs the test
+            (machine.disk / "opt").mkdir()
+            machine.ok("mount", "--bind", str(machine.disk / "opt"), "/opt")
+
+    def move(self) -> None:
+        output = self.project.deploy("--route", "web=tcp:8081", "--adopt-path", "/opt/stock/exports")
+        assert "copying /opt/stock/exports on h1 into stock.path.opt.stock.exports" in output, output
+        assert self.project.status()["survival"]["answer"] == "no"
+        with ThreadPoolExecutor(1) as thread:
+            conversion = thread.submit(self.site.ok, "volume", "replicate", "/opt/stock/postgres")
+            while not conversion.done():
+                self.write(1)
+        assert "now mounts the replicated volume stock.path.opt.stock.postgres" in conversion.result()
+        assert (self.site[1].disk / "opt/stock/postgres/PG_VERSION").read_text() == "15\n"
+
+
+STORIES: tuple[type[Story], ...] = (PublishedPort, OwnCaddy, PostgresUnderOpt)
