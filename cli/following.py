@@ -79,6 +79,14 @@ class Follower(ABC, Generic[T]):
     def advice(self) -> Advice:
         """Return the commands that apply to the operation as it was last seen."""
 
+    def ask(self) -> T:
+        """Send the question once, and raise the error if there is no answer."""
+        return self.session.try_fetch(self.question(), _ANSWER_S)
+
+    def may_pass(self, error: Exception) -> bool:
+        """Return whether a question that has failed is worth repeating."""
+        return is_transient(error)
+
     def give_up(self) -> NoReturn:
         """Exit because the operation has stalled."""
         self.leave(f"no progress for {self.patience_s:g} s", TIMED_OUT)
@@ -99,7 +107,7 @@ class Follower(ABC, Generic[T]):
         while True:
             try:
                 if answer is None:
-                    answer = self.session.try_fetch(self.question(), _ANSWER_S)
+                    answer = self.ask()
                 pulse = self.observe(answer)
             except (RemoteError, ClientTimeout, UnreachableError) as error:
                 self._tolerate(error, min(self.deadline, last_active + self.patience_s))
@@ -119,9 +127,9 @@ class Follower(ABC, Generic[T]):
 
     def _tolerate(self, error: Exception, until: float) -> None:
         """Exit, unless a failed question is worth repeating."""
-        if isinstance(error, RemoteError) and error.code == Missing.code:  # there is nothing left that could go on
-            die(str(error), outcome_of(error).exit)
-        if not is_transient(error):
+        if not self.may_pass(error):
+            if isinstance(error, RemoteError) and error.code == Missing.code:  # nothing is left that could go on
+                die(str(error), outcome_of(error).exit)
             self.leave(str(error), outcome_of(error).exit)
         if time.monotonic() >= until:
             self.leave(f"the cluster does not answer ({error})", UNREACHABLE)

@@ -31,6 +31,12 @@ class Cause(StrEnum):
     CANCELED = "canceled"
     #: Another command has stopped, changed or destroyed the unit.
     COMMAND = "command"
+    #: A later version has recorded a cause that this one does not have.
+    UNKNOWN = "unknown"
+
+    @classmethod
+    def _missing_(cls, value: object) -> Cause | None:
+        return cls.UNKNOWN if isinstance(value, str) else None
 
     @property
     def rejects_images(self) -> bool:

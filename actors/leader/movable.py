@@ -7,7 +7,9 @@ import logging
 from msgspec.structs import replace
 
 from brain import commands
+from fleet import claims, conflicts
 from fleet.cluster.grace import PAST_STALLS, PastStalls
+from fleet.conflicts import Conflict, Kind, Request
 from fleet.container.section import named_volumes
 from fleet.records import ALIVE, LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VOLUMES, VolumePhase, key_of
 from fleet.scheduling import placement
@@ -37,6 +39,8 @@ def move_along(turn: Pass, spec: UnitSpec, source: str) -> bool:
     volumes = movable.by_machine(spec, state).get(source)
     if not volumes or turn.moves_volumes or not movable.may_begin(spec, volumes, source, state):
         return False
+    if not _is_admitted(view, volumes):
+        return False
     for failed in (one for one in state.volumes.operations(volumes[0]) if one.phase is VolumePhase.FAILED):
         state.failed_on.setdefault(unit, set()).add(failed.target)
     last = view.kept(LAST_VOLUME_OPERATION, "")
@@ -57,6 +61,17 @@ def move_along(turn: Pass, spec: UnitSpec, source: str) -> bool:
     turn.steps.add(guards, steps)
     turn.moves_volumes = True
     logger.info("%s takes %s along to %s", unit, ", ".join(volumes), operation.target_name)
+    return True
+
+
+def _is_admitted(view: View, volumes: list[str]) -> bool:
+    """Whether the table of conflicts allows a move.  The guard on the last operation keeps the answer true."""
+    operations = (operation for volume in volumes for operation in view.placements.volumes.operations(volume))
+    running = [claims.of_volume(operation) for operation in operations if not operation.phase.is_over]
+    try:
+        conflicts.decide(running, Request(Kind.VOLUME_MOVE, volumes=tuple(volumes)))
+    except Conflict:
+        return False
     return True
 
 

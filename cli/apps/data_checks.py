@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-import time
+from typing import NoReturn
 
 import click
-import msgspec
 
-from actors.operator.verb import is_unknown_verb
+from actors.operator.verb import Query, is_unknown_verb
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import DataCheck, DeployArguments
-from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
-from ..following import deadline_of
+from ..following import Advice, Follower, Pulse, deadline_of
 from ..output import show
-from ..session import FAILED, TIMED_OUT, ClientSession, die, warn
+from ..session import FAILED, ClientSession, die, warn
 
 _OPTION = "--allow-incompatible-data"
 #: Seconds for one answer, in which machines are asked and a pull is awaited.
@@ -43,22 +41,41 @@ def data_warnings(session: ClientSession, release: DeployArguments) -> list[str]
 
 
 def _check(session: ClientSession, release: DeployArguments, is_optional: bool = False) -> DataCheck:
-    command, deadline, puller = app_verbs.CHECK_DATA.of(release), deadline_of(session), ""
-    while True:
+    return _CheckFollower(session, release, is_optional).follow()
+
+
+class _CheckFollower(Follower[DataCheck]):
+    """Repeats the check while a machine is pulling an image for it."""
+
+    def __init__(self, session: ClientSession, release: DeployArguments, is_optional: bool) -> None:
+        super().__init__(session)
+        self.deadline = deadline_of(session)
+        self._release = release
+        self._is_optional = is_optional
+        self._puller = ""
+
+    def question(self) -> Query[DataCheck]:
+        return app_verbs.CHECK_DATA.query_of(self._release)
+
+    def ask(self) -> DataCheck:
         try:
-            answer = session.try_call(command, _ANSWER_S)
-        except (RemoteError, ClientTimeout, UnreachableError) as error:
-            if is_unknown_verb(error) or (is_optional and isinstance(error, RemoteError)):
+            return self.session.try_fetch(self.question(), _ANSWER_S)
+        except RemoteError as error:
+            if self._is_optional or is_unknown_verb(error):
                 return DataCheck()
-            answer = session.call(command, _ANSWER_S)  # it reports a lasting error as every command does
-        found = msgspec.convert(answer, DataCheck)
+            raise
+
+    def observe(self, found: DataCheck) -> Pulse:
         if not found.pulled_by:
-            return found
-        if time.monotonic() > deadline:
-            die(
-                f"not done in time: {found.pulled_by} is still pulling a database's image; nothing was changed",
-                TIMED_OUT,
-            )
-        if found.pulled_by != puller:
-            puller = found.pulled_by
-            warn(show.cell(f"{puller} is pulling the new image of a database, to compare it with the live one"))
+            return Pulse.FINISHED
+        if found.pulled_by != self._puller:
+            self._puller = found.pulled_by
+            warn(show.cell(f"{self._puller} is pulling the new image of a database, to compare it with the live one"))
+        return Pulse.ACTIVE
+
+    def advice(self) -> Advice:
+        return Advice(f"running {self._release.name}", f"argosy app status {self._release.name}")
+
+    def leave(self, why: str, status: int) -> NoReturn:
+        pull = f"; {self._puller} is still pulling a database's image" if self._puller else ""
+        die(f"{why}{pull}; nothing was changed", status)

@@ -80,6 +80,9 @@ class _RoundFollower(Follower[Updates]):
     def question(self) -> Query[Updates]:
         return machine_verbs.UPDATES.query()
 
+    def may_pass(self, error: Exception) -> bool:
+        return True  # a host that is shutting down or starting may answer with any error
+
     def observe(self, updates: Updates) -> Pulse:
         if (updates.round.number, updates.round.state) != (self._number, "running"):
             return Pulse.FINISHED

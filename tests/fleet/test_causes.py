@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from fleet.apps.records import Release
 from fleet.causes import Cause, cause_of_old_message, cause_of_pull
 from fleet.deploy import rollout
 from fleet.deploy.census import Target
@@ -64,3 +65,10 @@ def test_a_move_is_judged_by_its_code_and_an_old_one_by_its_words():
     assert not Move(1.0, "m1", "", "it failed there, says its drain", "drain").is_failure
     [old] = load_moves(b'[[1.0,"m1","m2","its machine was lost"]]')
     assert old.is_loss
+
+
+def test_a_cause_of_a_later_version_is_unknown_and_rejects_no_image():
+    stored = b'{"number":1,"who":"root","began":1.0,"changes":{},"failure":"too hot","cause":"overheating"}'
+    release = Release.load(stored)
+    assert release.cause is Cause.UNKNOWN and not release.cause.rejects_images and not release.is_canceled
+    assert RolloutFailure.load(b'{"cause":"overheating","reason":"too hot"}').cause is Cause.UNKNOWN

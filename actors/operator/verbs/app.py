@@ -173,7 +173,7 @@ class AppProgress(Struct):
 PLAN = Verb("app.plan", DeployArguments)
 #: Raises what ``app.deploy`` would raise about the name, before the client sends images and files.
 CHECK_TARGET = Verb("app.check-target", DeployArguments)
-CHECK_DATA = Verb("app.check-data", DeployArguments)
+CHECK_DATA = Verb("app.check-data", DeployArguments).answering(DataCheck)
 DEPLOY = Verb("app.deploy", DeployArguments)
 ROLLBACK = Verb("app.rollback", RollbackArguments)
 PLAN_DATA_ROLLBACK = Verb("app.plan-data-rollback", DataRollbackArguments)

@@ -14,7 +14,9 @@ from click.testing import CliRunner
 from actors.operator import verbs
 from actors.operator.table import COMMANDS
 from actors.operator.verb import TypedVerb
+from actors.operator.verbs.app import DeployArguments
 from cli.apps import progress
+from cli.apps.data_checks import require_usable_data
 from cli.main import cli
 from cli.session import ClientSession
 from transport.client import ClientTimeout, UnreachableError
@@ -126,10 +128,43 @@ def test_slow_reads_and_lost_hosts_are_survived(monkeypatch, case):
 )
 def test_leaving_names_the_commands_that_watch_cancel_and_undo(monkeypatch, case, end, exit_code):
     line, others, polled, _, advice = CASES[case]
+    if case == "reboot" and exit_code == 1:  # it waits out every error
+        exit_code = 3
     answer_with(monkeypatch, others, polled, itertools.repeat(end))
     done = CliRunner().invoke(cli, line.split(), catch_exceptions=False)
     assert done.exit_code == exit_code and "the cluster goes on with" in done.stderr, done.output
     assert [command for command in advice if f"'argosy {command}'" not in done.stderr] == []
+
+
+@pytest.mark.parametrize("code", ["failed", "missing", "not_leader", "RuntimeError"])
+def test_a_reboot_is_followed_through_any_error_of_a_host_that_shuts_down_or_starts(monkeypatch, code):
+    line, others, polled, last, _ = CASES["reboot"]
+    answer_with(monkeypatch, others, polled, iter([RemoteError(code, "not now"), last]))
+    done = CliRunner().invoke(cli, line.split(), catch_exceptions=False)
+    assert done.exit_code == 0 and "rebooted m1" in done.stdout, done.output
+
+
+def check_data(monkeypatch, *polls):
+    answer_with(monkeypatch, {}, "app.check-data", iter(polls))
+    release = DeployArguments([], "shop")
+    command = click.Command("check", callback=lambda: require_usable_data(ClientSession(), release, False))
+    return CliRunner().invoke(command)
+
+
+def test_the_check_of_data_survives_slow_reads_during_a_pull(monkeypatch):
+    done = check_data(monkeypatch, {"pulled_by": "m2"}, SLOW, SLOW, {"pulled_by": "m2"}, {"warnings": ["in doubt"]})
+    assert done.exit_code == 0 and done.stderr.count("m2 is pulling") == 1 and "in doubt" in done.stderr
+
+
+def test_an_interrupted_check_of_data_says_that_nothing_was_deployed(monkeypatch):
+    done = check_data(monkeypatch, {"pulled_by": "m2"}, KeyboardInterrupt())
+    assert done.exit_code == 130 and done.stderr.endswith("nothing was changed\n")
+
+
+def test_a_release_with_a_cause_of_a_later_version_is_followed_to_its_end(monkeypatch):
+    line, others, polled, *_ = CASES["release"]
+    answer_with(monkeypatch, others, polled, iter([status(ended=2.0, reason="too hot", cause="overheating")]))
+    assert CliRunner().invoke(cli, line.split(), catch_exceptions=False).exit_code == 0
 
 
 def test_a_rehearsal_whose_release_has_begun_is_canceled_by_a_rollback(monkeypatch):

@@ -24,7 +24,7 @@ from fleet.apps.backups import catalog
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord, Moment
 from fleet.apps.rehearsals.records import REHEARSALS, Outcome, Purpose, Rehearsals, Run, Sponsor
-from fleet.conflicts import TABLE, Conflict, Decision, Kind, rule_for
+from fleet.conflicts import TABLE, Conflict, Decision, Kind, Scope, rule_for
 from fleet.deploy.restart import RESTARTS
 from fleet.ingress import certificates
 from fleet.operations import SOURCES
@@ -282,6 +282,19 @@ def test_every_kind_has_a_row_and_is_run():
     assert set(TABLE) == set(Kind) == {*REQUESTS, *STAGES}
     assert set(SOURCES) == set(LISTED), "a listed operation needs a kind in fleet/conflicts.py"
     assert {kind for row in TABLE.values() for kind in row.rules} <= set(REQUESTS)
+
+
+@pytest.mark.parametrize("kind", [Kind.CERTIFICATE_ORDER, Kind.SYSTEM_UPDATE, Kind.STORAGE_CHANGE])
+def test_kinds_that_are_not_admitted_have_no_rule_in_either_direction(kind):
+    decisions = {rule_for(*pair).decision for other in Kind for pair in ((kind, other), (other, kind))}
+    assert decisions == {Decision.ALLOW}, "call admit() where this operation begins, and read its claims"
+
+
+def test_the_scheduler_sees_every_operation_that_concerns_its_automatic_moves():
+    """It knows only the operations on volumes, and cannot cancel any."""
+    rules = {kind: row.rules[Kind.VOLUME_MOVE] for kind, row in TABLE.items() if Kind.VOLUME_MOVE in row.rules}
+    assert set(rules) <= {Kind.VOLUME_RESTORE, Kind.VOLUME_MOVE, Kind.STRANDED_RESTORE}
+    assert {(rule.decision, rule.scope) for rule in rules.values()} == {(Decision.REFUSE, Scope.VOLUME)}
 
 
 def _expected(running: Kind, requested: Kind) -> Decision:
