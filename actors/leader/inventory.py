@@ -10,6 +10,7 @@ from brain.store import Item
 from fleet.apps.records import APPS, AppRecord
 from fleet.cluster.leases import LEASE_S
 from fleet.cluster.stalls import STALLS
+from fleet.network.attachments import ADDRESSES_MAX
 from fleet.records import (
     ALIVE,
     MACHINES,
@@ -33,6 +34,7 @@ from fleet.scheduling.members import keep
 from fleet.scheduling.placement import Candidate, Placements
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.unitfile.spec import UnitSpec
+from kernel.host_port import host_of, is_loopback
 
 #: Why units left machines, where that matters for later decisions.
 LOST, FAILED_THERE = "its machine was lost", "it failed there"
@@ -135,6 +137,7 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         is_stalled=key_of(STALLS, machine) in items(STALLS),
         ingress_ports=about.ingress_ports,
         lacks_emulator=about.lacks_emulator,
+        addresses=0 if is_loopback(host_of(about.address)) else ADDRESSES_MAX,  # locally, Docker assigns them
     )
 
 

@@ -20,6 +20,8 @@ from ..unitfile.spec import UnitSpec
 from .port import Done, NetworkError, NetworkState
 from .records import MEMBERS, MemberRecord
 
+#: The number of addresses that a machine has for each kind of container.
+ADDRESSES_MAX = 126
 #: The private network on a machine, as its record has it: ready (or the engine's networks stand in for it), not
 #: enabled in the cluster, not allowed to this host, or enabled and not ready.
 READY, DISABLED, FORBIDDEN, BROKEN = "ready", "", "forbidden", "broken"
@@ -132,6 +134,11 @@ def joins_bridge(spec: UnitSpec) -> bool:
     return needs_bridge(spec) or (
         not container.networks and bool(container.is_pod or spec.declared_service or spec.routes)
     )
+
+
+def reserves_address(spec: UnitSpec) -> bool:
+    """Whether a unit keeps one of the confined addresses, as a Compose service does.  A job returns its own."""
+    return needs_bridge(spec) and joins_bridge(spec) and not spec.is_job
 
 
 def readiness(state: NetworkState | None, host: str) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ..network.attachments import reserves_address
 from ..unitfile.spec import UnitSpec
 
 #: Processors are summed as whole numbers of this fraction, so that the order of changes does not matter.
@@ -16,6 +17,7 @@ class Load:
     def __init__(self) -> None:
         self._cpu_parts = 0
         self.memory = 0
+        self.addresses = 0
         self.instances: dict[str, int] = {}  # their number, by template
 
     @property
@@ -30,6 +32,8 @@ class Load:
         if spec.cpu:
             self._cpu_parts += sign * round(min(spec.cpu, _CPUS_MAX) * _PARTS_OF_CPU)
         self.memory += sign * spec.memory
+        if reserves_address(spec):
+            self.addresses += sign
         if template := spec.name.template:
             self.instances[template] = self.instances.get(template, 0) + sign
             if not self.instances[template]:

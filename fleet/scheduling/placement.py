@@ -109,6 +109,8 @@ class Candidate:
     ingress_ports: tuple[int, ...] = ()
     #: whether it is known to run only the programs of its own architecture
     lacks_emulator: bool = False
+    #: how many containers with ``.network`` files it has addresses for; 0: there is no known limit
+    addresses: int = 0
 
     @property
     def facts(self) -> dict[str, str]:
@@ -498,7 +500,7 @@ def _neighbours_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -
 
 
 def room_refusal(spec: UnitSpec, machine: Candidate, state: Placements, without: Iterable[str] = ()) -> str:
-    """Why a unit does not fit: MaxPerMachine=, ports, Cpu=, Memory=.  ``without``: units to ignore."""
+    """Why a unit does not fit: MaxPerMachine=, ports, addresses, Cpu=, Memory=.  ``without``: units to ignore."""
     if spec.max_per_machine and _sibling_count(spec, state, machine.id) >= spec.max_per_machine:
         kin = sorted(set(siblings(spec, state, machine.id)).difference(without))
         if len(kin) >= spec.max_per_machine:
@@ -507,6 +509,8 @@ def room_refusal(spec: UnitSpec, machine: Candidate, state: Placements, without:
         here = state.on.get(machine.id, set()) | state.leaving.get(machine.id, set())
         if taken := port_refusal(spec, here.difference(without), state):
             return taken
+    if machine.addresses and attachments.reserves_address(spec) and not _has_free_address(machine, state, without):
+        return f"addresses_max: all {machine.addresses} of its addresses for containers are in use"
     if not spec.cpu and not spec.memory:
         return ""
     cpus, memory = state.reserved(machine.id, without)
@@ -516,6 +520,15 @@ def room_refusal(spec: UnitSpec, machine: Candidate, state: Placements, without:
         free = format_size(max(0, machine.memory - memory))
         return f"Memory={format_size(spec.memory)}: {free} of {format_size(machine.memory)} are free"
     return ""
+
+
+def _has_free_address(machine: Candidate, state: Placements, without: Iterable[str]) -> bool:
+    used = state.load(machine.id).addresses
+    for unit in without:
+        spec = state.rules(unit)
+        if spec is not None and unit in state.on.get(machine.id, ()) and attachments.reserves_address(spec):
+            used -= 1
+    return used < machine.addresses
 
 
 def port_refusal(spec: UnitSpec, others: Iterable[str], state: Placements) -> str:

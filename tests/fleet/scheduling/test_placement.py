@@ -12,6 +12,8 @@ from hypothesis import strategies as st
 from actors.leader import inventory
 from brain.store import Item
 from fleet.container.section import ContainerSpec
+from fleet.network import attachments
+from fleet.network.port import NetworkError
 from fleet.records import MOVES
 from fleet.scheduling import placement
 from fleet.scheduling.placement import Candidate, Placements, brake, choose, refusal
@@ -353,3 +355,27 @@ def test_series_do_not_shrink_while_the_waiting_instances_are_placed() -> None:
 def test_series_are_only_for_many_instances_that_may_run_together(name: str, count: int, rules: str) -> None:
     units = [spec(f"{name}{n}.service", rules) for n in range(count)]
     assert in_series(cluster(*units), units)[:3] == ["m1", "m2", "m3"]
+
+
+def _container(name: str, more: str = "") -> UnitSpec:
+    return parser.load(name, f"[Network a.network]\n[Container]\nImage=web:1\nNetwork=a.network\n{more}")[0]
+
+
+def test_a_machine_takes_no_more_containers_than_it_has_addresses() -> None:
+    services = [_container(f"web{number}.service") for number in range(5)]
+    job = _container("migrate.service", "[Service]\nType=oneshot\n")
+    state = cluster(*services, job)
+    state.machines = {name: Candidate(name, name, addresses=2) for name in ("m1", "m2")}
+    assert [place(state, unit) for unit in (job, *services)] == ["m1", "m2", "m1", "m2", "m1", ""]
+    assert "addresses_max" in choose(services[4], state).refusals["m1"]
+    assert not placement.room_refusal(services[4], state.machines["m1"], state, without=["web1.service"])
+    state.remove("web0.service", "m2")
+    assert place(state, services[4]) == "m2"
+
+
+def test_the_scheduler_counts_as_many_addresses_as_a_subnet_has() -> None:
+    taken: set[str] = set()
+    for _ in range(attachments.ADDRESSES_MAX):
+        taken.add(attachments.next_address("10.128.0.0/24", True, taken, ""))
+    with pytest.raises(NetworkError, match="addresses_max"):
+        attachments.next_address("10.128.0.0/24", True, taken, "")
