@@ -388,6 +388,8 @@ class Machine(StoreClient):
 
     def _sweep_containers(self) -> None:
         """Remove containers that belong to no unit of this machine."""
+        if self._cannot_mount == CUT_OFF:  # those that were released must not lose their volumes to a sweep
+            return
         if self._ports.containers is not None and self._swept and self._lease.held:
             self._ports.containers.sweep_soon(set(self._placements) | set(self._units))
 

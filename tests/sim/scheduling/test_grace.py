@@ -220,4 +220,4 @@ def test_a_service_that_is_down_runs_again_in_time(seed: int) -> None:
 def test_the_simulator_notices_a_grace_period_that_outlasts_the_services(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Grace, "_report", lambda *_: None)
     with pytest.raises(FleetFailure, match="still down 15 s after"):
-        list(map(half_dead.play, range(1, 13)))
+        list(map(half_dead.play, range(11, 23)))
