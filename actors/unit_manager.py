@@ -556,10 +556,12 @@ class UnitManager(Actor):
         runner = self.workload.runner
         assert runner is not None
         self._executor.sessions.on_lost()
+        # A container that has ended without its engine is still there; :meth:`_release` gives it up.
+        is_left = runner is self._ports.containers and self.workload.link is Link.UP
         if self.placement is None and self.unit not in runner.existing():  # it never ran
-            event = replace(event, gone=True)
+            event, is_left = replace(event, gone=True), False
         self.workload.on_lost(event)
-        if event.gone and self.placement is None:
+        if event.gone and self.placement is None and not is_left:
             runner.forget(self.unit)
             self._owner.offer(Gone(self.unit))
             return

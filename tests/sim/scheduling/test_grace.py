@@ -21,6 +21,7 @@ from .. import half_dead
 from ..fleet import FleetFailure
 from ..half_dead import CONTAINER, DB, SOLO, STATED_S, WEB, HalfDeadSite
 from ..seeds import few_of
+from ..shell import in_front_of
 
 
 @pytest.fixture
@@ -221,3 +222,14 @@ def test_the_simulator_notices_a_grace_period_that_outlasts_the_services(monkeyp
     monkeypatch.setattr(Grace, "_report", lambda *_: None)
     with pytest.raises(FleetFailure, match="still down 15 s after"):
         list(map(half_dead.play, range(11, 23)))
+
+
+def test_the_command_line_sets_and_ends_the_grace_period(site: HalfDeadSite) -> None:
+    with in_front_of(site.fleet) as shell:
+        assert "at most 30 s" in shell.ok("cluster", "stall-grace", "30s")
+        assert "at most 30 s" in shell.ok("cluster", "stall-grace")
+        assert "DURATION: " in shell.run("cluster", "stall-grace", "soon").output
+        assert "between 0 and 300 s" in shell.run("cluster", "stall-grace", "infinity").output
+        site.machine("m3").pause(100)
+        site.wait(lambda: "host stalled" in shell.ok("machine", "list"))
+        assert shell.ok("machine", "end-grace", "m3") == "m3: lost\n"
