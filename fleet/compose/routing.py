@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 
 from ..apps import stored_routes
 from ..apps.choices import Choice, Kind
@@ -29,15 +30,19 @@ _INGRESS_ADDRESS = (
 def translate(context: Context) -> None:
     """Add the chosen routes to the units, and take the publications that they replace out of the model."""
     replaced: dict[str, list[Port]] = {}  # by service; every route must see all ports of the file
+    written: dict[str, list[routes.Route]] = {}  # by service
     for choice in context.source.choices:
         if choice.kind == Kind.ROUTE and (unit := _unit_for(context, choice)):
             owner = pods.owner_of(context, unit)
             try:
-                replaced.setdefault(owner.name, []).extend(_Router(context, unit, owner, choice).add())
+                router = _Router(context, unit, owner, choice)
+                replaced.setdefault(owner.name, []).extend(router.add())
+                written.setdefault(unit.name, []).extend(router.written)
             except ValueError as error:
                 unit.text.refuse(_ORIGIN, f"{error}{_how_to_remove(context, choice)}")
     for unit in context.units.values():
         _warn_about_first_port(unit)
+        _warn_about_bypass(unit, written.get(unit.name, []))
         _unpublish(unit, replaced.get(unit.name, []))
         _offer(unit)
 
@@ -71,6 +76,7 @@ class _Router:
         parts = routes.parts_of(choice.value)[1:]
         self._options = [(key, value) for key, value in parts if key != "port"]
         self._ports = [port for port in owner.service.ports if port.protocol == "tcp"]
+        self.written: list[routes.Route] = []
 
     def add(self) -> list[Port]:
         """Write the route, and return the publications that it replaces; raises ``ValueError``."""
@@ -126,7 +132,7 @@ class _Router:
     def _write(self, location: str, port: int, options: list[tuple[str, str]]) -> None:
         words = (f"{key}={value}" if value else key for key, value in options)
         text = routes.joined([location, f"port={port}", *words])
-        routes.parse(text)  # the options may not suit a route that is passed through
+        self.written.append(routes.parse(text))  # the options may not suit a route that is passed through
         self._unit.text.add_words(_ORIGIN, "X-Argosy.Route", [text])
 
     def _explain_address(self) -> None:
@@ -174,14 +180,17 @@ class _Router:
         return sorted({port.target for port in self._ports} | _exposed(self._unit) | _exposed(self._owner))
 
     def _only_port(self) -> int:
-        """The port that the file leaves no doubt about, or else the one that the live release uses."""
-        candidates, name = self._candidates(), self._route.name
+        """The port that the live release uses, or else the one that the file leaves no doubt about.
+
+        A TCP route never turns to another port by itself: it would open that port, whatever protects it.
+        """
+        candidates, name, live = self._candidates(), self._route.name, self._live_port()
+        if live and (live in candidates or not candidates):
+            return live
         is_tcp = name.startswith(routes.TCP)
         suitable = [port for port in candidates if is_tcp or not (port == _SSH or exposed_database("", port))]
-        if len(candidates) == 1 and suitable:
+        if len(candidates) == 1 and suitable and not (is_tcp and live):
             return candidates[0]
-        if (live := self._live_port()) in candidates:
-            return live
         if not candidates:
             port = routes.tcp_port(name) or HTTP
             self._unit.text.warn(_ORIGIN, f"the file names no port, so {name} leads to {port}; ',port=N' changes that")
@@ -224,6 +233,19 @@ def _warn_about_first_port(unit: Unit) -> None:
         if "port" not in dict(routes.parts_of(text)) and not text.startswith(routes.TLS):
             problem = f"{text.partition(',')[0]} leads to {targets[0]}, the first of the ports {_listed(targets)}"
             unit.text.warn(f"{EXTENSION}.route", f"{problem}; choose one with ',port=N'")
+
+
+def _warn_about_bypass(unit: Unit, chosen: list[routes.Route]) -> None:
+    """A chosen TCP route admits clients that another route to the same port keeps out."""
+    others = [*chosen]
+    for text in _in_file(unit):
+        with suppress(ValueError):  # the check of the unit reports it
+            others.append(routes.parse(text))
+    protected = [route for route in others if route.options.allow or route.options.password_secret]
+    for route in (route for route in chosen if routes.tcp_port(route.name) and not route.options.allow):
+        if names := [other.name for other in protected if other.port == route.port]:
+            problem = f"{route.name} bypasses the protection of {names[0]}, which leads to the same port"
+            unit.text.warn(_ORIGIN, f"{problem}; ',allow=RANGE' restricts it")
 
 
 def _unpublish(unit: Unit, replaced: list[Port]) -> None:

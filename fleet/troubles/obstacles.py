@@ -9,7 +9,9 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from ..apps.project import scoped
 from ..container.devices import lack
+from ..container.mounts import PATH_VOLUME
 from ..container.powers import machine_paths
 from ..container.section import ContainerSpec
 from ..scheduling.host_ports import HostPort, fixed_ports, is_unbound, tcp_targets
@@ -88,6 +90,19 @@ def of_container(spec: UnitSpec) -> Iterator[Obstacle]:
             reason = f"{service} reads {path} of its machine"
             remedy = "Keep a copy on every machine, or move it into the project's folder, which is shipped"
             yield Obstacle(ObstacleKind.HOST_PATH, unit, reason, remedy, is_certain=False)
+        elif is_written and not _SYSTEM_PATHS.fullmatch(path) and not _is_tied_to(spec, path):
+            reason = f"{service} writes to {path} of its machine, and would find other data on another"
+            remedy = "Unless all machines share that directory, turn it into a volume"
+            fix = argosy("volume", "replicate", path)
+            yield Obstacle(ObstacleKind.HOST_PATH, unit, reason, remedy, fix, is_certain=False)
+
+
+def _is_tied_to(spec: UnitSpec, path: str) -> bool:
+    """Whether a pin or a volume keeps a unit with the data in a path, which is an obstacle of its own."""
+    directories = [directory for directory, _ in spec.container.directories] if spec.container is not None else []
+    is_managed = any(f"{path}/".startswith(f"{directory}/") for directory in (*directories, *spec.volumes))
+    has_pin = any(volume.startswith(scoped(spec.application, PATH_VOLUME)) for volume in spec.volumes)
+    return is_managed or has_pin or bool(spec.machine_id)
 
 
 def of_devices(spec: UnitSpec, machines: Iterable[Candidate]) -> Iterator[Obstacle]:

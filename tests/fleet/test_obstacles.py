@@ -31,6 +31,9 @@ def container(lines: str):
         ("AddDevice=/dev/ttyUSB0\nAddDevice=/dev/net/tun", [("device", False)]),
         ("Volume=/srv/media:/media:ro\nVolume=/etc/localtime:/etc/localtime:ro", [("host-path", False)]),
         ('DeviceRequest={"capabilities": ["gpu"]}', [("device", False)]),
+        ("Volume=/opt/shop:/data", [("host-path", False)]),
+        ("Volume=/opt/shop:/data\n[X-Argosy]\nWithVolumes=shop.path-opt-shop", []),
+        ("Volume=/var/lib/shop:/data\n[Service]\nStateDirectory=shop", []),
         ("Network=host", [("host-network", False)]),
     ],
 )

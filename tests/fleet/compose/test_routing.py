@@ -125,13 +125,36 @@ def test_a_route_in_the_file_keeps_its_port_and_names_the_doubt():
 def test_a_stored_route_follows_the_file_and_never_disappears_silently():
     route = "web=a.test"
     first = chosen({"web": {"ports": ports("3000:3000")}}, route)
-    texts = "".join(line + "\n" for line in first.files["web.container"].splitlines() if "Network" not in line)
-    deployed = Deployed({"shop-web.service": marked(texts)})
+    deployed = live(first)
     more = chosen({"web": {"ports": ports("2222:22", "3000:3000")}}, route, deployed=deployed)
     assert reach(more) == {"Route=a.test,port=3000", "PublishPort=2222:22"}
     assert reach(chosen({"web": {"ports": ports("80:8000")}}, route, deployed=deployed)) == {"Route=a.test,port=8000"}
     with pytest.raises(ProjectError, match=r"there is no service 'web'.*'--no-route a\.test' removes it"):
         chosen({"renamed": {}}, route, deployed=deployed)
+
+
+def live(found: Project) -> Deployed:
+    text = "".join(f"{line}\n" for line in found.files["web.container"].splitlines() if "Network" not in line)
+    return Deployed({"shop-web.service": marked(text)})
+
+
+def test_a_stored_tcp_route_never_turns_to_another_port_of_the_file():
+    routes = ("web=tcp:2222", "web=a.test,port=3000,allow=10.0.0.0/8")
+    deployed = live(chosen({"web": {"ports": ports("2222:22", "3000:3000")}}, *routes))
+    with pytest.raises(ProjectError, match=r"choose the port for tcp:2222.*'--no-route tcp:2222' removes it"):
+        chosen({"web": {"ports": ports("3000:3000")}}, *routes, deployed=deployed)
+
+
+@pytest.mark.parametrize("route", ["a.test", "tcp:8080"])
+def test_a_stored_route_keeps_its_port_when_the_file_no_longer_names_any(route):
+    deployed = live(chosen({"web": {"ports": ports("8080:3000")}}, f"web={route}"))
+    assert reach(chosen({"web": {}}, f"web={route}", deployed=deployed)) == {f"Route={route},port=3000"}
+
+
+@pytest.mark.parametrize(("options", "is_bypassed"), [("", True), (",allow=10.0.0.0/8", False)])
+def test_the_plan_warns_of_a_tcp_route_past_the_protection_of_another(options, is_bypassed):
+    found = chosen({"web": {"ports": ports("8080:80")}}, f"web=tcp:8080{options}", "web=a.test,allow=10.0.0.0/8")
+    assert ("tcp:8080 bypasses the protection of a.test" in notes(found)) == is_bypassed
 
 
 def test_a_service_behind_another_ones_network_takes_its_port_from_there():
