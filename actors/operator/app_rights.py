@@ -122,6 +122,8 @@ def _chosen_storage(unit: str, text: str) -> set[Storage]:
 
 def _check_chosen_names(call: Call, application: str, unit: str, text: str) -> None:
     """As with ``Volume=shop%i.data``.  Outside applications, a dot in a name need not mean one."""
+    for path in confinement.chosen_paths(unit, text):
+        raise Forbidden(f"{unit}: only administrators can create the volume for the host path {path}")
     for other, what in confinement.chosen_applications(unit, text):
         if other != application and (application or key_of(APPS, other) in call.fleet.items(APPS)):
             raise Forbidden(

@@ -287,6 +287,20 @@ def _path_volumes(spec: UnitSpec) -> Iterator[str]:
     for volume in (*spec.volumes, *spec.shared_volumes):
         if path := host_paths.path_of(volume):
             yield f"the volume for the host path {path}"
+        elif (sample := re.search("|".join(_SAMPLES), volume)) and host_paths.may_begin(volume[: sample.start()]):
+            yield f"the volume {_without_samples(volume, '%i')}, which an instance could make that of a host path,"
+
+
+def chosen_paths(unit: str, text: str) -> list[str]:
+    """The host paths whose volumes an instance has only because of its name."""
+    if "%" not in text or not unit.endswith(".service"):
+        return []
+    try:
+        own, any_other = (parser.load_shared(name, text) for name in (unit, sample_of(names.parse(unit).template)))
+    except ValueError:  # it cannot run
+        return []
+    chosen = {*own.volumes, *own.shared_volumes}.difference(any_other.volumes, any_other.shared_volumes)
+    return sorted(filter(None, map(host_paths.path_of, chosen)))
 
 
 def _ports(spec: UnitSpec) -> Iterator[str]:

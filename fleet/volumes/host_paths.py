@@ -44,6 +44,12 @@ def path_of(volume: str) -> str:
     return path if volume_of(volume.partition(".")[0], normalized(path)) == volume else ""
 
 
+def may_begin(start: str) -> bool:
+    """Whether the name of such a volume can begin with this text, which includes its application."""
+    _, dot, rest = start.partition(".")
+    return bool(dot) and (f"{_INFIX}.".startswith(f".{rest}") or f".{rest}".startswith(f"{_INFIX}."))
+
+
 def is_copy_of_path(volume: str, source: str) -> bool:
     """Whether the source of an import is the volume's directory.  Other absolute sources are state directories."""
     return bool(source) and path_of(volume) == source

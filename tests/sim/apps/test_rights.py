@@ -75,6 +75,21 @@ def test_an_operator_gets_no_instance_of_a_template_that_is_not_its_own(yard: Ya
     assert "not one of your units" in yard.run("unit", "logs", "shop-admin-later@7").output
 
 
+def test_the_name_of_an_instance_gives_an_operator_no_volume_that_replaces_a_host_path(yard: Yard) -> None:
+    """The next deployment would mount that volume wherever the application mounts the path."""
+
+    def template(volume: str) -> dict[str, str]:
+        return {"web@.container": CONTAINER.format("x:1") + f"Volume={volume}:/data\n"}
+
+    assert not deploy(yard, "shop", template("%i"))
+    yard.act_as(role="operator", applications=["shop"])
+    assert "host path /opt/scripts" in yard.run("unit", "start", "shop-web@path.opt.scripts").output
+    yard.ok("unit", "start", "shop-web@blue")
+    for volume in ("%i.opt.scripts", "pa%i", "path%i"):
+        assert "host path" in deploy(yard, "shop", template(volume))
+    assert not deploy(yard, "shop", template("pages-%i"))
+
+
 def test_an_operator_changes_no_secret_that_root_or_another_unit_reads(yard: Yard) -> None:
     secrets = {f"secrets/{name}": "one" for name in ("own", "root", "lent")}
     files = secrets | {
