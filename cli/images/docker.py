@@ -34,6 +34,8 @@ class Present(msgspec.Struct, frozen=True, rename="pascal"):
     os: str
     architecture: str
     repo_tags: list[str] | None = None
+    #: where it was pulled from, as ``NAME@DIGEST``; the containerd store also lists built images here
+    repo_digests: list[str] | None = None
 
 
 def _run(

@@ -82,9 +82,9 @@ def _resolve(
     must_be_new: set[str],
 ) -> dict[str, str]:
     """The image of each unit; exits if one of ``must_be_new`` would keep the digest that its registry gave before."""
-    seconds = max(session.timeout, RESOLVE_S * len({one.image for one in wanted}))
-    found = msgspec.convert(session.call(image_verbs.RESOLVE(application, wanted), seconds), Resolution)
+    found = _ask_cluster(session, application, wanted)
     answers = dict(zip(wanted, found.images, strict=True))
+    answers |= _ask_again(session, application, answers)
     local = {one.image for one, got in answers.items() if "@" not in got.image or names.is_borrowed(got.image)}
     own = _borrow(session, application, sorted(local), found.architectures, dry_run) if local else {}
     sources |= {pinned: image for image, pinned in own.items()}
@@ -103,14 +103,51 @@ def _resolve(
     return {one.unit: answer.image for one, answer in answers.items()}
 
 
+def _ask_cluster(session: ClientSession, application: str, wanted: list[Wanted]) -> Resolution:
+    seconds = max(session.timeout, RESOLVE_S * len({wish.image for wish in wanted}))
+    return msgspec.convert(session.call(image_verbs.RESOLVE(application, wanted), seconds), Resolution)
+
+
+def _ask_again(session: ClientSession, application: str, answers: Mapping[Wanted, Resolved]) -> dict[Wanted, Resolved]:
+    """New answers for the units that run the client's copy of a registry's image.
+
+    The registry must have that copy too.  Otherwise it was built here, and a stranger may own its name in the registry.
+    """
+    stand_ins = [
+        wish
+        for wish, answer in answers.items()
+        if wish.pull is Pull.MISSING and names.is_borrowed(answer.image) and registry_of(wish.image) != "localhost"
+    ]
+    present = docker.present(sorted({wish.image for wish in stand_ins})) if stand_ins else {}
+    copies = {wish: _pulled_as(wish.image, present.get(names.canonical(wish.image))) for wish in stand_ins}
+    if not (doubtful := [wish for wish in stand_ins if copies[wish]]):
+        return {}
+    proofs = _ask_cluster(session, application, [Wanted(wish.unit, copies[wish], Pull.ALWAYS) for wish in doubtful])
+    found, proven = dict[Wanted, Resolved](), list[Wanted]()
+    for wish, proof in zip(doubtful, proofs.images, strict=True):
+        found[wish] = Resolved(answers[wish].image, proof.reason)
+        if not proof.reason and not names.is_reserved(proof.image):  # the cluster's own copy proves nothing
+            proven.append(wish)
+    if proven:
+        newest = _ask_cluster(session, application, [Wanted(wish.unit, wish.image, Pull.ALWAYS) for wish in proven])
+        found |= zip(proven, newest.images, strict=True)
+    return found
+
+
+def _pulled_as(image: str, copy: docker.Present | None) -> str:
+    """The image with the digest by which the client's engine may have pulled it; empty if that knows none."""
+    digests = copy.repo_digests if copy is not None else None
+    return f"{image}@{digests[0].partition('@')[2]}" if digests else ""
+
+
 def _warn_of_own_copies(answers: Mapping[Wanted, Resolved]) -> None:
     """The client's copy of an image that has a registry may be months old."""
     reasons = {wish.image: answer.reason for wish, answer in answers.items() if wish.pull is not Pull.NEVER}
     for image, reason in reasons.items():
         if reason and registry_of(image) != "localhost":
             warn(
-                f"warning: {image} is taken from this computer, and may be outdated: {reason}. The next deployment "
-                "asks its registry again; 'pull_policy: never' makes this computer the only source"
+                f"warning: {image} is taken from this computer, and may be outdated: {reason}. If it was pulled, the "
+                "next deployment asks its registry again; 'pull_policy: never' makes this computer the only source"
             )
 
 

@@ -69,7 +69,7 @@ async def resolve_tags(call: Call, args: ResolveArguments) -> Resolution:
         pushed = await _pushed(call, args.application, wanted)
         if (known := pushed or _kept(call, args.application, wanted)) is not None:
             answers[wanted] = known
-        if known is None or (pushed is None and _asks_again(wanted, known)):
+        if known is None or (wanted.pull is Pull.ALWAYS and pushed is None):
             asking.setdefault((wanted.image, wanted.pull), []).append(wanted)
     questions = list(asking)
     for first in range(0, len(questions), AT_ONCE):
@@ -79,12 +79,6 @@ async def resolve_tags(call: Call, args: ResolveArguments) -> Resolution:
                 answers[wanted] = replace(answers[wanted], reason=found.reason) if keeps else found
     architectures = {machine.architecture for machine in call.fleet.machines().values()}
     return Resolution([answers[wanted] for wanted in args.wanted], sorted(architectures))
-
-
-def _asks_again(wanted: Wanted, kept: Resolved) -> bool:
-    """A client's copy of an image stands in only for as long as its registry gives no answer."""
-    is_stand_in = names.is_borrowed(kept.image) and _has_registry(wanted.image)
-    return wanted.pull is Pull.ALWAYS or (wanted.pull is Pull.MISSING and is_stand_in)
 
 
 async def _pushed(call: Call, application: str, wanted: Wanted) -> Resolved | None:

@@ -343,12 +343,25 @@ def test_an_image_that_only_the_client_has_is_pushed(open_yard: Open) -> None:
 
 def test_the_clients_copy_stands_in_with_a_warning_until_the_registry_answers(open_yard: Open, capsys) -> None:
     yard, digest = open_yard(1), digest_of(b"1")
-    yard.own = {"web:1": docker.Present("old", "linux", "amd64")}
+    pulled = digest_of(b"0")
+    yard.own = {"web:1": docker.Present("old", "linux", "amd64", repo_digests=[f"web@{pulled}"])}
     stand_in = deployed(yard, "web:1")
     assert "web:1 is taken from this computer, and may be outdated" in capsys.readouterr().err
-    yard.engines["m1"].registry = {"web:1": digest}
+    assert deployed(yard, "web:1") == stand_in and "may be outdated" in capsys.readouterr().err
+    yard.engines["m1"].registry = {"web:1": digest, f"web:1@{pulled}": pulled}
     assert deployed(yard, "web:1", "Pull=never") == stand_in and "outdated" not in capsys.readouterr().err
     assert deployed(yard, "web:1") == f"web:1@{digest}"
+
+
+@pytest.mark.parametrize("digests", [[], [f"web@{digest_of(b'0')}"]], ids=["classic store", "containerd store"])
+def test_an_image_that_the_client_has_built_is_not_replaced_by_a_namesake(open_yard: Open, digests: list[str]) -> None:
+    yard = open_yard(1)
+    yard.own = {"web:1": docker.Present("built", "linux", "amd64", repo_digests=digests)}
+    built = deployed(yard, "web:1")
+    yard.engines["m1"].registry = {"web:1": digest_of(b"a stranger's")}
+    assert deployed(yard, "web:1") == built
+    del yard.own["web:1"]  # as on another computer
+    assert deployed(yard, "web:1") == built
 
 
 def test_an_operator_cannot_pass_an_image_off_as_an_administrators(open_yard: Open) -> None:
