@@ -30,11 +30,13 @@ from .figures.monitor import MONITOR, Monitor
 from .images.cleaner import ImageCleaner
 from .images.copier import ImageCopier
 from .images.messages import CLEANER, COPIER
+from .ingress.address_keeper import AddressKeeper
 from .ingress.certificate_manager import CertificateManager
 from .ingress.floating_address import FloatingAddress
 from .ingress.floating_peers import FloatingPeers
 from .ingress.ingress import Ingress
 from .ingress.messages import FLOATING_ADDRESS, INGRESS
+from .ingress.record_keeper import RecordKeeper
 from .ingress.route_keeper import RouteKeeper
 from .leader.clones import Clones
 from .leader.etcd_keys import EtcdKeys
@@ -172,6 +174,10 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
         system.spawn(RouteKeeper, ports, raft, name="routes", limit=LIMIT)
     if ports.announcer is not None:
         system.spawn(FloatingPeers, ports, raft, name="floating-peers", limit=LIMIT)
+    if ports.providers is not None:
+        steering = identity.id, environment.cluster, ports.providers, ports, raft, router
+        system.spawn(AddressKeeper, *steering, name="address-keeper", limit=LIMIT)
+        system.spawn(RecordKeeper, *steering, name="record-keeper", limit=LIMIT)
     system.spawn(ServiceRecords, ports, raft, name="service-records", limit=LIMIT)
     if ports.issuer is not None:
         system.spawn(CertificateManager, ports, raft, name="certificates", limit=LIMIT)
@@ -222,7 +228,7 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
     """Start the actors that run units and install updates, on a machine with a vote or without."""
     system, raft = actors.system, actors.raft
     if ports.proxy is not None:  # before the machine, whose units look for it
-        system.spawn(Ingress, identity, ports.proxy, raft, name=INGRESS, limit=LIMIT)
+        system.spawn(Ingress, identity, ports.proxy, raft, ports.local_addresses, name=INGRESS, limit=LIMIT)
     if ports.announcer is not None:  # likewise
         system.spawn(FloatingAddress, identity, ports.announcer, raft, name=FLOATING_ADDRESS, limit=LIMIT)
     if ports.storage_servers is not None:  # likewise

@@ -15,6 +15,7 @@ from fleet.network.attachments import Bridge
 from fleet.network.names_port import Names
 from fleet.network.port import MachineNetwork
 from fleet.notify.port import Sender
+from fleet.steering.ports import LocalAddresses, Providers
 from fleet.storage.server_port import StorageServers
 from fleet.updates.distribution import Distribution
 from fleet.volumes.backup_jobs import Backups
@@ -78,6 +79,10 @@ class Ports:
     pauses: Pauses | None = None
     #: None where only the store runs
     presence: Presence | None = None
+    #: None where only the store runs
+    providers: Providers | None = None
+    #: None on a machine that cannot hold a floating address
+    local_addresses: LocalAddresses | None = None
 
     def paused_within(self, seconds: float) -> float:
         """For how many of the last seconds a backup has paused units of this machine."""

@@ -47,6 +47,7 @@ class Kind(StrEnum):
     SYSTEM_UPDATE = "system update"
     STORAGE_CHANGE = "storage change"
     CERTIFICATE_ORDER = "certificate order"
+    INGRESS_TEST = "ingress test"
 
 
 class Decision(StrEnum):
@@ -297,6 +298,11 @@ TABLE: dict[Kind, Row] = {
         "the creation or removal of storage servers", "Commands that need the storage check its state themselves."
     ),
     Kind.CERTIFICATE_ORDER: Row("the order of a certificate from an ACME server", "It changes no unit and no volume."),
+    Kind.INGRESS_TEST: Row(
+        "`ingress test`",
+        "It changes no unit and no volume, and the address leaves a machine that is drained or lost. A second test is "
+        "refused, and a change of the floating address's settings ends the test.",
+    ),
 }
 
 

@@ -18,6 +18,7 @@ from .apps.rehearsals.records import REHEARSALS, Purpose, Rehearsals
 from .deploy.restart import RESTARTS, RestartRecord
 from .ingress import certificates
 from .records import Orders, R, RebalancePlan, RolloutPhase, RolloutRecord, UpdateStatus, VolumeOperation
+from .steering.records import TOUR, Tour
 from .storage import cluster as storage
 from .storage.membership import CREATE_S
 from .updates import rounds
@@ -169,6 +170,11 @@ def of_storage(_: str, cluster: storage.StorageCluster) -> Operation | None:
     return Operation("storage", "cluster", phase.value, "", cluster.since + CREATE_S, cancel, names)
 
 
+def of_tour(_: str, tour: Tour) -> Operation:
+    """Describe a test of the floating address.  It ends by itself when its command does."""
+    return Operation("ingress-test", "cluster", "testing" if tour.machine else "returning")
+
+
 #: Describes a stored value, given the name in its key; None if it stands for no operation.
 Source = Callable[[str, bytes], Operation | None]
 
@@ -191,4 +197,5 @@ SOURCES: dict[bytes, Source] = {
     certificates.ORDERS: _source(certificates.OrderRecord, of_certificate),
     records.UPDATES: _source(UpdateStatus, of_update),
     rounds.ROUND: _source(rounds.RebootRound, of_reboots),
+    TOUR: _source(Tour, of_tour),
 }

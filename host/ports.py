@@ -27,6 +27,8 @@ from runners.processes.supervisor import make_processes
 from runners.slots.loader import running_slot
 from runners.slots.loader_port import LoaderSlots
 from runners.slots.port import HostSlots
+from runners.steering.local import HostAddresses
+from runners.steering.providers import HostProviders
 from runners.storage.disk import RealDisk
 from runners.storage.etcd import EtcdAccess, EtcdClient
 from runners.storage.event_archive import SqliteArchive
@@ -79,6 +81,7 @@ class HostPorts:
         self._slots = _slots(config, folder, reboot)
         listeners = Address.parse(config.ingress_http), Address.parse(config.ingress_https)
         self._proxy, self._announcer = HaproxyPort(folder, *listeners), KeepalivedPort(folder, *listeners)
+        self._addresses = HostAddresses(folder, listeners, config.public_address)
         address = network_address(config)
         self._network = HostNetwork(folder, machine, address, config.engine, config.public_address) if address else None
         self._names: HostNames | None = None
@@ -112,6 +115,8 @@ class HostPorts:
             sender=HostSender(),
             proxy=self._proxy,
             announcer=self._announcer,
+            providers=HostProviders(),
+            local_addresses=self._addresses,
             network=self._network,
             names=self._names,
         )

@@ -238,6 +238,7 @@ def test_no_file_is_unused() -> None:
         "runners.shim.__main__",
         "runners.notify.__main__",
         "runners.resolver.__main__",
+        "runners.steering.__main__",
         "runners.sim.names",
         "runners.systemd.__main__",
         "runners.container_guard",

@@ -18,6 +18,7 @@ from fleet.ingress.records import UNIT, Confirmation, confirmation_key
 from fleet.ingress.request_log import Request
 from fleet.ingress.table import RouteTable, instance_id
 from fleet.records import PLACES, EndpointRecord, key_of
+from fleet.steering.ports import LocalAddresses
 from kernel.actor import Ref, Timer, handles
 from metrics.sample import Sample
 
@@ -27,6 +28,7 @@ from .messages import OUTDATED, AnnounceStop, CountInstances, FindRequests, Keep
 from .presence import Presence
 from .sources import Sources
 from .stalled_instances import StalledInstances
+from .steered_machine import SteeredMachine
 
 logger = logging.getLogger("argosy.ingress")
 
@@ -45,8 +47,12 @@ STATISTICS_S = 5.0
 class Ingress(StoreClient):
     """Applies each change of the store to the proxy, one at a time; changes that arrive meanwhile are combined."""
 
-    def __init__(self, identity: Identity, proxy: Proxy, raft_ref: Ref) -> None:
+    def __init__(
+        self, identity: Identity, proxy: Proxy, raft_ref: Ref, addresses: LocalAddresses | None = None
+    ) -> None:
         super().__init__(raft_ref)
+        self._addresses = addresses
+        self._steered: SteeredMachine | None = None
         self._identity = identity
         self._proxy = proxy
         self._presence: Presence | None = None
@@ -73,6 +79,7 @@ class Ingress(StoreClient):
             table = RouteTable(self._identity.id, self._identity.host)
             self._sources = Sources(self, table, key_of(PLACES, self._identity.id, UNIT), self._on_change)
             self._stalled = StalledInstances(self, table, self._proxy, self._on_change)
+            self._steered = SteeredMachine(self, self._identity.id, self._addresses)
             self.start_task(self._count(self._sources))
         return self._sources
 
@@ -100,7 +107,7 @@ class Ingress(StoreClient):
             await self._read_statistics(sources)
         seconds = sources.notice.give(sources.front or Front())
         self._wake()
-        return seconds
+        return max(seconds, self._steered.notice_s()) if self._steered is not None else seconds
 
     @handles(ReleaseProxy)
     def _on_release(self, _: ReleaseProxy) -> None:
@@ -108,7 +115,9 @@ class Ingress(StoreClient):
             self._sources.stop()
         if self._stalled is not None:
             self._stalled.stop()
-        self._sources = self._stalled = self._statistics = None
+        if self._steered is not None:
+            self._steered.stop()
+        self._sources = self._stalled = self._steered = self._statistics = None
         self._proxy.remove()
         self._report("")
         if self._presence is not None:

@@ -42,9 +42,12 @@ from .commands import (
     image_volumes,
     images,
     ingress,
+    ingress_dns,
+    ingress_election,
     ingress_entrances,
     ingress_front,
     ingress_logs,
+    ingress_visitors,
     keys,
     listings,
     locks,
@@ -123,6 +126,7 @@ from .verbs import ingress as ingress_verbs
 from .verbs import name as name_verbs
 from .verbs import network as network_verbs
 from .verbs import notify as notify_verbs
+from .verbs import steering as steering_verbs
 from .verbs import storage as storage_verbs
 from .verbs import trouble as trouble_verbs
 
@@ -413,6 +417,16 @@ _ROWS = (
     _define(storage_verbs.STATUS, LOOK, storage.status),
     # the ingress
     _define(ingress_verbs.ENABLE, ADMINISTER, ingress.enable),
+    _define(ingress_verbs.ENABLE_WITH_PROVIDER, ADMINISTER, ingress.enable),
+    _define(steering_verbs.CONFIRM, ADMINISTER, ingress_election.confirm),
+    _define(steering_verbs.INSPECT_HERE, ADMINISTER, ingress_election.inspect_here, is_logged=False),
+    _define(steering_verbs.RUN_COMMAND_HERE, ADMINISTER, ingress_election.run_command_here, is_logged=False),
+    _define(steering_verbs.ENABLE_DNS, ADMINISTER, ingress_dns.enable),
+    _define(steering_verbs.DISABLE_DNS, ADMINISTER, ingress_dns.disable),
+    _define(steering_verbs.APPROACHES, LOOK, ingress_visitors.approaches),
+    _define(steering_verbs.PLAN_TOUR, ADMINISTER, ingress_visitors.plan_tour, is_logged=False),
+    _define(steering_verbs.BEGIN_TOUR, ADMINISTER, ingress_visitors.begin_tour),
+    _define(steering_verbs.STEP_TOUR, ADMINISTER, ingress_visitors.step_tour, is_logged=False),
     _define(ingress_verbs.DISABLE, ADMINISTER, ingress.disable),
     _define(ingress_verbs.LIST, LOOK, routes.list_routes),
     _define(ingress_verbs.ENTRANCES, LOOK, ingress_entrances.list_entrances),

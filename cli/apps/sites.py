@@ -19,6 +19,7 @@ from transport.errors import RemoteError
 
 from ..output import show
 from ..session import ClientSession
+from . import visitors
 
 #: Seconds for all lookups together, and for the question about the sites after a deployment.
 LOOKUP_S, ANSWER_S = 2.0, 10.0
@@ -44,6 +45,13 @@ def checked(session: ClientSession, answer: object) -> list[Site]:
     for site in compared:
         site.dns = _problem(site, found, ingresses, {public.get(own, own) for own in site.addresses})
     return sites
+
+
+def note_visitors(session: ClientSession, sites: Sequence[Site]) -> None:
+    """Add to each site whether its visitors would follow a failover."""
+    notes = visitors.notes(session, look_up, {site.host for site in sites}) if sites else {}
+    for site in sites:
+        site.visitors = notes.get(site.host, "")
 
 
 def _problem(site: Site, found: Mapping[str, set[str]], ingresses: Collection[str], shown: Collection[str]) -> str:
@@ -90,6 +98,6 @@ def lines(sites: Sequence[Site]) -> list[str]:
     return [
         show.cell(text) if text == site.url else f"  {show.cell(text)}"
         for site in sites
-        for text in (site.url, site.dns, site.detail)
+        for text in (site.url, site.dns, site.detail, site.visitors)
         if text
     ]

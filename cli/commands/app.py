@@ -497,6 +497,7 @@ def app_status(session: ClientSession, name: str) -> Answer:
     """Show an application, its services and their units."""
     status = session.call(app_verbs.STATUS(name, sites=True))
     found = sites.checked(session, status.get("sites", []))
+    sites.note_visitors(session, found)
     status["sites"], urls = to_builtins(found), [*sites.lines(found), ""] if found else []
     tables = Table([status], _APP_COLUMNS), Table(status["services"], SERVICE_COLUMNS)
     instances = Table(status["instances"], show.UNIT_USAGE_COLUMNS)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import BinaryIO
 
 import click
 
 from actors.operator.verbs import ingress as ingress_verbs
+from fleet.steering.records import COMMAND_S, Provider
 from fleet.version import EXTENDS_ACME, FACES_INTERNET, refusal
 
 from ..doctor import entrances
@@ -14,6 +16,7 @@ from ..output.show import PROBLEMS_SHOWN, Answer, Columns, Table, stamp
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
 from .acme_options import acme_options, read_authority, terms_of
+from .ingress_steering import ingress_confirm, ingress_dns, ingress_test, read_credentials
 from .options import answers, lists, pass_session
 
 _ROUTE_COLUMNS = [
@@ -42,6 +45,10 @@ def ingress() -> None:
     The ingress is the cluster's reverse proxy. A unit receives the requests for a host name by setting Route= in
     [X-Argosy].
     """
+
+
+for _command in (ingress_confirm, ingress_dns, ingress_test):
+    ingress.add_command(_command)
 
 
 @ingress.command("enable")
@@ -95,7 +102,8 @@ def ingress() -> None:
     "--floating-address",
     metavar="ADDRESS",
     multiple=True,
-    help="An unused IP address to use as a virtual IP on one healthy ingress; repeatable, '' for none.",
+    help="An IP address to keep on one healthy ingress: an unused one, or a floating IP of your provider; "
+    "repeatable, '' for none.",
 )
 @click.option(
     "--floating-command",
@@ -105,6 +113,28 @@ def ingress() -> None:
 )
 @click.option(
     "--floating-secret", metavar="NAME", help="A secret that --floating-command can read from $CREDENTIALS_DIRECTORY."
+)
+@click.option(
+    "--floating-provider",
+    type=click.Choice([*(provider.value for provider in Provider), "vrrp"]),
+    help="Let the cluster choose the holder, and move the address with this cloud's API or with --floating-command. "
+    "Initially vrrp: the machines elect the holder among themselves, which most clouds block.",
+)
+@click.option(
+    "--floating-token-file",
+    type=click.File("rb"),
+    metavar="FILE",
+    help="A file with the cloud's API token; - for standard input.",
+)
+@click.option("--floating-endpoint", metavar="URL", help="The URL of the cloud's API, if it is not the public one.")
+@click.option(
+    "--floating-take-over", is_flag=True, help="Take the address once, even from a server outside this cluster."
+)
+@click.option(
+    "--floating-timeout",
+    metavar="SECONDS",
+    type=int,
+    help=f"The time limit of --floating-command with --floating-provider command; initially {COMMAND_S}.",
 )
 @answers
 @pass_session
@@ -126,6 +156,11 @@ def ingress_enable(
     acme_dns: str | None = None,
     acme_dns_secret: str | None = None,
     acme_dns_resolver: str | None = None,
+    floating_provider: str | None = None,
+    floating_token_file: BinaryIO | None = None,
+    floating_endpoint: str | None = None,
+    floating_take_over: bool = False,
+    floating_timeout: int | None = None,
 ) -> Answer:
     """Start HAProxy on the machines, and wait until it is ready.
 
@@ -133,8 +168,12 @@ def ingress_enable(
     """
     if all_machines and machine_metadata:
         die("--all-machines and --machine-metadata exclude each other", USAGE)
-    command = ingress_verbs.ENABLE(
-        within=session.timeout,
+    provider_options = floating_provider, floating_token_file, floating_endpoint, floating_timeout
+    has_provider = floating_take_over or any(option is not None for option in provider_options)
+    verb = ingress_verbs.ENABLE_WITH_PROVIDER if has_provider else ingress_verbs.ENABLE
+    within = session.timeout + ((floating_timeout or COMMAND_S) if has_provider else 0)
+    command = verb(
+        within=within,
         machine_metadata=list(machine_metadata) if machine_metadata or all_machines else None,
         acme=acme,
         acme_email=acme_email,
@@ -150,8 +189,13 @@ def ingress_enable(
         acme_dns=acme_dns,
         acme_dns_secret=acme_dns_secret,
         acme_dns_resolver=acme_dns_resolver,
+        floating_provider=floating_provider,
+        floating_token=read_credentials(floating_token_file) if floating_token_file is not None else None,
+        floating_endpoint=floating_endpoint,
+        floating_take_over=floating_take_over or None,
+        floating_timeout_s=floating_timeout,
     )
-    rows = session.call(command, session.timeout + 5)
+    rows = session.call(command, within + 5)
     if acme:
         warn(terms_of(acme))
     asks_for_more = any((*trusted_proxy, *proxy_protocol, *floating_address, floating_command, stop_notice))

@@ -25,6 +25,7 @@ from transport import ca
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
+from ..apps import sites, visitors
 from ..session import ClientSession, default_context
 from . import entrances
 
@@ -114,6 +115,8 @@ class Examination:
                 self._findings.skip(Check.NETWORK, str(error))
             return
         self._findings.add(problems)
+        for host, note in visitors.notes(self._session, sites.look_up).items():
+            self._findings.note(Check.NETWORK, f"{host}: {note}")
         if silent:
             self._findings.skip(
                 Check.NETWORK, f"the ingress of {some(silent)}: none of its ports is reachable from this computer"

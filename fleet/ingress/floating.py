@@ -119,7 +119,8 @@ def disagreement(states: Mapping[str, str]) -> str:
     if len(holders) > 1:
         return (
             f"{' and '.join(holders)} each hold the floating address, because they do not hear each other; "
-            "let their firewalls accept VRRP (IP protocol 112) from each other"
+            "let their firewalls accept VRRP (IP protocol 112) from each other. Where they cannot, as in a cloud, "
+            "let the cluster choose the holder with 'argosy ingress enable --floating-provider'"
         )
     if holders:
         return ""

@@ -47,7 +47,7 @@ def _run(request: Request) -> Outcome:
         process = subprocess.run(
             [sys.executable, "-P", "-m", "runners.notify"],
             input=msgspec.json.encode(request),
-            env=_environment(),
+            env=child_environment(),
             cwd="/",
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
@@ -64,7 +64,8 @@ def _run(request: Request) -> Outcome:
         return Outcome(f"the process that sends has ended with status {process.returncode}", may_have_arrived=True)
 
 
-def _environment() -> dict[str, str]:
+def child_environment() -> dict[str, str]:
+    """The variables of a Python process that makes requests with credentials."""
     variables = {name: value for name, value in os.environ.items() if name.upper() in _PASSED}
     variables["PYTHONPATH"] = os.pathsep.join([str(ROOT), *filter(None, sys.path)])  # a slot has its own packages
     variables["NETRC"] = os.devnull  # or requests would send the passwords in root's ~/.netrc

@@ -21,6 +21,7 @@ from ..call import Call
 from ..verbs.app import Site
 from .certificates import list_certificates
 from .ingress import items_below
+from .ingress_election import Steering
 
 #: The most sites that are listed, and the most ingresses whose addresses a client compares with the DNS.
 SITES_MAX, ADDRESSES_MAX = 100, 100
@@ -61,10 +62,13 @@ async def sites_of(call: Call, units: Iterable[str]) -> list[Site]:
 def _read(store: Store) -> tuple[bool, bool, tuple[str, ...], list[str]]:
     front, item = store.live.get(FRONT), store.live.get(FLOATING)
     floating = Floating.load(item.value) if item is not None else Floating("")
+    steering = Steering(store)
+    if (election := steering.election) is not None:
+        floating = Floating("", election.addresses, election.command)
     # a command may move an address or a DNS record that the cluster does not know
     is_direct = not floating.command and (front is None or not has_proxies(Front.load(front.value)))
     serving = [name_in(SERVING, key) for key in items_below(store, SERVING)]
-    return CONFIG in store.live, is_direct, floating.addresses, serving
+    return CONFIG in store.live, is_direct, (*floating.addresses, *steering.dns_state.published), serving
 
 
 def _certificate(row: CertificateRow | None) -> tuple[str, str]:

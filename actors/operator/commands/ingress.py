@@ -17,7 +17,8 @@ from fleet.ingress.front import FRONT
 from fleet.ingress.records import CONFIG, SERVING, UNIT, IngressConfig
 from fleet.ingress.settings import check_settings, is_selected
 from fleet.ingress.unit import unit_file
-from fleet.records import UNITS, Desired, Record, key_of
+from fleet.records import SECRETS, UNITS, Desired, Record, key_of
+from fleet.steering.records import ELECTION, SECRETS_PREFIX, STEERING
 from fleet.unitfile import parser, readings
 from fleet.version import HAS_INGRESS
 from kernel.errors import BadRequest, Failed
@@ -29,6 +30,7 @@ from ..fleet_mirror import FleetMirror
 from ..verbs.ingress import DisableArguments, EnableArguments
 from .edits import EDIT_TRIES
 from .ingress_acme import with_credentials
+from .ingress_election import Steering, change_election
 from .ingress_front import floating_of, front_of, holdings
 
 #: Seconds between two looks at the machines, and that one must have had a problem before ``enable`` stops waiting.
@@ -76,9 +78,8 @@ async def enable(call: Call, args: EnableArguments) -> list[ProxyRow]:
         if now >= deadline:
             waiting = ", ".join(row.machine for row in rows if row.state != "serving")
             if not waiting:
-                raise ReplicaError(
-                    TIMED_OUT, f"the floating address has not settled; see 'argosy unit logs {FLOATING_UNIT}'"
-                )
+                details = f"unit logs {FLOATING_UNIT}" if call.fleet.unit(FLOATING_UNIT) else "ingress list"
+                raise ReplicaError(TIMED_OUT, f"the floating address has not settled; see 'argosy {details}'")
             raise ReplicaError(TIMED_OUT, f"HAProxy does not serve on {waiting} yet; see 'argosy unit status {UNIT}'")
         await call.actor.sleep(POLL_S)
 
@@ -94,12 +95,17 @@ def _settled_after_s(rows: list[ProxyRow]) -> float:
 
 async def note_holdings(call: Call, rows: list[ProxyRow]) -> None:
     """Add each machine's part in the floating address, if there is one."""
-    found = await holdings(call)
+    steering = await call.read(Steering)
+    found = steering.holdings(call.host.cluster) or await holdings(call)
     concerned = [row for row in rows if row.machine in found]
     for row in concerned:
         row.floating, row.problem = found[row.machine].state, row.problem or found[row.machine].problem
-    if first := next((row for row in concerned if not row.problem and row.floating != "starting"), None):
+    agreeing = (row for row in concerned if not row.problem and row.floating != "starting")
+    if steering.election is None and (first := next(agreeing, None)):
         first.problem = disagreement({name: holding.state for name, holding in found.items()})
+    if (problems := steering.problems(call.host.cluster)) and rows:
+        first = next((row for row in rows if row.floating in ("moving", "holding")), rows[0])
+        first.problem = "; ".join(dict.fromkeys(filter(None, (first.problem, *problems.values()))))
 
 
 def _launched(unit: str, text: str, item: Item | None) -> Record:
@@ -117,7 +123,9 @@ async def _store(call: Call, args: EnableArguments) -> IngressConfig:
             wanted = f" has the metadata {' and '.join(config.machine_metadata)}" if config.machine_metadata else ""
             raise BadRequest(f"no machine that takes units{wanted}; 'argosy machine list' shows them")
         _, proxy_item, front_item, floating_item, announcer_item = items
-        front, floating = front_of(call, front_item, args), await floating_of(call, floating_item, config, args)
+        front, steering = front_of(call, front_item, args), await call.read(Steering)
+        election = await change_election(call, steering, floating_item, config, args)
+        floating = await floating_of(call, floating_item, config, election.vrrp)
         proxy, announcer = _launched(UNIT, unit_file(config.machine_metadata), proxy_item), None
         if floating is not None:
             text = keepalived.unit_file(config.machine_metadata, floating.secret)
@@ -125,11 +133,11 @@ async def _store(call: Call, args: EnableArguments) -> IngressConfig:
         values = [record.dump() if record else None for record in (config, proxy, front, floating, announcer)]
         rows = list(zip(_KEYS, items, values, strict=True))
         changes = {key: value for key, item, value in rows if value != (item.value if item is not None else None)}
-        if not changes:
+        if not (changes or election.steps):
             return config
         guards = [commands.modified_at(key, item.mod if item is not None else 0) for key, item, _ in rows]
         steps = [commands.delete(key) if value is None else commands.put(key, value) for key, value in changes.items()]
-        if revision := await call.transaction(guards, steps):
+        if revision := await call.transaction([*guards, *steering.unchanged(ELECTION)], [*steps, *election.steps]):
             if any(key.startswith(UNITS) for key in changes):
                 await call.fleet.catch_up(UNITS, revision)
             return config
@@ -193,7 +201,8 @@ async def disable(call: Call, args: DisableArguments) -> bool:
     await fleet.wait_until_ready()
     if not await call.read(lambda store: CONFIG in store.live):
         return False
-    await call.transaction([], [commands.delete(key) for key in _KEYS])
+    steering = [commands.delete_range(key, prefix_end(key)) for key in (STEERING, key_of(SECRETS, SECRETS_PREFIX))]
+    await call.transaction([], [*map(commands.delete, _KEYS), *steering])
     await fleet.until(
         lambda: (
             not any(fleet.unit(unit) or fleet.placements_of(unit) or fleet.states_of(unit) for unit in units) or None

@@ -54,7 +54,7 @@ async def floating_of(call: Call, item: Item | None, config: IngressConfig, args
         return None
     stored = Floating.load(item.value) if item is not None else Floating(call.host.ports.rng.token()[:8])
     try:
-        floating = _changed(stored, args)
+        floating = changed_floating(stored, args)
     except ValueError as error:
         raise BadRequest(str(error)) from None
     if not (floating.addresses or floating.command):
@@ -76,7 +76,8 @@ async def floating_of(call: Call, item: Item | None, config: IngressConfig, args
     return floating
 
 
-def _changed(floating: Floating, args: EnableArguments) -> Floating:
+def changed_floating(floating: Floating, args: EnableArguments) -> Floating:
+    """Apply the options for the addresses, the command and its secret; raises ``ValueError``."""
     if args.floating_addresses is not None:
         floating = replace(floating, addresses=floats.parse_addresses(args.floating_addresses))
     if (command := args.floating_command) is not None:

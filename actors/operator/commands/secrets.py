@@ -13,6 +13,7 @@ from fleet.images.logins import LOGINS_MAX, Login
 from fleet.ingress.certificates import SECRETS_PREFIX
 from fleet.notify.records import SECRETS_PREFIX as NOTIFY_PREFIX
 from fleet.records import SECRETS, key_of, name_in
+from fleet.steering.records import SECRETS_PREFIX as STEERING_PREFIX
 from fleet.storage.cluster import CLIENT_KEY, SERVER_SEED
 from fleet.unitfile import secrets
 from fleet.version import LOGS_IN_BY_PATH
@@ -134,12 +135,12 @@ async def delete(call: Call, args: SecretArguments) -> bool:
 
 
 def _names(store: Store) -> list[str]:
-    """Without versions, the keys of certificates and of the storage, and the URLs of notifications."""
+    """Without versions, the keys of certificates and of the storage, and what reaches outside services."""
     names = (name_in(SECRETS, key) for key, _ in store.range(SECRETS, prefix_end(SECRETS)))
     return [
         name
         for name in names
-        if not name.startswith((SECRETS_PREFIX, NOTIFY_PREFIX, CLIENT_KEY, SERVER_SEED))
+        if not name.startswith((SECRETS_PREFIX, NOTIFY_PREFIX, STEERING_PREFIX, CLIENT_KEY, SERVER_SEED))
         and not secrets.is_version(name)
     ]
 

@@ -17,11 +17,13 @@ from fleet.ingress.records import CONFIG, INGRESS, ROUTES, RouteRecord
 from fleet.ingress.servers import target
 from fleet.records import endpoints_prefix, key_of
 from fleet.troubles import ingress
+from fleet.troubles.steering import of_steering
 from fleet.troubles.trouble import Trouble
 
 from ...ingress.sources import routed_endpoint
 from ..call import Call
 from ..commands.certificates import unreadable_secrets
+from ..commands.ingress_election import Steering
 from ..commands.ingress_front import holdings
 from ..fleet_mirror import FleetMirror
 from .examiner import Examiner
@@ -74,6 +76,8 @@ async def _find(call: Call, examiner: Examiner) -> list[Trouble]:
         return [*found, ingress.not_running()]
     if not call.fleet.last_seen_s:  # without a quorum, it is not known which machines are up
         found += ingress.of_floating_address(await holdings(call, HOLDING_S, linearizable=False))
+    steering = await call.read(Steering, linearizable=False)
+    found += of_steering(steering.problems(call.host.cluster), steering.holder.is_moving)
     routes = iter(list(examiner.routed))
     while some := list(islice(routes, TURN_ROUTES)):
         for route in await call.read(partial(_unserved, some), linearizable=False):

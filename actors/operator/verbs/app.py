@@ -79,6 +79,7 @@ class Site(Struct):
     detail: str  # what keeps a browser from showing it
     addresses: list[str]  # of the ingresses; none if visitors come by way of others
     dns: str = ""  # the client adds what is wrong with the name
+    visitors: str = ""  # the client adds a note unless visitors are known to follow a failover at once
 
 
 class RollbackArguments(AppArguments, frozen=True):

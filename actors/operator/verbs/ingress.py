@@ -34,6 +34,11 @@ class EnableArguments(DisableArguments, frozen=True):
     acme_dns: str | None = None
     acme_dns_secret: str | None = None
     acme_dns_resolver: str | None = None
+    floating_provider: str | None = None
+    floating_token: str | None = None
+    floating_endpoint: str | None = None
+    floating_take_over: bool | None = None
+    floating_timeout_s: int | None = None
 
 
 class LogsArguments(Arguments, frozen=True):
@@ -68,6 +73,8 @@ class Entrance(Struct, frozen=True):
 
 
 ENABLE = Verb("ingress.enable", EnableArguments)
+#: The same command under a name that older hosts refuse: they would ignore the provider, and use VRRP.
+ENABLE_WITH_PROVIDER = Verb("ingress.enable-with-provider", EnableArguments)
 DISABLE = Verb("ingress.disable", DisableArguments)
 LIST = Verb("ingress.list", Arguments)
 LOGS = Verb("ingress.logs", LogsArguments)

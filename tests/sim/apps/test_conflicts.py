@@ -43,6 +43,7 @@ from fleet.records import (
     VolumePhase,
     key_of,
 )
+from fleet.steering.records import TOUR, Tour
 from fleet.storage.cluster import CLUSTER, Member, StorageCluster
 from fleet.updates.rounds import ROUND, RebootRound
 from kernel.backups import Snapshot
@@ -251,6 +252,7 @@ STAGES: dict[Kind, Callable[[Scene], object]] = {
     Kind.STORAGE_CHANGE: lambda scene: scene.plant(
         CLUSTER, StorageCluster("id", members=(Member("9", "m9", "10.0.0.9", 1, 2**30),))
     ),
+    Kind.INGRESS_TEST: lambda scene: scene.plant(TOUR, Tour("id", "1", "2")),
     Kind.CERTIFICATE_ORDER: lambda scene: scene.plant(
         certificates.ORDERS + b"shop.example", certificates.OrderRecord("", "")
     ),
@@ -269,6 +271,7 @@ LISTED = {
     certificates.ORDERS: Kind.CERTIFICATE_ORDER,
     UPDATES: Kind.SYSTEM_UPDATE,
     ROUND: Kind.REBOOT,
+    TOUR: Kind.INGRESS_TEST,
 }
 
 

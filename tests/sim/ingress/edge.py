@@ -137,8 +137,12 @@ class Edge(Stage):
 
     def __init__(self, world: World, monkeypatch: pytest.MonkeyPatch, size: int = 1, agents: int = 0) -> None:
         self.proxies: dict[str, SimProxy] = {}
-        super().__init__(world, 1, size, lambda fleet: self.proxies.update(add_proxies(fleet, monkeypatch)), agents)
+        super().__init__(world, 1, size, lambda fleet: self.prepare(fleet, monkeypatch), agents)
         self.wait(lambda: [row["state"] for row in self.fleet.do("machine.list")] == ["ready"] * (size + agents))
+
+    def prepare(self, fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+        """Add ports, before the machines start."""
+        self.proxies.update(add_proxies(fleet, monkeypatch))
 
     def send(self, verb: str, token: str = "", on: str = "m1", **args: Any) -> Any:
         """Send a command once, and return its future."""

@@ -222,7 +222,7 @@ def test_the_doctor_tries_the_ingress_from_the_client(edge: Edge, monkeypatch: p
     monkeypatch.setattr(edge.proxies["a1"], "open_ports", lambda: [80, 443])
     (entrance,) = edge.ask("ingress.entrances")
     session = Mock(identity=lambda: None, ssh=dict, reached_at=lambda: {entrance["transport"]: "public:7001"})
-    session.try_call = lambda command: edge.ask(command.verb, **command.args)
+    session.try_call = lambda command, seconds=0: edge.ask(command.verb, **command.args)
     assert examine(80, 443).checks == {Check.NETWORK: "ok"}
     assert examine().checks == {Check.NETWORK: "unchecked"}
     assert [(one.fix_on, one.fix) for one in examine(7001).problems] == [

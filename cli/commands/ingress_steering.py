@@ -1,0 +1,174 @@
+"""The ingress's commands about DNS records, the test of the floating address, and restored clusters."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from dataclasses import asdict
+from typing import BinaryIO
+
+import click
+import msgspec
+from msgspec.structs import replace
+
+from actors.operator.verbs import steering as steering_verbs
+from actors.operator.verbs.steering import DnsArguments, DnsChange
+from fleet.steering import dns
+from fleet.steering.ports import DNS_S
+from fleet.troubles.report import some
+
+from ..output.show import Answer, Columns, Table
+from ..session import FAILED, USAGE, ClientSession, die, warn
+from .options import answers, pass_session
+
+#: The most bytes of a file with credentials.
+_CREDENTIALS_BYTES_MAX = 16_384
+_TOUR_COLUMNS: Columns = [
+    ("MACHINE", "machine"),
+    ("MOVE", lambda row: "-" if row["move_s"] is None else f"{row['move_s']:.1f} s"),
+    ("A VISITOR WAITED", lambda row: row["problem"] or f"{row['waited_s']:.1f} s"),
+]
+_yes_option = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+
+
+def read_credentials(file: BinaryIO) -> str:
+    """The text of a file with credentials, without the space around it."""
+    data = file.read(_CREDENTIALS_BYTES_MAX + 1)
+    try:
+        text = data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig").strip()
+    except UnicodeDecodeError:
+        text = ""
+    if not text or len(data) > _CREDENTIALS_BYTES_MAX:
+        die(f"{file.name}: expected a text file of at most {_CREDENTIALS_BYTES_MAX} bytes with the credentials", USAGE)
+    return text
+
+
+def _ask_to_continue(yes: bool) -> None:
+    if yes:
+        return
+    if not sys.stdin.isatty():
+        die("nothing was changed; add --yes to continue without a terminal", USAGE)
+    if not click.confirm("Continue?", err=True):
+        die("nothing was changed", FAILED)
+
+
+@click.group("dns")
+def ingress_dns() -> None:
+    """Keep DNS records pointed at the healthy ingress machines.
+
+    This works across providers, but helps only visitors who arrive after the records' TTL. A floating address also
+    helps those who are already connected.
+    """
+
+
+@ingress_dns.command("enable")
+@click.argument("names", nargs=-1, required=True, metavar="NAME...")
+@click.option("--zone", "zones", multiple=True, required=True, help="The DNS zone that has the names; repeatable.")
+@click.option("--provider", required=True, help="rfc2136, or a provider of Lexicon, such as cloudflare or hetzner.")
+@click.option(
+    "--credentials",
+    type=click.File("rb"),
+    metavar="FILE",
+    help="The provider's options, as lines such as auth_token=...; - for standard input. Needed the first time.",
+)
+@click.option("--ttl", default=dns.TTL_S, show_default=True, metavar="SECONDS", help="The TTL of new records.")
+@click.option("--dry-run", is_flag=True, help="Only show the change.")
+@_yes_option
+@answers
+@pass_session
+def ingress_dns_enable(
+    session: ClientSession,
+    names: tuple[str, ...],
+    zones: tuple[str, ...],
+    provider: str,
+    credentials: BinaryIO | None,
+    ttl: int,
+    dry_run: bool,
+    yes: bool,
+) -> Answer:
+    """Hand the A and AAAA records of these names over to the cluster.
+
+    The command shows the change first. The names replace those of an earlier command, and no other record is changed.
+    """
+    text = read_credentials(credentials) if credentials is not None else ""
+    arguments = DnsArguments(list(names), list(zones), provider, text, ttl, dry_run=True)
+    seconds = session.timeout + DNS_S
+    answer = session.call(steering_verbs.ENABLE_DNS.of(arguments), seconds)
+    lines = list(_describe(msgspec.convert(answer, DnsChange), arguments))
+    if dry_run:
+        return Answer(answer, *lines)
+    for line in lines:
+        click.echo(line, err=True)
+    _ask_to_continue(yes)
+    command = steering_verbs.ENABLE_DNS.of(replace(arguments, dry_run=False))
+    answer = session.call(command, seconds + dns.FIRST_UPDATE_S)
+    return Answer(answer, "the records follow the healthy ingress machines")
+
+
+def _describe(change: DnsChange, arguments: DnsArguments) -> Iterator[str]:
+    for records in change.records:
+        for address in sorted({*records.before, *records.after}):
+            mark = "-" if address not in records.after else " " if address in records.before else "+"
+            yield f"{mark} {records.name} {'AAAA' if ':' in address else 'A'} {address}"
+    if change.left_out:
+        remedy = f"'argosy machine metadata MACHINE {dns.METADATA[4]}=ADDRESS' states one"
+        yield f"Left out for lack of a known public address: {some(change.left_out)}; {remedy}."
+    if change.released:
+        yield f"No longer maintained: {some(change.released)}."
+    if (longest := max(records.ttl for records in change.records)) > arguments.ttl:
+        yield f"The present records have a TTL of up to {longest} s; lower it at the provider if it stays."
+    if arguments.provider == "cloudflare":
+        yield "New records are not proxied by Cloudflare."
+    yield (
+        f"After a failure, this helps only visitors who arrive after the TTL of {arguments.ttl} s. "
+        "An open browser tab can wait for minutes."
+    )
+
+
+@ingress_dns.command("disable")
+@pass_session
+def ingress_dns_disable(session: ClientSession) -> None:
+    """Stop maintaining the records, and delete the credentials. The records stay as they are."""
+    names = session.call(steering_verbs.DISABLE_DNS())
+    click.echo(f"no longer maintained: {', '.join(names)}" if names else "no DNS records were maintained")
+
+
+@click.command("confirm")
+@_yes_option
+@pass_session
+def ingress_confirm(session: ClientSession, yes: bool) -> None:
+    """Confirm that this restored cluster replaces the old one.
+
+    Until then, it uses no provider's token. Afterwards it takes the floating address and the DNS records, even if
+    the old cluster still runs.
+    """
+    warn("this cluster will take the floating address and the DNS records; switch the old cluster off first")
+    _ask_to_continue(yes)
+    taken = session.call(steering_verbs.CONFIRM())
+    click.echo(f"this cluster now maintains {', '.join(taken)}" if taken else "nothing needed confirmation")
+
+
+@click.command("test")
+@click.argument("url")
+@_yes_option
+@answers
+@pass_session
+def ingress_test(session: ClientSession, url: str, yes: bool) -> Answer:
+    """Move the floating address to each machine in turn, and measure how long a visitor of URL waits.
+
+    Each move breaks open connections. URL is fetched from this computer, at the floating address. The address returns
+    to its present holder at the end, even if this command is killed.
+    """
+    from ..tour import Visitor, tour
+
+    plan = session.fetch(steering_verbs.PLAN_TOUR.query())
+    try:
+        visitor = Visitor(url, plan.addresses)
+    except ValueError as error:
+        die(str(error), USAGE)
+    if problem := visitor.fetch():
+        die(f"nothing was moved, because {url} does not work at {visitor.address} now: {problem}", FAILED)
+    warn(f"the floating address will move to {', '.join(plan.machines)}; each move breaks all open connections")
+    _ask_to_continue(yes)
+    rows = [asdict(stop) for stop in tour(session, visitor)]
+    return Answer(rows, Table(rows, _TOUR_COLUMNS), status=FAILED if any(row["problem"] for row in rows) else 0)

@@ -1,0 +1,1 @@
+"""Steering of visitors to healthy ingress machines by the cluster's leader: a floating address, and DNS records."""

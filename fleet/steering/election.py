@@ -1,0 +1,104 @@
+"""The rules by which the leader chooses the holder of a floating address."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from ipaddress import ip_address, ip_network
+from typing import NamedTuple
+
+from .ports import Assignment, Obstacle, Server, SteeringError
+from .records import Holder
+
+
+class Candidate(NamedTuple):
+    """A machine that has a lease, and whose HAProxy is running."""
+
+    name: str
+    is_leaving: bool  # it is being drained or shut down, or is no longer selected for the ingress
+    metadata: Mapping[str, str]
+
+
+def staying(candidates: Mapping[str, Candidate]) -> list[str]:
+    """The machines that should get visitors, in the order of their names.  Those that leave are the last resort."""
+    ordered = sorted(candidates, key=lambda machine: candidates[machine].name)
+    return [machine for machine in ordered if not candidates[machine].is_leaving] or ordered
+
+
+def choose(holder: Holder, able: Mapping[str, Candidate], avoided: Collection[str] = (), wish: str = "") -> str:
+    """The machine that should hold the address.  Every move breaks connections, so it stays where it can.
+
+    ``avoided`` are the machines to which a move has failed recently, and ``wish`` is the one that a test asks for.
+    """
+    fit = staying(able)
+    preferred = [machine for machine in fit if machine not in avoided] or fit
+    return next((machine for machine in (wish, holder.chosen, holder.arrived, *preferred) if machine in preferred), "")
+
+
+def server_of(addresses: Sequence[str], servers: Sequence[Server], assignments: Sequence[Assignment]) -> str:
+    """The server that has a machine's addresses and can get the floating ones; empty unless there is exactly one.
+
+    Two private networks of one account may use the same range, so a public address outweighs private ones.
+    """
+    own = [ip_address(address) for address in addresses]
+
+    def weight(server: Server) -> tuple[int, int]:
+        networks = [ip_network(network, strict=False) for network in server.networks]
+        shared = [str(address) for address in own if any(address in network for network in networks)]
+        return sum(map(is_public, shared)), len(shared)
+
+    weights = {server: weight(server) for server in servers}
+    best = max(weights.values(), default=(0, 0))
+    found = [server for server in servers if weights[server] == best]
+    if best == (0, 0) or len(found) != 1:
+        return ""
+    return found[0].id if all(found[0].region == assignment.region for assignment in assignments) else ""
+
+
+_PRIVATE = tuple(map(ip_network, ("10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7")))
+
+
+def is_public(text: str) -> bool:
+    """Whether visitors from the Internet could reach an address."""
+    address = ip_address(text)
+    return not (address.is_loopback or address.is_link_local or any(address in network for network in _PRIVATE))
+
+
+def foreign(holder: Holder, assignments: Sequence[Assignment]) -> list[Assignment]:
+    """The addresses that are on a server from which the cluster must not take them."""
+    allowed = {"", *holder.servers.values(), *holder.released_by}
+    return [assignment for assignment in assignments if assignment.server not in allowed]
+
+
+def refuse_foreign(holder: Holder, assignments: Sequence[Assignment]) -> None:
+    """Raise :class:`SteeringError` if one of the addresses is on such a server."""
+    if found := foreign(holder, assignments):
+        raise SteeringError(
+            Obstacle.INVALID,
+            f"{found[0].address} is assigned to the server {found[0].server}, which is not an ingress machine of this "
+            "cluster; to take it from there, run 'argosy ingress enable' with --floating-take-over",
+        )
+
+
+def location(holder: Holder, assignments: Sequence[Assignment]) -> str:
+    """The chosen machine if it has all the addresses, or else another that has one of them; empty if there is none."""
+    servers = {assignment.server for assignment in assignments}
+    if holder.servers.get(holder.chosen) and servers == {holder.servers[holder.chosen]}:
+        return holder.chosen
+    others = (machine for machine, server in sorted(holder.servers.items()) if server and server in servers)
+    return next((machine for machine in others if machine != holder.chosen), "")
+
+
+def servers_with(assignments: Sequence[Assignment]) -> tuple[str, ...]:
+    """The servers that have one of the addresses."""
+    return tuple(sorted({assignment.server for assignment in assignments if assignment.server}))
+
+
+def lack_of_servers(holder: Holder, names: Mapping[str, str]) -> str:
+    """Why the address could not fail over among these machines, whose names are given by id; empty if it could."""
+    unable = sorted(name for machine, name in names.items() if holder.servers.get(machine) == "")
+    if not unable or len(names) - len(unable) >= 2:
+        return ""
+    return (
+        f"{', '.join(unable)} cannot hold the floating address: no single server in the token's project and in the "
+        "address's region has the same IP address"
+    )

@@ -1,0 +1,31 @@
+"""The process that changes DNS records.  It reads a job, and writes a result: see ``providers.py``."""
+
+from __future__ import annotations
+
+import math
+import resource
+import signal
+import sys
+from contextlib import redirect_stdout
+
+import msgspec
+
+from fleet.steering.ports import DNS_S, DnsJob
+
+from ..machine import priority
+from .dns_records import update
+
+
+def main() -> None:
+    """Run the job on standard input."""
+    job = msgspec.json.decode(sys.stdin.buffer.read(), type=DnsJob)
+    signal.alarm(math.ceil(DNS_S) + 1)  # in case the host ends first
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # a core dump would hold the credentials
+    priority.reset()
+    with redirect_stdout(sys.stderr):
+        result = update(job)
+    sys.stdout.buffer.write(msgspec.json.encode(result))
+
+
+if __name__ == "__main__":
+    main()

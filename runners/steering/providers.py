@@ -1,0 +1,94 @@
+"""The real :class:`fleet.steering.ports.Providers`.  The providers' libraries are loaded when they are first used."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import threading
+from collections.abc import Callable
+
+import msgspec
+from msgspec import Struct
+
+from fleet.ingress.proxy import Done
+from fleet.steering.ports import DNS_S, Account, Assignment, DnsJob, Obstacle, Providers, RecordSet, SteeringError
+from fleet.steering.records import Provider
+
+from ..notify.port import child_environment
+from .clouds import Cloud
+
+
+class DnsResult(Struct):
+    """What the process that changes DNS records writes."""
+
+    records: list[RecordSet] = []
+    cause: Obstacle | None = None
+    error: str = ""
+
+
+class HostProviders(Providers):
+    """Waits for each request in a daemon thread."""
+
+    def assignments(self, account: Account, done: Done) -> None:
+        in_thread(lambda: _cloud(account).assignments(), done)
+
+    def servers(self, account: Account, done: Done) -> None:
+        in_thread(lambda: _cloud(account).servers(), done)
+
+    def assign(self, account: Account, assignment: Assignment, server: str, done: Done) -> None:
+        in_thread(lambda: _cloud(account).assign(assignment, server), done)
+
+    def has_finished(self, account: Account, action: str, done: Done) -> None:
+        in_thread(lambda: _cloud(account).has_finished(action), done)
+
+    def update_records(self, job: DnsJob, done: Done) -> None:
+        in_thread(lambda: _update_records(job), done)
+
+
+def in_thread(work: Callable[[], object], done: Done) -> None:
+    """Do blocking work.  The text of an unexpected error is dropped, because it could contain a credential."""
+
+    def run() -> None:
+        try:
+            result = work()
+        except SteeringError as error:
+            done(None, error)
+        except Exception as error:
+            done(
+                None, SteeringError(Obstacle.UNAVAILABLE, f"an unexpected error has occurred ({type(error).__name__})")
+            )
+        else:
+            done(result, None)
+
+    threading.Thread(target=run, name="steering", daemon=True).start()
+
+
+def _cloud(account: Account) -> Cloud:
+    if account.election.provider is Provider.HETZNER:
+        from .hetzner import Hetzner
+
+        return Hetzner(account)
+    from .digitalocean import DigitalOcean
+
+    return DigitalOcean(account)
+
+
+def _update_records(job: DnsJob) -> list[RecordSet]:
+    """Lexicon's requests have no time limit, so they are made by a process, which can be ended."""
+    try:
+        process = subprocess.run(
+            [sys.executable, "-P", "-m", "runners.steering"],
+            input=msgspec.json.encode(job),
+            env=child_environment(),
+            cwd="/",
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,  # a traceback could show the credentials
+            timeout=DNS_S,
+            check=True,
+        )
+    except subprocess.TimeoutExpired:
+        raise SteeringError(Obstacle.UNAVAILABLE, f"the DNS provider has not answered within {DNS_S:g} s") from None
+    result = msgspec.json.decode(process.stdout, type=DnsResult)
+    if result.cause is not None:
+        raise SteeringError(result.cause, result.error)
+    return result.records

@@ -1,0 +1,66 @@
+"""Lexicon's provider for dynamic updates (RFC 2136), with its faults corrected.
+
+In Lexicon 3.25, it cannot list an existing record, takes a refused update for a success, and knows only port 53.
+"""
+
+from __future__ import annotations
+
+from ipaddress import ip_address
+
+import dns.message
+import dns.query
+import dns.rcode
+import dns.rdatatype
+import dns.tsig
+from lexicon._private.providers import ddns
+from lexicon.config import ConfigResolver
+from lexicon.exceptions import AuthenticationError
+
+from fleet.steering.ports import REQUEST_S, Obstacle, SteeringError
+from kernel.host_port import split_host_port
+
+_EXPECTED = "--credentials: rfc2136 needs ddns_server=IP[:PORT] and auth_token=ALGORITHM:KEY-NAME:SECRET"
+
+
+class Rfc2136(ddns.Provider):
+    """Signs queries as well as updates, so that a key which the server no longer knows is noticed early."""
+
+    def __init__(self, config: ConfigResolver) -> None:
+        try:
+            super().__init__(config)  # type: ignore[no-untyped-call]
+            server = str(self.endpoint or "")
+            has_port = server.count(":") == 1 or "]:" in server
+            host, self._port = split_host_port(server) if has_port else (server, 53)
+            self._host = str(ip_address(host))
+        except (AttributeError, ValueError):
+            raise SteeringError(Obstacle.INVALID, _EXPECTED) from None
+        self.zone = self.domain
+
+    def _run_query(self, message: dns.message.Message) -> dns.message.Message:
+        try:
+            response = dns.query.tcp(message, self._host, timeout=REQUEST_S, port=self._port)
+        except (dns.tsig.PeerError, dns.tsig.BadSignature):
+            raise AuthenticationError from None
+        if response.rcode() in (dns.rcode.REFUSED, dns.rcode.NOTAUTH):
+            raise AuthenticationError
+        if response.rcode() not in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN):
+            raise SteeringError(Obstacle.UNAVAILABLE, f"the DNS server answers {dns.rcode.to_text(response.rcode())}")
+        return response
+
+    def list_records(
+        self, rtype: str | None = None, name: str | None = None, content: str | None = None
+    ) -> list[dict[str, object]]:
+        """The records of one type and name."""
+        assert rtype and name
+        query = dns.message.make_query(name, rtype)
+        query.use_tsig(self.keyring)
+        return [
+            {
+                "type": dns.rdatatype.to_text(found.rdtype),
+                "name": str(found.name),
+                "ttl": found.ttl,
+                "content": str(data),
+            }
+            for found in self._run_query(query).answer
+            for data in found
+        ]

@@ -1,0 +1,1 @@
+"""Tests of the clients of clouds and DNS providers."""

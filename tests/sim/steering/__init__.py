@@ -1,0 +1,1 @@
+"""A floating address and DNS records that the leader moves."""
