@@ -61,7 +61,7 @@ from .deploy import code, everyday, imports, pushes, releases, single
 from .lab import FULL, QUICK, Lab, MissingError
 from .storage import clones, costs, faults, pauses, restores, service, visitors
 from .table import Row
-from .traffic import fleet, names, one_address, power, rollouts, speeds
+from .traffic import fleet, names, one_address, open_tab, power, rollouts, speeds
 
 Work = Callable[[Lab], list[Row]]
 #: In this order: what needs quiet first, what kills last.
@@ -72,6 +72,7 @@ WORKS: dict[str, Work] = {
     "traffic-rollout": rollouts.rollouts,
     "traffic-power": power.power_cut,
     "traffic-floating": one_address.floating,
+    "traffic-provider": open_tab.power_cuts,
     "traffic-reboots": one_address.reboots,
     "traffic-change": names.change,
     "traffic-dns": names.answers,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
@@ -13,9 +13,9 @@ from playwright.sync_api import Browser, ConsoleMessage, Page, Request, expect, 
 
 from .waiting import PATIENCE_S
 
+_ONLY_LOOPBACK = "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost"
 #: Added to Playwright's own flags, which switch off background networking, updates, sync and reports.
 _FLAGS = [
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",
     "--no-proxy-server",
     "--no-pings",
     "--disable-background-networking",
@@ -27,14 +27,19 @@ _FLAGS = [
 
 
 @contextmanager
-def chromium() -> Iterator[Browser]:
-    """A headless browser.  Playwright runs an event loop in this thread meanwhile, so ``asyncio.run`` cannot."""
+def chromium(hosts: Mapping[str, str] = {}) -> Iterator[Browser]:
+    """A headless browser.  Playwright runs an event loop in this thread meanwhile, so ``asyncio.run`` cannot.
+
+    ``hosts`` has the address of each further name that it may reach, in a network that the caller has made.
+    """
     program = shutil.which("chromium")
     if program is None:
         pytest.skip("chromium is missing; as root: apt-get install chromium")
     expect.set_options(timeout=PATIENCE_S * 1000)
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=program, args=_FLAGS)
+        rules = [*(f"MAP {name} {address}" for name, address in hosts.items()), _ONLY_LOOPBACK]
+        flags = [*_FLAGS, f"--host-resolver-rules={', '.join(rules)}"]
+        browser = playwright.chromium.launch(executable_path=program, args=flags)
         try:
             yield browser
         finally:
