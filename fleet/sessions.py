@@ -8,7 +8,10 @@ from msgspec import Meta, Struct
 
 #: The most bytes of input in one exchange.
 PIECE_BYTES = 1024 * 1024
+#: The most requests of one observation.
+REQUESTS_MAX = 8
 
+_Word = Annotated[str, Meta(pattern=r"^[!-~]{1,500}\Z")]
 Text = Annotated[str, Meta(max_length=131_072, pattern=r"^[^\x00]*$")]
 Texts = Annotated[tuple[Text, ...], Meta(max_length=1000)]
 Port = Annotated[int, Meta(ge=1, le=65_535)]
@@ -52,8 +55,35 @@ class Connect(Struct, frozen=True, tag=True):
     port: Port
 
 
+class PageRequest(Struct, frozen=True):
+    """A GET request to a port of the container, as the ingress would send it for a route."""
+
+    route: _Word
+    port: Port
+    host: _Word
+    path: _Word
+    scheme: Literal["http", "https"]  # that the visitor has used
+
+
+PageRequests = Annotated[tuple[PageRequest, ...], Meta(max_length=REQUESTS_MAX)]
+
+
+class Observe(Struct, frozen=True, tag=True):
+    """Prints an ``Observation``."""
+
+    requests: PageRequests = ()
+
+
+class Observation(Struct, frozen=True):
+    """What a container shows to its network."""
+
+    is_running: bool = False
+    ports: tuple[str, ...] = ()  # such as 80/tcp
+    statuses: dict[str, int] = {}  # by route, if there was an answer
+
+
 #: The sessions that only containers have.
-Channel = Attach | Copy | Connect
+Channel = Attach | Copy | Connect | Observe
 
 
 class RunOptions(Struct, frozen=True, omit_defaults=True):

@@ -87,6 +87,7 @@ LIMITS_RELEASES = Feature("0.5.0", Scope.VOTERS, "setting the number of releases
 LOGS_IN_BY_PATH = Feature("0.5.0", Scope.ALL, "a login for a path of a registry")
 CLONES_APPLICATIONS = Feature("0.5.0", Scope.ALL, "a clone of an application")
 DEPLOYS_TO_CLONES = Feature("0.6.0", Scope.ALL, "'app deploy --clone'")
+COMPARES_RELEASES = Feature("0.6.0", Scope.ALL, "'app update --compare'")
 CONVERTS_PATHS = Feature("0.6.0", Scope.ALL, "turning a host path into a volume")
 STORES_CHOICES = Feature("0.6.0", Scope.ALL, "an option that is stored with an application, such as --route")
 JUDGES_STALLS = Feature("0.6.0", Scope.VOTERS, "setting or ending the grace period of a stalled machine")

@@ -13,6 +13,8 @@ from .commands import (
     app_data,
     app_data_checks,
     app_exports,
+    app_observations,
+    app_obstacles,
     app_readings,
     app_rehearsals,
     app_releases,
@@ -259,6 +261,9 @@ _ROWS = (
     _define(app_rehearsal.SERVICES, READ, app_rehearsals.list_services),
     _define(app_rehearsal.CHECK, OPERATE, app_updates.check, is_logged=False),
     _define(app_rehearsal.PLAN_UPDATE, OPERATE, app_updates.plan_update, is_logged=False),
+    _define(app_rehearsal.SUBJECTS, OPERATE, app_observations.list_subjects, is_logged=False),
+    _define(app_rehearsal.OBSERVE, OPERATE, app_observations.observe, is_logged=False),
+    _define(app_rehearsal.OBSTACLES, OPERATE, app_obstacles.list_obstacles, is_logged=False),
     _define(app_rehearsal.LOST_IMAGES, ADMINISTER, app_updates.lost_images, is_logged=False),
     # shipped files and versions of secrets
     _define(file_verbs.OFFER, OPERATE, shipped.offer, is_logged=False),

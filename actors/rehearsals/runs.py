@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
 from fleet.apps import failed_images
 from fleet.apps.backups.catalog import IMAGE, AppBackup
 from fleet.apps.records import Contents, release_key
 from fleet.apps.rehearsals import updates
+from fleet.apps.rehearsals.comparison import Subject
 from fleet.apps.rehearsals.records import CANDIDATES, Candidate, DataHold, Outcome, Proof, Purpose, Rehearsals, Verdict
 from fleet.causes import Cause, cause_of_old_message, cause_of_pull
 from fleet.images import names
@@ -19,8 +22,9 @@ from ..operator.commands.apps import AppStatus
 from ..operator.verbs import app as app_verbs
 from ..operator.verbs import app_backup, app_rehearsal
 from ..operator.verbs.app import ReleaseRow
-from ..operator.verbs.app_rehearsal import Service, UpdatePlan, deployment_of
+from ..operator.verbs.app_rehearsal import UpdatePlan, deployment_of
 from . import updating
+from .comparing import Comparison
 from .trial import POLL_S, Trial, culprit_of, is_image_deleted, remove_clone
 from .work import Ended, RunWork
 
@@ -89,19 +93,25 @@ async def _update(work: RunWork) -> None:
     plan = await work.do(planning, UpdatePlan)
     await updating.compare_images(work, plan.candidate)
     await updating.way_back(work, plan.local, only_checks=True)
-    updating.require_checks(work, await _rehearse(work, plan.candidate))
+    subjects = await updating.select_checked(work, plan.candidate)
+    if work.run.held:
+        planning = app_rehearsal.PLAN_UPDATE(work.name, work.run.images)
+        plan = await work.do(planning, UpdatePlan)
+    await _rehearse(work, plan.candidate, subjects if work.run.compares else ())
     backup = await updating.way_back(work, plan.local)
     plan = await work.do(planning, UpdatePlan)  # somebody may have stopped or scaled a service meanwhile
     await _release(work, plan.candidate, backup)
 
 
-async def _rehearse(work: RunWork, candidate: Candidate) -> list[Service]:
-    """Returns only if the release passes."""
+async def _rehearse(work: RunWork, candidate: Candidate, subjects: Sequence[Subject] = ()) -> None:
+    """Returns only if the release passes.  ``subjects``: the services to compare."""
     trial = Trial(work)
     await trial.start_live(deployment_of(work.name, candidate) if work.run.purpose is Purpose.DEPLOY else None)
+    comparison = Comparison(work, trial, subjects)
+    await comparison.observe_live()
     before = await trial.test("testing the live release")
     work.run = replace(work.run, report=replace(work.run.report, seconds=0.0))
-    if failure := await trial.deploy(candidate):
+    if failure := await trial.deploy(candidate) or await comparison.check_new():
         raise failure
     after = await trial.test("testing the new release")
     services = await trial.examine()
@@ -109,9 +119,13 @@ async def _rehearse(work: RunWork, candidate: Candidate) -> list[Service]:
         raise failure
     if failure := next(iter(after.values()), None):
         raise Ended(Outcome.INCONCLUSIVE, f"{failure.reason}, and it fails with the live release too", failure.log)
+    if work.run.purpose is Purpose.UPDATE:
+        updating.require_checks(work, services, subjects)
+    compared = {subject.name for subject in subjects if subject.is_comparable}
+    unchecked = tuple(name for name in work.run.report.unchecked if name not in compared)
+    work.run = replace(work.run, report=replace(work.run.report, unchecked=unchecked))
     await work.save(replace(work.run, verdict=Verdict.PASSED, step="removing the clone"))
     await remove_clone(work)
-    return services
 
 
 async def _release(work: RunWork, candidate: Candidate, backup: str) -> None:
@@ -205,4 +219,7 @@ async def _finish(work: RunWork, end: Ended) -> None:
             else record.rejecting(end.rejects, holds)
         )
 
-    await work.save(run, conclude, updating.news_of(work.name, run) if updates.is_news(work.record, run) else None)
+    schedule = work.record.schedules.get(Purpose.UPDATE)
+    every = schedule.every if schedule is not None else ""
+    news = updating.news_of(work.name, run, every) if updates.is_news(work.record, run) else None
+    await work.save(run, conclude, news)

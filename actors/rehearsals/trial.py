@@ -11,6 +11,7 @@ from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
 from fleet.apps.rehearsals.records import LINE_CHARS_MAX, LINES_MAX, Candidate, Outcome, Probe
 from fleet.causes import Cause, cause_of_old_message
 from fleet.network.seal import REFUSED, refusal_in
+from fleet.notify.messages import one_line
 from fleet.records import ALIVE, key_of
 from kernel.errors import ArgosyError, Missing
 
@@ -31,6 +32,10 @@ from .work import RUN_S, Ended, RunWork, Work, lines
 POLL_S, SETTLE_S, TEST_S, REMOVE_S = 2.0, 60.0, 600.0, 60.0
 #: Seconds until a refused connection is in the log, and the longest wait for health checks to be repeated.
 REFUSALS_S, LAG_S_MAX = 2.5, 300.0
+#: Seconds after which a run says what it is waiting for, and between two such messages.
+_NEWS_S = 5.0
+#: The states of a service that a release has not finished with.
+_CHANGING = ("fetching", "waiting", "starting", "updating")
 #: The causes for which a release fails its rehearsal.  With any other, the rehearsal is inconclusive.
 _VERDICT_CAUSES = (Cause.APPLICATION, Cause.IMAGE_DELETED)
 
@@ -82,6 +87,7 @@ class Trial:
     def __init__(self, work: RunWork) -> None:
         self._work, self.clone = work, ""
         self._restarts: dict[tuple[int, str, str], int] = {}  # by release, unit and machine: when it was first healthy
+        self._since = 0.0  # when the newest release began
 
     async def create(self, backup: str = "", release: DeployArguments | None = None) -> str:
         """Clone the application or a backup; returns why the data could not be copied, or nothing.
@@ -107,6 +113,8 @@ class Trial:
         about_added = made.about_added
         while made.record.phase is ClonePhase.COPYING:
             made = await work.do(app_clone.SHOW(self.clone, POLL_S), Clone)
+            if made.record.phase is ClonePhase.COPYING and made.record.progress is not None:
+                await work.step(f"{step} the clone {self.clone}: {made.record.progress.summary}")
         if made.record.copy_failed:
             return made.record.reason.removeprefix("it could not be made: ")
         await self._require_clone()
@@ -132,6 +140,7 @@ class Trial:
     async def settle(self) -> Ended | None:
         """Wait until the clone's newest release is live, and all its services are healthy."""
         work, token, deadline = self._work, "", None
+        step, news_at = work.run.step, work.actor.now() + _NEWS_S
         while True:
             await self._require_clone()
             status = await work.do(app_verbs.STATUS(self.clone, token, POLL_S), AppStatus)
@@ -140,6 +149,10 @@ class Trial:
                 cause = release.cause or cause_of_old_message(release.reason)
                 return await self._failure(release.reason, cause, release.culprit, release.began)
             await self._promote(status)
+            self._since = release.began
+            if work.actor.now() >= news_at and (awaited := self._awaited(status)):
+                await work.step(f"{step}: waiting for {awaited}")
+                news_at = work.actor.now() + _NEWS_S
             if not release.ended or status.state == "unknown":
                 continue
             ailing = next((row for row in status.services if row.healthy < row.units), None)
@@ -156,6 +169,21 @@ class Trial:
                 why = f"{ailing.unit} is {ailing.state}: {ailing.detail}"
                 cause = ailing.cause or Cause.COMMAND  # it was stopped or destroyed
                 return await self._failure(why, cause, ailing.unit.replace("@.", "@1."), release.began)
+
+    async def blame(self, service: str, reason: str) -> Ended:
+        """The failure of a service that runs, but does not work; with its log."""
+        if failure := await self.settle():
+            return failure
+        running = await self._work.do(app_service.REPLICAS(self.clone, service), list[Replica])
+        return await self._failure(reason, Cause.APPLICATION, running[0].unit if running else "", self._since)
+
+    def _awaited(self, status: AppStatus) -> str:
+        """The first service that is not ready, and what it is doing.  Those that wait for others come last."""
+        pending = [row for row in status.services if row.healthy < row.units or row.state in _CHANGING]
+        if (row := min(pending, key=lambda row: row.state == "waiting", default=None)) is None:
+            return ""
+        name = service_of(self.clone, row.unit)
+        return one_line(self._short(f"{name} ({row.state}: {row.detail})" if row.detail else f"{name} ({row.state})"))
 
     async def test(self, step: str) -> dict[Probe, Ended]:
         """Run the user's tests; returns those that fail."""

@@ -9,7 +9,8 @@ from msgspec.structs import replace
 from fleet.apps import replicas
 from fleet.apps.backups.catalog import AppBackup
 from fleet.apps.backups.tasks import backup_unit
-from fleet.apps.rehearsals import updates
+from fleet.apps.rehearsals import comparison, updates
+from fleet.apps.rehearsals.comparison import Subject
 from fleet.apps.rehearsals.data_formats import data_change, library_change
 from fleet.apps.rehearsals.records import Candidate, DataHold, NewImage, Outcome, Purpose, Rehearsals, Run
 from fleet.apps.rehearsals.updates import Tag
@@ -47,7 +48,16 @@ async def search(work: Work) -> None:
         tags, problem = [], str(error)
     now, problem = work.wall(), one_line(shortened(problem))
     is_due = schedule.due is not None and schedule.due <= now
-    run = Run(Purpose.UPDATE, schedule.sponsor, now, after, schedule.tests, is_scheduled=True, images=_new(tags))
+    run = Run(
+        Purpose.UPDATE,
+        schedule.sponsor,
+        now,
+        after,
+        schedule.tests,
+        is_scheduled=True,
+        images=_new(tags),
+        compares=schedule.compares,
+    )
 
     def change(record: Rehearsals) -> Rehearsals:
         if record.schedules.get(Purpose.UPDATE) != schedule or record.active is not None:
@@ -84,8 +94,7 @@ async def compare_images(work: RunWork, candidate: Candidate) -> None:
     holds: dict[str, DataHold] = {}
     for image in work.run.images:
         await work.step(f"pulling {shortened(image.new)}")
-        container = replicas.instance_spec(image.units[0], candidate.texts[image.units[0]]).container
-        platform = container.platform if container is not None else ""
+        platform = _platform(image, candidate)
         old, new = [await _declared(work, one, image.units, platform) for one in (image.old, image.new)]
         if why := data_change(image.tag, old.paths, new.paths, old.data_format, new.data_format):
             unfit[image.new], holds[image.new] = one_line(why), DataHold.FORMAT
@@ -105,19 +114,69 @@ async def _declared(work: RunWork, image: str, units: Sequence[str], platform: s
     return found
 
 
-def require_checks(work: RunWork, services: list[Service]) -> None:
-    """Hold an update unless each changed service was checked.  A scheduled job relies on a service with its image."""
-    checked, running = (
-        {one.name for one in services if one.is_checked},
-        {one.name for one in services if not one.is_idle},
-    )
+async def select_checked(work: RunWork, candidate: Candidate) -> list[Subject]:
+    """Leave out the images that a rehearsal could not check, and return the services.
+
+    Without a comparison, one such image holds the whole update.
+    """
+    run = work.run
+    subjects = await work.do(app_rehearsal.SUBJECTS(work.name, run.compares), list[Subject])
+    subjects = comparison.with_checks(subjects, {test.service for test in run.tests})
+    for image in run.images:  # the new image may bring the health check that the live one lacks
+        if comparison.unchecked(users := _users(work, image, subjects), run.compares):
+            if (await _declared(work, image.new, image.units, _platform(image, candidate))).has_health_check:
+                subjects = comparison.with_checks(subjects, {user.name for user in users if user.is_started})
+    reasons = _held_back(work, subjects)
+    held = tuple(image for image in run.images if image.tag in reasons)
+    if held and (not run.compares or held == run.images):
+        raise _unchecked(work, reasons)
+    if held:
+        work.note(*(f"{tag} is not updated: {why}" for tag, why in reasons.items()))
+        taken = tuple(image for image in run.images if image not in held)
+        step = f"holding back {some(reasons)}: {next(iter(reasons.values()))}"
+        await work.save(replace(work.run, images=taken, held=(*run.held, *held), step=one_line(shortened(step))))
+        await work.pause(PAUSE_S)  # so that those who follow the run see it
+    return subjects
+
+
+def require_checks(work: RunWork, services: list[Service], compared: Sequence[Subject] = ()) -> None:
+    """Hold an update unless each changed service was in fact checked; a new image may have lost its health check."""
+    before = {subject.name: subject for subject in compared}
+    subjects = [
+        replace(
+            before.get(service.name) or Subject(service.name, service.image, False),
+            is_checked=service.is_checked,
+            is_started=not service.is_idle,
+        )
+        for service in services
+    ]
+    if reasons := _held_back(work, subjects):
+        raise _unchecked(work, reasons)
+
+
+def _users(work: RunWork, image: NewImage, subjects: Sequence[Subject]) -> list[Subject]:
+    services = {service_of(work.name, unit) for unit in image.units}
+    return [subject for subject in subjects if subject.name in services]
+
+
+def _held_back(work: RunWork, subjects: Sequence[Subject]) -> dict[str, str]:
+    users: dict[str, list[Subject]] = {}
     for image in work.run.images:
-        users = {service_of(work.name, unit) for unit in image.units}
-        if unchecked := (users & running or users) - checked:
-            raise Failed(
-                f"neither a health check nor a test has checked {some(unchecked)}, so the rehearsal proves too little; "
-                "add a health check or --test, or name the image by its digest"
-            )
+        users.setdefault(image.tag, []).extend(_users(work, image, subjects))
+    return comparison.held_back(users, work.run.compares)
+
+
+def _unchecked(work: RunWork, reasons: dict[str, str]) -> Ended:
+    """The end of an update that has too few checks.  The reason is that of the first image; notes name the others."""
+    (_, first), *others = reasons.items()
+    work.note(*(f"{tag} is not updated: {why}" for tag, why in others))
+    work.run = replace(work.run, lacks_checks=True)
+    return Ended(Outcome.HELD, first)
+
+
+def _platform(image: NewImage, candidate: Candidate) -> str:
+    container = replicas.instance_spec(image.units[0], candidate.texts[image.units[0]]).container
+    return container.platform if container is not None else ""
 
 
 async def way_back(work: RunWork, local: Sequence[str], only_checks: bool = False) -> str:
@@ -140,8 +199,8 @@ async def way_back(work: RunWork, local: Sequence[str], only_checks: bool = Fals
 
 async def back_up(work: RunWork) -> AppBackup:
     """Make a backup, after one that is under way; raises :class:`Failed`."""
-    await work.step(f"backing up {work.name}")
     await await_backup(work)
+    await work.step(f"backing up {work.name}")
     before = await _newest_backup(work)
     await work.do(app_backup.BACKUP(work.name), Task, tries=1)
     task, made = await _end_of_backup(work), await _newest_backup(work)
@@ -153,6 +212,7 @@ async def back_up(work: RunWork) -> AppBackup:
 async def await_backup(work: RunWork) -> None:
     """Wait while a backup runs: it pauses the same services as a clone does, and may lock the repository."""
     while (await work.send(None, app_backup.TASK(backup_unit(work.name)), Task)).state == "running":
+        await work.step(f"waiting for the backup of {work.name} that is under way")
         await work.pause(PAUSE_S)
 
 
@@ -172,10 +232,10 @@ def newest(backups: list[AppBackup]) -> AppBackup | None:
     return next((one for one in reversed(backups) if one.is_own or not one.cluster), None)
 
 
-def news_of(name: str, run: Run) -> Group:
-    """The notification of an update's outcome."""
+def news_of(name: str, run: Run, every: str = "") -> Group:
+    """The notification of an update's outcome.  ``every``: the calendar of its schedule."""
     if run.outcome is not Outcome.LIVE:
-        return _bad_news(name, wording.of_update(name, run))
+        return _bad_news(name, wording.of_update(name, run, every))
     summary = one_line(f"release {run.release} of {name} is live, with {wording.images_of(run)}")
     return Group(
         UPDATE_LIVE, False, 1, (Entry(summary, details=f"argosy app rehearsals {name} {run.number}"),), (name,)

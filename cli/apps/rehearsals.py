@@ -9,13 +9,14 @@ import click
 import msgspec
 
 from actors.operator.command import Command
-from actors.operator.verb import Query
+from actors.operator.verb import Query, is_unknown_verb
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import app_rehearsal as verbs
 from fleet.apps.rehearsals.records import Outcome, Probe, Purpose, Rehearsals, Run, Schedule
 from fleet.images.names import shortened
 from fleet.troubles.rehearsals import about_proof
-from fleet.version import CLONES_APPLICATIONS, refusal
+from fleet.version import CLONES_APPLICATIONS, COMPARES_RELEASES, refusal
+from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
 from ..following import Advice, Follower, Pulse, deadline_of
@@ -27,6 +28,8 @@ from .deployed import read_deployed
 
 #: Seconds for one answer, and between two attempts to reach a host.
 ANSWER_S, POLL_S = 10.0, 0.3
+#: Seconds in which the cluster must say what will stop a schedule.
+_OBSTACLES_S = 120.0
 #: The values of ``--test``: a service, and a command.
 Tests = tuple[tuple[str, str], ...]
 
@@ -51,6 +54,27 @@ def require_version(session: ClientSession) -> None:
         die(refusal(CLONES_APPLICATIONS, older), FAILED)
 
 
+def with_comparison(session: ClientSession, args: verbs.ScheduleArguments, compares: bool) -> verbs.ScheduleArguments:
+    """Add ``--compare`` or ``--no-compare``; exits if the cluster cannot compare yet."""
+    if older := machines_lacking(session, COMPARES_RELEASES):
+        die(refusal(COMPARES_RELEASES, older), FAILED)
+    return msgspec.structs.replace(args, compares=compares)
+
+
+def warn_of_obstacles(session: ClientSession, purpose: Purpose, args: verbs.ScheduleArguments) -> list[str]:
+    """Print what will stop the updates or drills of an application, and return it."""
+    question = verbs.OBSTACLES.query(args.name, tests=args.tests, compares=args.compares, purpose=purpose)
+    try:
+        obstacles = session.try_fetch(question, _OBSTACLES_S)
+    except (RemoteError, ClientTimeout, UnreachableError) as error:
+        if is_unknown_verb(error):
+            return []
+        obstacles = [f"it is unknown whether {args.name} can be rehearsed: {error}"]
+    for obstacle in obstacles:
+        warn(show.cell(f"warning: {obstacle}"))
+    return obstacles
+
+
 def require_live(session: ClientSession, name: str) -> None:
     """Exit unless there is something to clone, before images are built and data is imported."""
     require_version(session)
@@ -73,6 +97,11 @@ def deploy(
     )
     if not plan["changes"]:
         return plan
+    early = [note for note in plan.get("notes", ()) if note.startswith("warning:")]
+    for warning in early:  # such as that the data cannot be rolled back; there is still time to cancel
+        warn(warning)
+    if not is_json:
+        plan["notes"] = [note for note in plan.get("notes", ()) if note not in early]
     run = session.fetch(verbs.REHEARSE.query(**fields, tests=probes(tests), backs_up=backs_up)).runs[-1]
     run = run if no_block else follow(session, name, run, until_release=True)
     plan |= {"release": run.release, "rehearsal": as_json(run)}
@@ -161,6 +190,7 @@ def _findings(run: Run) -> Iterator[str]:
     if found.seconds:
         yield f"the release took {found.seconds:g} s in the clone"
     yield from (f"job: {job} took {seconds:g} s" for job, seconds in found.jobs.items())
+    yield from (f"compared: {line}" for line in found.compared)
     yield from (f"refused: {line}" for line in found.refused)
     if found.unchecked:
         yield f"warning: without a health check or a test, little is proven about {', '.join(found.unchecked)}"
@@ -200,7 +230,9 @@ def run_or_schedule(session: ClientSession, purpose: Purpose, args: verbs.Schedu
     if args.every == verbs.NOW:
         return answer(args.name, record.runs[-1] if no_block else follow(session, args.name, record.runs[-1]))
     schedule = record.schedules.get(purpose)
-    return Answer({"schedule": msgspec.to_builtins(schedule)}, about_schedule(args.name, purpose, schedule))
+    obstacles = warn_of_obstacles(session, purpose, verbs.ScheduleArguments(args.name)) if schedule is not None else []
+    data = {"schedule": msgspec.to_builtins(schedule), "warnings": obstacles}
+    return Answer(data, about_schedule(args.name, purpose, schedule))
 
 
 def about_schedule(name: str, purpose: Purpose, schedule: Schedule | None) -> str:
@@ -211,6 +243,7 @@ def about_schedule(name: str, purpose: Purpose, schedule: Schedule | None) -> st
     facts = [schedule.every, f"with the rights of {schedule.sponsor.name}"]
     facts += [f"minimum age {show.age(schedule.min_age)}"] if schedule.min_age else []
     facts += [f"tests in {', '.join(one.service for one in schedule.tests)}"] if schedule.tests else []
+    facts += ["with comparison"] if schedule.compares else []
     facts += [f"next at {show.stamp(schedule.due)}"] if schedule.due else []
     return show.cell(f"{what}: {'; '.join(filter(None, [*facts, schedule.problem]))}")
 

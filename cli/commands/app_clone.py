@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+import sys
 import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 import click
 
 from actors.operator.verb import Query
 from actors.operator.verbs import app_clone as verbs
 from actors.operator.verbs.app_clone import Clone
-from fleet.apps.clones.records import TTL_S, ClonePhase
+from fleet.apps.clones.records import TTL_S, ClonePhase, CopyProgress
 from fleet.unitfile import syntax
 
 from ..apps import progress
 from ..following import Advice, Follower, Pulse, deadline_of
 from ..output import show
 from ..output.show import Answer
+from ..output.volume_progress import LINE_S
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
 from .app_backups import REPOSITORY_S
@@ -74,22 +78,48 @@ def _show_notes(made: Clone, shown: int = 0) -> None:
 def _await_copy(session: ClientSession, made: Clone) -> Clone:
     """The cluster ends the copy by itself, so only an explicit ``--timeout`` limits the wait."""
     warn(f"copying {f'backup {made.record.backup[:8]}' if made.record.backup else 'the data'} of {made.record.source}")
-    return _CopyFollower(session, made.name).follow(made)
+    with _display() as display:
+        return _CopyFollower(session, made.name, display).follow(made)
+
+
+@contextmanager
+def _display() -> Iterator[Callable[[CopyProgress], None]]:
+    """A bar in a terminal; otherwise a line for each volume, and now and then for a long copy."""
+    if sys.stderr.isatty():
+        from ..output.screen import phases
+
+        with phases() as draw:
+            yield lambda copied: draw(show.cell(copied.volumes), copied.done_bytes, copied.total_bytes)
+        return
+    volumes, due = "", 0.0
+
+    def say(copied: CopyProgress) -> None:
+        nonlocal volumes, due
+        if copied.volumes != volumes or time.monotonic() >= due:
+            warn(show.cell(f"copied {copied.summary}"))
+            volumes, due = copied.volumes, time.monotonic() + LINE_S
+
+    yield say
 
 
 class _CopyFollower(Follower[Clone]):
     """Waits until a clone has its data, or has failed."""
 
-    def __init__(self, session: ClientSession, name: str) -> None:
+    def __init__(self, session: ClientSession, name: str, display: Callable[[CopyProgress], None]) -> None:
         super().__init__(session)
         self.deadline = deadline_of(session)
         self._name = name
+        self._display = display
 
     def question(self) -> Query[Clone]:
         return verbs.SHOW.query(self._name, _POLL_S)
 
     def observe(self, clone: Clone) -> Pulse:
-        return Pulse.ACTIVE if clone.record.phase is ClonePhase.COPYING else Pulse.FINISHED
+        if clone.record.phase is not ClonePhase.COPYING:
+            return Pulse.FINISHED
+        if clone.record.progress is not None:
+            self._display(clone.record.progress)
+        return Pulse.ACTIVE
 
     def advice(self) -> Advice:
         remove = f"argosy app remove {self._name}"

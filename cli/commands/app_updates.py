@@ -49,6 +49,13 @@ _app_argument = click.argument("name", metavar="APP", shell_complete=complete.ap
     metavar="SPAN",
     help="Take only images that the cluster first saw this long ago, such as 72h. Default: as scheduled, or 0.",
 )
+@click.option(
+    "--compare/--no-compare",
+    "compares",
+    default=None,
+    help="Accept services without a health check if they open the same ports, answer their routes alike, and keep "
+    "running. Default: as scheduled, or off.",
+)
 @tests_option
 @no_block_option
 @answers
@@ -59,6 +66,7 @@ def app_update(
     check: bool,
     every: str | None,
     min_age: float | None,
+    compares: bool | None,
     tests: rehearsals.Tests,
     no_block: bool,
 ) -> Answer:
@@ -72,9 +80,12 @@ def app_update(
     rehearsals.require_version(session)
     when = verbs.NOW if every is None else every
     args = verbs.ScheduleArguments(name, when, rehearsals.probes(tests) or None, min_age)
+    if compares is not None:
+        args = rehearsals.with_comparison(session, args, compares)
     if not check:
         return rehearsals.run_or_schedule(session, Purpose.UPDATE, args, no_block)
     tags = msgspec.convert(session.call(verbs.CHECK.of(args), REGISTRIES_S), list[Tag])
+    rehearsals.warn_of_obstacles(session, Purpose.UPDATE, args)
     rows = [
         {
             "image": tag.image.tag,

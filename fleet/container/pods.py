@@ -13,6 +13,8 @@ from .section import ContainerSpec
 
 #: The image of a pod's own container.  Each machine makes it, and it has no files but links to the machine's /usr.
 IMAGE = "localhost/argosy-pod:1"
+#: The directory of the machine that this container mounts for its program.  It has no data of the application.
+PROGRAMS = "/usr"
 #: The keys of [Pod] that have an effect: that of the same key of [Container], but for PodName= and Volume=.
 KEYS: tuple[str, ...] = (
     *"""
@@ -44,7 +46,7 @@ def hold(inner: ContainerSpec, default_name: str) -> None:
     inner.entrypoint, inner.run_init = ["/bin/sleep", "infinity"], True
     inner.user, inner.drop_capabilities, inner.no_new_privileges = _NOBODY, ["ALL"], True
     inner.read_only, inner.read_only_tmpfs, inner.passes_proxies = True, False, False
-    inner.volumes = [mounts.bind("/usr", "/usr", ["ro"])]
+    inner.volumes = [mounts.bind(PROGRAMS, PROGRAMS, ["ro"])]
     inner.hostname = inner.hostname or (inner.name or default_name)[:63]
 
 

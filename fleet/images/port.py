@@ -27,6 +27,7 @@ class LocalImage(Struct, frozen=True):
     volumes: tuple[str, ...] = ()  # the paths that it declares with VOLUME
     data_format: dict[str, str] = {}  # the variables that state a database's major version and data path
     c_library: str = ""  # of PostgreSQL, whose text indexes depend on it: the distribution that provides it
+    has_health_check: bool = False  # it declares one with HEALTHCHECK
     platforms: tuple[str, ...] = ()  # only of an image in a registry: those that it is available for, if it says so
 
 

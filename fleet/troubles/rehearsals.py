@@ -52,17 +52,21 @@ def about_proof(app: str, record: Rehearsals) -> str:
     return f"backup {record.proof.backup[:8]} of {app} was verified on {moment:%Y-%m-%d at %H:%M} UTC"
 
 
-def of_update(app: str, run: Run) -> Problem:
-    """An update that has not gone live."""
+def of_update(app: str, run: Run, every: str = "") -> Problem:
+    """An update that has not gone live.  ``every``: the calendar of its schedule."""
     what = {Outcome.FAILED: "has failed its rehearsal", Outcome.INCONCLUSIVE: "had an inconclusive rehearsal"}
     remedy, options = _UPDATE_REMEDIES[run.hold]
+    fix = argosy("app", "deploy", "PATH", "--name", app, *options)
+    if run.lacks_checks and not run.compares:
+        remedy = "Add a health check, or let updates compare the ports and routes of the service with the live release"
+        fix = argosy("app", "update", app, *(("--every", every) if every else ()), "--compare")
     return Problem(
         check=Check.UNITS,
         id=f"update/{app}",
         summary=f"the update of {app} ({images_of(run)}) {what.get(run.outcome or Outcome.HELD, 'was not applied')}",
         reason=run.reason,
         remedy=remedy,
-        fix=argosy("app", "deploy", "PATH", "--name", app, *options),
+        fix=fix,
         details=argosy("app", "rehearsals", app, str(run.number)),
     )
 
@@ -88,7 +92,7 @@ def of_updates(app: str, record: Rehearsals, live: Sequence[str]) -> Iterator[Pr
         yield of_search(app, schedule.problem)
     run = record.last(Purpose.UPDATE)
     if run and run.outcome is not Outcome.LIVE and any(one.old in text for one in run.images for text in live):
-        yield of_update(app, run)
+        yield of_update(app, run, schedule.every)
 
 
 def images_of(run: Run) -> str:

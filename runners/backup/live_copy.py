@@ -34,8 +34,11 @@ class Order(msgspec.Struct, frozen=True):
     units: tuple[str, ...]
 
 
-def copy(order: Order, keep_going: Callable[[], bool]) -> None:
-    """Give each empty directory an entry ``mirror.TREE`` with the copy; raises :class:`VolumeError`."""
+def copy(order: Order, keep_going: Callable[[], bool], on_progress: Callable[[int], object] = lambda _: None) -> None:
+    """Give each empty directory an entry ``mirror.TREE`` with the copy; raises :class:`VolumeError`.
+
+    ``on_progress`` gets the bytes that have been written so far.
+    """
     command = [sys.executable, "-B", "-P", "-m", __name__, msgspec.json.encode(order).decode()]
     variables = {**os.environ, "PYTHONPATH": os.pathsep.join([str(Path(__file__).parents[2]), *filter(None, sys.path)])}
     passed = [folder for pair in order.folders.values() for folder in pair]
@@ -46,10 +49,19 @@ def copy(order: Order, keep_going: Callable[[], bool]) -> None:
         while process.poll() is None and keep_going():
             with suppress(subprocess.TimeoutExpired):
                 process.wait(_CHECK_S)
+            if process.returncode is None:
+                on_progress(_written_by(process.pid))
         process.kill()
         if process.wait():
             errors.seek(0)
             raise VolumeError(errors.read()[-500:].decode(errors="replace").strip() or "the copy was interrupted")
+
+
+def _written_by(pid: int) -> int:
+    """The bytes that a process has written (proc_pid_io(5)); 0 if the kernel does not count them."""
+    with suppress(OSError, KeyError):
+        return int(dict(line.split(": ") for line in Path(f"/proc/{pid}/io").read_text().splitlines())["wchar"])
+    return 0
 
 
 def _end_with_host() -> None:

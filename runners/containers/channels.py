@@ -84,11 +84,16 @@ def _check(response: Any, path: str) -> None:
 
 
 def connect(engine: Engine, container: str, port: int, hand_over: Callable[[socket.socket], None]) -> None:
-    """Connect to a port.  The calling thread stays in the container's network, and must not be used again.
-
-    Loopback is tried last: PostgreSQL's image, for one, asks for no password there.
-    """
+    """Connect to a port.  The calling thread stays in the container's network, and must not be used again."""
     found = engine.call(QUERY_S_MAX, lambda client: client.inspect_container(container))
+    hand_over(first_connection(enter_container(found, container), port))
+
+
+def enter_container(found: dict[str, Any], container: str) -> list[str]:
+    """Move the calling thread into the network of an inspected container, and return the container's addresses.
+
+    Loopback comes last: PostgreSQL's image, for one, asks for no password there.
+    """
     if not is_in_container(found["State"]["Pid"], container):
         raise OSError("the container runs on a remote Docker engine, which this host cannot enter")
     addresses = [one["IPAddress"] for one in found["NetworkSettings"]["Networks"].values() if one["IPAddress"]]
@@ -96,12 +101,16 @@ def connect(engine: Engine, container: str, port: int, hand_over: Callable[[sock
         addresses = [shared]
     if enter_network(found["State"]["Pid"], container):
         addresses += ["127.0.0.1", "::1"]
+    return addresses
+
+
+def first_connection(addresses: list[str], port: int) -> socket.socket:
+    """Connect to a port at the first of a container's addresses that accepts it."""
     for address in addresses:
         with suppress(OSError):
             connected = socket.create_connection((address, port), CONNECT_S_MAX)
             connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            hand_over(connected)
-            return
+            return connected
     raise OSError(f"nothing accepts connections at port {port} of the container")
 
 

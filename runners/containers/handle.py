@@ -17,7 +17,7 @@ from fleet.causes import Cause
 from fleet.container import hooks
 from fleet.container.arguments import ContainerRun
 from fleet.service import Exit
-from fleet.sessions import Attach, Channel, Connect, Copy, Execute
+from fleet.sessions import Attach, Channel, Connect, Copy, Execute, Observe
 from fleet.workloads import (
     Empty,
     Ended,
@@ -40,7 +40,7 @@ from ..images.pull import Cancelled, PullFailed
 from ..machine.processes import descendants, send_signal, visible_start
 from ..storage_watch import STORAGE_LABEL
 from ..units.sessions import UnitSession
-from . import anchors, certainty, channels
+from . import anchors, certainty, channels, observation
 from .engine import ContainerState, EngineUnavailable, Refused
 from .engine_calls import BackOff
 from .engine_log import Tail, write_note
@@ -151,6 +151,8 @@ class ContainerHandle(Handle):
             raise OSError("its container is not running")
         if isinstance(request, Connect):
             return SocketSession(loop, partial(channels.connect, engine, current.id, request.port), on_news)
+        if isinstance(request, Observe):
+            return SocketSession(loop, partial(observation.observe, engine, current.id, request), on_news)
         return SocketSession(loop, partial(copy, current.id, request), on_news)
 
     def _meet(self) -> Rendezvous:

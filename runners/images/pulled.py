@@ -128,8 +128,14 @@ class PulledImages(EngineImages):
         was_pulled = _Entry(names.canonical(image), found["Id"]) in self._entries()
         config = found.get("Config") or {}
         volumes, variables = tuple(config.get("Volumes") or ()), config.get("Env") or ()
+        check = (config.get("Healthcheck") or {}).get("Test") or ["NONE"]
         return LocalImage(
-            digest, digest != found["Id"] or was_pulled, volumes, data_format(variables), c_library(variables)
+            digest,
+            digest != found["Id"] or was_pulled,
+            volumes,
+            data_format(variables),
+            c_library(variables),
+            has_health_check=check[0] != "NONE",
         )
 
     def registry_digest(self, image: str, login: dict[str, str] | None) -> str:

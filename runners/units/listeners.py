@@ -18,6 +18,10 @@ ENGINES = frozenset({"dockerd", "docker-proxy", "rootlesskit", "rootlessport"})
 #: The description of a process that only root may inspect.
 HIDDEN = "a process of another user"
 _LISTENING = "0A"
+#: The state of a UDP socket that is bound, and has no single peer.
+_UNCONNECTED = "07"
+#: The most ports of a container that are reported.
+_PORTS_MAX = 256
 
 
 def listening(address: str, port: int) -> frozenset[str]:
@@ -46,6 +50,28 @@ def is_reachable_inside(pid: int, port: int) -> bool:
     """
     endpoints = (where.split(":") for table in ("tcp", "tcp6") for where, _ in _listeners(table, str(pid)))
     return any(int(number, 16) == port and not _is_loopback(address) for address, number in endpoints)
+
+
+def open_ports(pid: int, others: Iterable[int]) -> tuple[str, ...]:
+    """The ports, such as ``80/tcp``, that these processes of one network namespace have opened beyond loopback."""
+    found = [(where, inode, "tcp") for table in ("tcp", "tcp6") for where, inode in _listeners(table, str(pid))]
+    found += [(where, inode, "udp") for table in ("udp", "udp6") for where, inode in _bound(table, pid)]
+    of_neighbours = foreign(frozenset(inode for _, inode, _ in found), (pid, *others))
+    ports = set()
+    for where, inode, protocol in found:
+        address, _, number = where.partition(":")
+        if inode not in of_neighbours and not _is_loopback(address):
+            ports.add((int(number, 16), protocol))
+    return tuple(f"{number}/{protocol}" for number, protocol in sorted(ports)[:_PORTS_MAX])
+
+
+def _bound(table: str, pid: int) -> list[tuple[str, str]]:
+    """(address and port, inode) of each UDP socket that receives from anyone."""
+    try:
+        rows = [line.split() for line in Path(f"/proc/{pid}/net/{table}").read_text().splitlines()[1:]]
+    except OSError:
+        return []  # a kernel without IPv6, or a process that has ended
+    return [(fields[1], fields[9]) for fields in rows if fields[3] == _UNCONNECTED]
 
 
 def _is_loopback(text: str) -> bool:

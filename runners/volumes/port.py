@@ -394,7 +394,9 @@ class MachineVolumes:
                 )  # unlocked, so that nothing waits for a clone
                 folders[original] = source.folder, stack.enter_context(staging.entry(part))
             live_copy.copy(
-                live_copy.Order(str(self._base.absolute()), folders, units), lambda: not fetch.is_interrupted
+                live_copy.Order(str(self._base.absolute()), folders, units),
+                lambda: not fetch.is_interrupted,
+                fetch.reached,
             )
             for staging, part in parts:
                 staging.seal(f"{part}/{TREE}")

@@ -78,7 +78,9 @@ async def live_inventory(call: Call, name: str) -> Inventory:
         images.update(images_in(text))
         await pace.spend(len(text))
     pushed = {image_names.pushed_digest(image): image for image in sorted(images) if image_names.pushed_digest(image)}
-    pulled = sorted({spec.container.image for spec in specs if spec.container is not None})
+    pulled = sorted(
+        {spec.container.image for spec in specs if spec.container is not None and not spec.container.is_pod}
+    )
     ledger, _ = await call.read(storage_ledger.read)
     return Inventory(
         number,

@@ -30,7 +30,7 @@ from fleet.conflicts import Request
 from fleet.records import key_of
 from fleet.unitfile import names
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import CLONES_APPLICATIONS
+from fleet.version import CLONES_APPLICATIONS, COMPARES_RELEASES
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...pace import Pace
@@ -80,7 +80,7 @@ async def verify(call: Call, args: ScheduleArguments) -> Rehearsals:
     await live_app(call, args.name)
     if args.every != NEVER:
         _require_backups(call, args.name)
-    return await _request(call, replace(args, min_age=0.0), Purpose.DRILL)
+    return await _request(call, replace(args, min_age=0.0, compares=False), Purpose.DRILL)
 
 
 async def cancel(call: Call, args: AppArguments) -> Rehearsals:
@@ -141,6 +141,8 @@ async def list_services(call: Call, args: AppArguments) -> list[Service]:
         if is_timer(unit):
             continue
         spec = replicas.instance_spec(unit, part.content)
+        if spec.container is not None and spec.container.is_pod:
+            continue
         states = [state for one in part.units for state in fleet.states_of(one).values()]
         has_health = spec.is_checked or any(state.health != "none" for state in states)
         is_changed = unit in app.releases[-1].changes
@@ -214,10 +216,13 @@ async def _request(call: Call, args: ScheduleArguments, purpose: Purpose) -> Reh
     tests = _checked(name, before.tests if args.tests is None else args.tests, parts)
     if not 0 <= (min_age := before.min_age if args.min_age is None else args.min_age) <= AGE_S_MAX:
         raise BadRequest("--min-age: expected a time span of up to a year, such as 72h")
+    if compares := before.compares if args.compares is None else args.compares:
+        call.fleet.require(COMPARES_RELEASES)
     if args.every == NOW:
-        return await _begin(call, name, purpose, tests, min_age)
+        return await _begin(call, name, purpose, tests, min_age, compares=compares)
+    schedule = Schedule(args.every, call.sponsor, call.wall(), None, tests, min_age, compares=compares)
     try:
-        schedule = updates.advanced(Schedule(args.every, call.sponsor, call.wall(), None, tests, min_age), call.wall())
+        schedule = updates.advanced(schedule, call.wall())
     except ValueError as error:
         raise BadRequest(f"{error}; expected daily, weekly, another value of OnCalendar=, or {NEVER}") from None
     if schedule.due is None:
@@ -235,7 +240,13 @@ def _disabled(call: Call, record: Rehearsals, app: AppRecord, purpose: Purpose) 
 
 
 async def _begin(
-    call: Call, name: str, purpose: Purpose, tests: tuple[Probe, ...], min_age: float, *more: Operation
+    call: Call,
+    name: str,
+    purpose: Purpose,
+    tests: tuple[Probe, ...],
+    min_age: float,
+    *more: Operation,
+    compares: bool = False,
 ) -> Rehearsals:
     """A scheduled run gives way to a requested one, and is repeated after it."""
     guards: list[Compare] = []
@@ -249,7 +260,10 @@ async def _begin(
             record = _canceled(call, record, f"it gave way to a command of {call.caller}")
             if other.purpose is not purpose and (schedule := record.schedules.get(other.purpose)):
                 record = record.with_schedule(other.purpose, replace(schedule, due=call.wall()))
-        return record.adding(Run(purpose, call.sponsor, call.wall(), app.releases[-1].number, tests, min_age=min_age))
+        run = Run(
+            purpose, call.sponsor, call.wall(), app.releases[-1].number, tests, min_age=min_age, compares=compares
+        )
+        return record.adding(run)
 
     return await _edit(call, name, change, *more, more_guards=guards)
 

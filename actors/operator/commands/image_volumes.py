@@ -67,7 +67,12 @@ async def _ask(call: Call, engines: list[str], image: str) -> Declared | None:
         with suppress(msgspec.ValidationError):
             found.append(msgspec.convert(answer, LocalImage))
     paths = sorted({path for one in found for path in one.volumes})
-    return Declared(paths, data_format=found[0].data_format, c_library=found[0].c_library) if found else None
+    if not found:
+        return None
+    first = found[0]
+    return Declared(
+        paths, data_format=first.data_format, c_library=first.c_library, has_health_check=first.has_health_check
+    )
 
 
 def _deployed(call: Call, args: VolumesArguments) -> dict[str, list[str]]:

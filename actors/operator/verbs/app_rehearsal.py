@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from fleet.apps.rehearsals.records import Candidate, NewImage, Probe, Rehearsals
+from fleet.apps.rehearsals.records import Candidate, NewImage, Probe, Purpose, Rehearsals
+from fleet.sessions import PageRequests
 
 from ..arguments import UnitFile
 from ..verb import Verb
@@ -27,6 +28,26 @@ class ScheduleArguments(AppArguments, frozen=True):
     every: str = NOW
     tests: tuple[Probe, ...] | None = None
     min_age: float | None = None
+    compares: bool | None = None  # of updates: check services by comparison with the live release
+
+
+class ObstaclesArguments(ScheduleArguments, frozen=True):
+    """The runs in question; ``every`` and ``min_age`` make no difference."""
+
+    purpose: Purpose = Purpose.UPDATE
+
+
+class SubjectsArguments(AppArguments, frozen=True):
+    """``compares``: the answer includes ports and routes."""
+
+    compares: bool = False
+
+
+class ObserveArguments(AppArguments, frozen=True):
+    """A service of a clone, and the requests to send to it."""
+
+    service: str
+    requests: PageRequests = ()
 
 
 class ShowArguments(AppArguments, frozen=True):
@@ -81,4 +102,7 @@ SHOW = Verb("app.rehearsals", ShowArguments).answering(Rehearsals)
 CHECK = Verb("app.check-updates", ScheduleArguments)
 PLAN_UPDATE = Verb("app.plan-update", ImagesArguments)
 SERVICES = Verb("app.rehearsal-services", AppArguments)
+SUBJECTS = Verb("app.rehearsal-subjects", SubjectsArguments)
+OBSERVE = Verb("app.observe", ObserveArguments)
+OBSTACLES = Verb("app.rehearsal-obstacles", ObstaclesArguments).answering(list[str])
 LOST_IMAGES = Verb("app.lost-images", AppArguments)

@@ -142,6 +142,7 @@ class Declared(Struct, frozen=True):
     deployed: dict[str, list[str]] = {}  # and then by unit, the mount points of its movable volumes
     data_format: dict[str, str] = {}  # see ``LocalImage``
     c_library: str = ""
+    has_health_check: bool = False
 
 
 class NamesArguments(Arguments, frozen=True):

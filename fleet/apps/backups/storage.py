@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from kernel.errors import Failed
 
 from ...compose import folders
+from ...container import pods
 from ...container.mounts import PATH_VOLUME
 from ...scheduling import placement
 from ...scheduling.placement import Placements
@@ -75,7 +76,10 @@ def _data_of(spec: UnitSpec) -> Iterator[tuple[str, str]]:
     for name in spec.directories.get("state", ()):
         yield f"{STATE_ROOT}/{name}", "" if f"{STATE_ROOT}/{name}" in spec.volumes else unbound
     own = [f"{DIRECTORY_ROOTS[kind]}/{name}" for kind, names in spec.directories.items() for name in names]
+    is_pod = spec.container is not None and spec.container.is_pod
     for use in mounts(spec):
+        if is_pod and use.source == pods.PROGRAMS:
+            continue
         settings = spec.container.volume_files.get(use.source) if spec.container is not None else None
         if use.is_path:
             if not folders.is_of_every_machine(use.source) and not any(contains(one, use.source) for one in own):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 from ...records import Record
+from ...sizes import format_size
 
 #: :class:`CloneRecord` by the name of the clone.
 CLONES = b"/_argosy/app-clones/"
@@ -26,6 +27,20 @@ class ClonePhase(StrEnum):
     READY = "ready"  # it has its data, and its first release has begun
     REMOVING = "removing"
     ENDED = "ended"  # only the record is left, so that a late deployment cannot create an unsealed application
+
+
+class CopyProgress(Record, frozen=True):
+    """How far a clone is with the volumes that it is copying now.  ``total_bytes`` is 0 if it is not known."""
+
+    volumes: str  # their names in the source
+    done_bytes: int
+    total_bytes: int
+
+    @property
+    def summary(self) -> str:
+        """The same in words."""
+        total = f" of {format_size(self.total_bytes)}" if self.total_bytes else ""
+        return f"{format_size(self.done_bytes)}{total} ({self.volumes})"
 
 
 class CloneRecord(Record, frozen=True, omit_defaults=True):
@@ -55,6 +70,7 @@ class CloneRecord(Record, frozen=True, omit_defaults=True):
     ended: float = 0.0
     #: whether ``who`` had only an operator's rights; None if a host of version 0.5.0 has written the record
     by_operator: bool | None = None
+    progress: CopyProgress | None = None  # of a copy that takes a while
 
     @property
     def is_live(self) -> bool:
@@ -66,6 +82,8 @@ class CloneRecord(Record, frozen=True, omit_defaults=True):
         what = f"clone of {self.source}" + f" (backup {self.backup[:8]})" * bool(self.backup)
         if not self.is_live:
             return "; ".join(filter(None, (what, self.reason, self.problem)))
+        if self.phase is ClonePhase.COPYING and self.progress is not None:
+            return f"{what}, copied {self.progress.summary}"
         hours, minutes = divmod(max(0, round((self.expires - now) / 60)), 60)
         return f"{what}, expires in {hours}h{minutes:02d}m"
 

@@ -92,6 +92,7 @@ class Report(Record, frozen=True, omit_defaults=True):
     unchecked: tuple[str, ...] = ()  # services with neither a health check nor a test
     notes: tuple[str, ...] = ()
     log: tuple[str, ...] = ()
+    compared: tuple[str, ...] = ()  # what each service has done like the live release
 
 
 class Run(Record, frozen=True, omit_defaults=True):
@@ -119,6 +120,9 @@ class Run(Record, frozen=True, omit_defaults=True):
     relapse: str = ""  # how the old release has failed after the rollback of this one
     way_back: str = ""  # only in answers, while the old release keeps failing: what to do
     restarts: tuple[str, ...] = ()  # why each attempt after the first was needed; hosts before 0.6.0 drop it
+    compares: bool = False  # services are also checked by comparison with the live release
+    held: tuple[NewImage, ...] = ()  # the new images that it leaves out, because nothing checks a service
+    lacks_checks: bool = False  # it was held for that reason
 
 
 class Schedule(Record, frozen=True, omit_defaults=True):
@@ -131,6 +135,7 @@ class Schedule(Record, frozen=True, omit_defaults=True):
     tests: tuple[Probe, ...] = ()
     min_age: float = 0.0
     problem: str = ""  # why the last search for images has failed
+    compares: bool = False  # hosts before 0.6.0 drop it
 
 
 class Proof(Record, frozen=True):

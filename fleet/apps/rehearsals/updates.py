@@ -153,7 +153,7 @@ def next_time(record: Rehearsals, purpose: Purpose) -> float:
 def is_too_soon(record: Rehearsals, run: Run) -> bool:
     """Whether a scheduled update would repeat one that has just ended without a release."""
     last = record.last(Purpose.UPDATE)
-    if last is None or last.images != run.images or run.after not in (last.after, last.release):
+    if last is None or {*last.images, *last.held} != set(run.images) or run.after not in (last.after, last.release):
         return False
     return last.began > max(run.began - RETRY_S, record.schedules[Purpose.UPDATE].since)
 

@@ -5,21 +5,18 @@ from __future__ import annotations
 import io
 import json
 import tarfile
-import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from cli.demo.lab.network import in_network
-
 from ... import conda
 from ..network.site import Site
 from ..registry import Layer, Registry
 from . import stock_images
-from .backups import site_with
 from .project import RELEASE_S, Project
 from .stock_images import POSTGRES
+from .unchecked import site_with_registry
 
 USERS = 100_000
 #: The user's own check.
@@ -109,12 +106,5 @@ class Accounts:
 
 @contextmanager
 def running_accounts(folder: Path) -> Iterator[Accounts]:
-    with site_with(folder, agents=0) as site:
-        with in_network(site[1].process):
-            registry = Registry()
-        with registry:
-            threading.Thread(target=registry.serve_forever, daemon=True).start()
-            try:
-                yield Accounts(site, registry)
-            finally:
-                registry.shutdown()
+    with site_with_registry(folder) as (site, registry):
+        yield Accounts(site, registry)

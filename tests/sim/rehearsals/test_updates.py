@@ -82,7 +82,7 @@ def test_an_unchecked_service_holds_the_update_with_one_notification(theatre):
     theatre.publish("2")
     theatre.app("update", *OFTEN)
     theatre.world.run(80)
-    assert "neither a health check nor a test has checked web" in theatre.app("update", status=1)
+    assert "neither a health check nor a test checks web" in theatre.app("update", status=1)
     theatre.world.run(5)
     assert (theatre.outcomes(), theatre.production(), len(theatre.hook.titles)) == (["held"] * 2, ["1"], 1)
     theatre.app("update", *OFTEN, *TEST)

@@ -7,19 +7,21 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import partial
 
 from msgspec.structs import replace
 
 from brain import commands
 from fleet.apps.clones import room
-from fleet.apps.clones.records import ClonePhase
+from fleet.apps.clones.records import ClonePhase, CopyProgress
 from fleet.apps.records import APPS, release_key
 from fleet.conflicts import Kind, Request
 from fleet.records import VOLUMES, VolumeCopy, key_of
 from fleet.sizes import format_size
 from fleet.storage.ledger import Ledger
 from fleet.storage.volumes import CLIENTS, USAGE, Clients, ReplicatedVolume, VolumeState
+from fleet.troubles.report import some
 from fleet.volumes import writers
 from kernel.errors import Failed, code_of
 
@@ -43,6 +45,8 @@ logger = logging.getLogger("argosy.clones")
 
 #: Seconds between two attempts to store why a copy has failed.
 _GIVE_UP_RETRY_S = 2.0
+#: Seconds between two writes of the progress to the clone's record.
+_PROGRESS_S = 5.0
 
 
 class Copy:
@@ -56,6 +60,8 @@ class Copy:
         self._plan = plan
         self._repository = repository
         self._backups = backups or {}
+        self._sizes: dict[str, int] = {}  # by the clone's volume, as far as they are measured
+        self._progress_at = 0.0
 
     async def run(self) -> None:
         """Make the clone ready, or begin its removal."""
@@ -95,7 +101,7 @@ class Copy:
         await confirm(call, clone)
         if key_of(APPS, clone.name) not in call.fleet.items(APPS):
             await app_releases.begin_cloned(call, clone.name, self._plan.contents, clone.record)
-        await update(call, clone, lambda record: replace(record, phase=ClonePhase.READY))
+        await update(call, clone, lambda record: replace(record, phase=ClonePhase.READY, progress=None))
 
     # -- from the present data ---------------------------------------------------------------------
 
@@ -106,14 +112,15 @@ class Copy:
         for group in groups.values():
             needed = 0
             for volume, origin in group.items():
-                needed += (await self._run(replace(self._step(volume, "measure"), copy_of=origin))).size
+                self._sizes[volume] = (await self._run(replace(self._step(volume, "measure"), copy_of=origin))).size
+                needed += self._sizes[volume]
                 await self._prepare(volume, needed)
         if plan.replicated:
             await self._from_snapshots()
         for machine, group in groups.items():
             specs = filter(None, map(fleet.stored_units().spec, sorted(fleet.units_on(machine))))
             units = tuple(one.name.full for one in specs if any(map(partial(writers.writes_to, one), group.values())))
-            await self._run(replace(self._step(min(group), "capture"), copies=group, units=units))
+            await self._copy(replace(self._step(min(group), "capture"), copies=group, units=units))
             for volume, origin in group.items():
                 admit(self._call, Request(Kind.CLONE, volumes=(origin,)))  # the copy yields to a later operation
                 if (origin, machine) not in all_copies(fleet) or is_replicated(fleet, origin):
@@ -161,7 +168,8 @@ class Copy:
         for volume, origin in sorted(plan.volumes.items()):
             find = replace(self._step(volume, "find"), repository=repository, snapshot=self._backups[origin])
             await self._prepare(volume, size := (await self._run(find)).size)
-            await self._run(replace(find, action="fetch"))
+            self._sizes[volume] = size
+            await self._copy(replace(find, action="fetch"))
             if (record := plan.replicated.get(volume)) is None:
                 await self._switch(volume)
                 continue
@@ -196,8 +204,9 @@ class Copy:
 
     async def _fill(self, record: ReplicatedVolume, copy: Step) -> None:
         copy = replace(copy, mounted=Mounted(copy.volume, record.stored, ""))
-        for step in (replace(copy, action="mount"), copy, replace(copy, action="unmount")):
-            await self._run(step)
+        await self._run(replace(copy, action="mount"))
+        await self._copy(copy)
+        await self._run(replace(copy, action="unmount"))
         await self._activate(copy.volume, record)
 
     async def _activate(self, volume: str, record: ReplicatedVolume, *more: commands.Operation) -> None:
@@ -208,6 +217,22 @@ class Copy:
 
     async def _run(self, step: Step) -> Progress:
         return await run_step(self._call, self._clone, self._plan.machines[step.volume], step)
+
+    async def _copy(self, step: Step) -> None:
+        """Run a step that copies data, and keep its progress in the clone's record."""
+        call, volumes = self._call, list(step.copies) or [step.volume]
+        originals = some([self._plan.volumes[volume] for volume in volumes])
+        total = sum(self._sizes.get(volume, 0) for volume in volumes)
+
+        async def record_progress(done: int) -> None:
+            if call.actor.now() < self._progress_at:
+                return
+            self._progress_at = call.actor.now() + _PROGRESS_S
+            progress = CopyProgress(originals, min(done, total or done), total)
+            with suppress(*UNAVAILABLE):  # the copy does not depend on it
+                await update(call, self._clone, lambda record: replace(record, progress=progress))
+
+        await run_step(call, self._clone, self._plan.machines[step.volume], step, record_progress)
 
     async def _write(self, *steps: commands.Operation) -> None:
         await patiently(self._call, lambda: update(self._call, self._clone, steps=steps))

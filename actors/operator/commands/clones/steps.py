@@ -56,8 +56,13 @@ async def patiently(call: Call, work: Callable[[], Awaitable[T]]) -> T:
         await call.actor.sleep(_RETRY_S)
 
 
-async def run_step(call: Call, clone: Clone, machine: str, step: Step) -> Progress:
-    """Run a step to its end.  A quorum confirms it after the ticket is taken, so a late one cannot undo a removal."""
+async def run_step(
+    call: Call, clone: Clone, machine: str, step: Step, on_progress: Callable[[int], Awaitable[None]] | None = None
+) -> Progress:
+    """Run a step to its end.  A quorum confirms it after the ticket is taken, so a late one cannot undo a removal.
+
+    ``on_progress`` gets the bytes that a long step has copied so far.
+    """
 
     async def attempt() -> Progress:
         workers, progress = workers_of(call), Progress(is_done=False)
@@ -66,6 +71,8 @@ async def run_step(call: Call, clone: Clone, machine: str, step: Step) -> Progre
         while not progress.is_done:
             await patiently(call, lambda: confirm(call, clone))  # a step of hours may meet many slow reads
             progress = await workers.ask(machine, request, Progress, ANSWER_S)
+            if on_progress is not None and not progress.is_done:
+                await on_progress(progress.size)
         return progress
 
     try:

@@ -1,0 +1,5 @@
+services:
+  web:
+    image: ${REGISTRY}/${APP}:stable
+    restart: always
+    stop_signal: SIGKILL
