@@ -16,7 +16,6 @@ from ...ingress import routes, servers
 from ...ingress.records import Tls
 from ...records import EndpointRecord
 from ...sessions import REQUESTS_MAX, Observation, PageRequest
-from ...troubles.report import some
 from ...unitfile.secrets import DEFAULT_REGISTRY, registry_of
 from ...unitfile.spec import UnitSpec
 
@@ -105,13 +104,14 @@ def held_back(users: Mapping[str, Sequence[Subject]], compares: bool) -> dict[st
 
 
 def _why_unchecked(services: Sequence[str], compares: bool) -> str:
+    listed = ", ".join(services[:5]) + (" and others" if services[5:] else "")
     if compares:
         return (
-            f"there is no health check, test, open port or route to check {some(services)} by; "
+            f"there is no health check, test, open port or route to check {listed} by; "
             "add a health check or --test, or name the image by its digest"
         )
     return (
-        f"neither a health check nor a test checks {some(services)}, so a rehearsal would prove too little; "
+        f"neither a health check nor a test checks {listed}, so a rehearsal would prove too little; "
         "use --compare, add a health check or --test, or name the image by its digest"
     )
 
