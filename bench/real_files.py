@@ -35,6 +35,8 @@ from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.syntax import UnitFileError
 from fleet.volumes import host_paths
 
+from . import self_updates
+
 _APPLICATION = "app"
 #: Ports in containers that are known not to speak HTTP, besides those of databases.
 _NOT_HTTP = (22, 25, 53, 465, 587, 993, 1883, 2181, 5672, 9092, 25565)
@@ -49,6 +51,7 @@ class Judgement:
     has_route: bool = False
     obstacles: dict[str, str] = field(default_factory=dict)
     doubts: dict[str, str] = field(default_factory=dict)
+    updates: self_updates.Prospect = field(default_factory=self_updates.Prospect)
 
     @property
     def fails_over(self) -> bool:
@@ -130,6 +133,7 @@ def _judge(folder: Path, result: Judgement) -> None:
     added = (*map(stored_routes.choice_of, wanted), *(Choice(Kind.OMISSION, service) for service in omitted))
     project = read_translator(folder, _APPLICATION, adopt_routes=adopts, changes=Changes(added))() if added else plain
     specs = _specs(project, paths)
+    result.updates = self_updates.prospect_of(specs)
     result.has_route = any(not route.name.startswith(routes.TCP) for spec in specs for route in spec.routes)
     for kind, reason, is_certain in _obstacles(specs):
         (result.obstacles if is_certain else result.doubts).setdefault(kind, reason)
@@ -168,6 +172,7 @@ def report(results: list[Judgement]) -> Iterator[str]:
         "get an HTTPS route": sum(result.has_route for result in results),
         "fail over": sum(result.fails_over for result in results),
         "**get both**": sum(result.has_route and result.fails_over for result in results),
+        **self_updates.counts([result.updates for result in results]),
     }
     yield from ("| result | count |", "|---|---|", *(f"| {what} | {count} |" for what, count in counts.items()), "")
     stoppers = {result.name: _stoppers(result) for result in results}

@@ -25,4 +25,6 @@ def test_the_report_counts_what_options_achieve_and_names_the_rest(tmp_path: Pat
         (tmp_path / name / "compose.yaml").write_text(json.dumps({"services": {"web": {"image": "a", **service}}}))
     lines = CliRunner().invoke(main, [str(tmp_path)], catch_exceptions=False).output.splitlines()
     assert {"| projects | 2 |", "| **get both** | 1 |", "| published-port | 1 |", "| host-path | 1 |"} <= set(lines)
+    assert {"| can be cloned | 1 |", "| **could update themselves** with `--compare` | 1 |"} <= set(lines)
+    assert "| could update themselves by their health checks | 0 |" in lines
     assert "| shop | `--route web=web.example.com,port=80 --adopt-path /opt/shop` |  |" in lines

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from http import HTTPStatus
+from typing import Literal
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -63,7 +64,7 @@ def requests_of(spec: UnitSpec, endpoint: EndpointRecord) -> tuple[PageRequest, 
             continue
         if target := servers.target(own, route.port):
             path = "/" if route.options.strips_prefix else f"{route.path}/"
-            scheme = "http" if route.tls is Tls.NONE else "https"
+            scheme: Literal["http", "https"] = "http" if route.tls is Tls.NONE else "https"
             found.append(PageRequest(route.name, target[1], route.host.replace("*", "www"), path, scheme))
     return tuple(found[:REQUESTS_MAX])
 
