@@ -34,6 +34,9 @@ CLAIMS = {
     "argosy machine add --bootstrap": (
         "real/install/test_debian_package.py::test_three_commands_lead_from_fresh_machines_to_a_service"
     ),
+    "argosy ingress enable --floating-provider hetzner": (
+        "real/ingress/test_provider.py::test_the_readmes_command_gives_the_servers_their_address"
+    ),
     "shows what is wrong, why, and what fixes it": "real/console/test_incidents.py::test_a_release_whose_migration_fails",
 }
 #: What the rest of the manual promises.

@@ -51,6 +51,7 @@ SLOW_CLUSTERS = (
     "tests/real/faults/test_faults.py",
     "tests/real/faults/test_partitions.py",
     "tests/real/faults/test_quorum.py",
+    "tests/real/ingress/test_provider.py",
     "tests/real/install/",
     "tests/real/membership/",
     "tests/real/security/test_auth.py",

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from fleet.apps.choices import ChoiceKey
 from fleet.apps.data_search import Search
 from fleet.apps.records import Change, Checkout, Reading
 from fleet.causes import Cause
@@ -26,8 +25,8 @@ class AppArguments(Arguments, frozen=True):
 class _DeployKeywords(FilesArguments, frozen=True, kw_only=True):
     """Keyword-only arguments, which leave the positions of the fields of subclasses as they were released."""
 
-    #: A release that lacks any other choice of the live one is refused.
-    dropped_choices: tuple[ChoiceKey, ...] = ()
+    #: Choices by kind and subject.  A release that lacks any other choice of the live one is refused.
+    dropped_choices: tuple[tuple[str, str], ...] = ()
     #: The deployment fails unless ``name`` is a clone.
     is_clone: bool = False
 
