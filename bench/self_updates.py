@@ -12,7 +12,6 @@ from fleet.apps import storage
 from fleet.apps.clones import isolation
 from fleet.apps.rehearsals import comparison
 from fleet.apps.rehearsals.comparison import Subject
-from fleet.images import names
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import databases
 
@@ -44,7 +43,7 @@ def _subject(spec: UnitSpec) -> Subject | None:
     container = spec.container
     if container is None or "@" in container.image or container.pull == "never":
         return None
-    if names.application_of(container.image):  # it is built
+    if container.image.startswith("localhost/"):  # it is built
         return None
     is_database = databases.is_known(container.image, [use.target for use in storage.mounts(spec)])
     is_server = bool(container.publish or container.expose or spec.routes or is_database)
