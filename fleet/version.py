@@ -93,6 +93,7 @@ STORES_CHOICES = Feature("0.6.0", Scope.ALL, "an option that is stored with an a
 JUDGES_STALLS = Feature("0.6.0", Scope.VOTERS, "setting or ending the grace period of a stalled machine")
 RELEASES_CONTAINERS = Feature("0.6.0", Scope.CONCERNED, "moving containers off a machine whose engine is down")
 STEERS_VISITORS = Feature("0.6.0", Scope.ALL, "--floating-provider, or DNS records that follow the ingress")
+HAS_MAINTENANCE = Feature("0.6.0", Scope.ALL, "a maintenance window")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

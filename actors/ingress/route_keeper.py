@@ -12,10 +12,12 @@ from brain import commands
 from brain.commands import Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
+from fleet.apps import maintenance
 from fleet.apps.records import APPS, AppRecord, owner_of
 from fleet.ingress.claims import MARK, Claim, claims_of, record_of
+from fleet.ingress.maintenance_page import MaintenancePage
 from fleet.ingress.records import CONFIG, ROUTES, RouteRecord
-from fleet.ingress.routes import tcp_port
+from fleet.ingress.routes import is_stream, tcp_port
 from fleet.records import UNITS, Desired, key_of, name_in
 from kernel._aliases import keep_old_names
 from kernel.actor import Ref
@@ -39,6 +41,14 @@ def stored_claims(unit: str, item: Item | None) -> list[Claim]:
 
 def _is_deploying(app: Item | None) -> bool:
     return app is not None and AppRecord.load(app.value).deployment is not None
+
+
+def _page_of(app: Item | None) -> MaintenancePage | None:
+    return maintenance.page_of(AppRecord.load(app.value)) if app is not None and b'"window"' in app.value else None
+
+
+def _application_of(service: str) -> str:
+    return service.partition(".")[2]
 
 
 class RouteKeeper(LeaderActor):
@@ -73,6 +83,8 @@ class RouteKeeper(LeaderActor):
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """Note the units whose routes may have changed."""
+        if key.startswith(APPS) and _page_of(item) != _page_of(before):
+            self._note_routes_of(name_in(APPS, key))
         if key == CONFIG:
             self.on_mirror_ready()
         elif key.startswith(APPS) and _is_deploying(item) != ((app := name_in(APPS, key)) in self._deploying):
@@ -84,6 +96,13 @@ class RouteKeeper(LeaderActor):
         elif key.startswith(UNITS) and any(one is not None and MARK.encode() in one.value for one in (item, before)):
             self._units.add(name_in(UNITS, key))
             self.wake()
+
+    def _note_routes_of(self, app: str) -> None:
+        self._routes |= self._unclaimed.get(app, set())
+        for route, claims in self._by_route.items():
+            if any(_application_of(claim.service) == app for claim in claims):
+                self._routes.add(route)
+        self.wake()
 
     @property
     def is_busy(self) -> bool:
@@ -150,15 +169,21 @@ class RouteKeeper(LeaderActor):
         item = self.items(ROUTES).get(key)
         current = RouteRecord.load(item.value) if item is not None else None
         if route not in self._by_route:
-            app = current.service.partition(".")[2] if current is not None else ""
+            app = _application_of(current.service) if current is not None else ""
             if app in self._deploying and not tcp_port(route):  # a container may be about to publish that port
                 self._unclaimed.setdefault(app, set()).add(route)
-                return None
+                return self._put(route, current, current) if current is not None else None
             return commands.delete(key) if item is not None else None
         claims = self._by_route[route]
         is_stopped = all(claim.unit in self._idle and self._idle[claim.unit] not in self._deploying for claim in claims)
         record = replace(record_of(claims, current, self._created), is_stopped=is_stopped)
-        return commands.put(key, record.dump()) if record != current else None
+        return self._put(route, record, current)
+
+    def _put(self, route: str, record: RouteRecord, current: RouteRecord | None) -> Operation | None:
+        """Return the write of a record with its application's maintenance page, unless that is stored."""
+        app = self.items(APPS).get(key_of(APPS, _application_of(record.service)))
+        record = replace(record, maintenance=None if is_stream(route) else _page_of(app))
+        return commands.put(key_of(ROUTES, route), record.dump()) if record != current else None
 
 
 keep_old_names(globals())

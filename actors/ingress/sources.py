@@ -96,7 +96,8 @@ class Sources:
         bundles = self._certificates.by_host((host_of(name), record.tls) for name, record in routes)
         pems = {host: bundle.pem for host, bundle in bundles.items()}
         has_tls = {name: record.tls is not Tls.NONE for name, record in routes}
-        layout = Layout(has_tls, self._certificates.thumbprint, front, options, self._passwords.users)
+        pages = {name: record.maintenance for name, record in routes if record.maintenance is not None}
+        layout = Layout(has_tls, self._certificates.thumbprint, front, options, self._passwords.users, pages)
         self._closed = {name: frozenset() for name, secret in secrets.items() if secret not in layout.users}
         self._pems = self._pems if pems == self._pems else pems
         self._layout = self._layout if layout == self._layout else layout

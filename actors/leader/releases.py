@@ -172,7 +172,7 @@ class Releases(IndexedActor):
         keys = (key_of(VOLUME_OPERATIONS, one) for one in record.deployment.restores)
         restores = {key: item for key in keys if (item := self.items(VOLUME_OPERATIONS).get(key)) is not None}
         loaded = [VolumeOperation.load(item.value) for item in restores.values()]
-        busy = self._ending(seen) if restores else []
+        busy = self._ending(seen) if restores or record.deployment.maintenance is not None else []
         step = release.step(record, release.Facts(new, old, seen, now, images, is_stopping, loaded, busy))
         if step.record == record and not step.edits and not step.proceeds:
             return None

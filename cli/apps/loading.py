@@ -241,6 +241,20 @@ def notes(project: Project) -> list[str]:
     return _lines(project.notes)
 
 
+def merged_notes(project: Project) -> list[str]:
+    """The same explanations, with one line for all the services that have the same note."""
+    subjects: dict[Note, list[str]] = {}
+    for note in project.notes:
+        shared = Note("", note.text) if note.subject and not note.is_warning else note
+        subjects.setdefault(shared, []).append(note.subject)
+    return _lines(
+        [
+            Note(", ".join(filter(None, dict.fromkeys(names))), note.text, note.is_warning)
+            for note, names in subjects.items()
+        ]
+    )
+
+
 def _lines(notes: list[Note]) -> list[str]:
     return [
         ": ".join(filter(None, ("warning" if note.is_warning else "note", note.subject, note.text))) for note in notes

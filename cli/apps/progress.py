@@ -14,6 +14,7 @@ import msgspec
 
 from actors.operator.verb import Query
 from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.app import AppProgress, ReleaseRow, ServiceRow
 from fleet.causes import Cause, cause_of_old_message
 from transport.client import ClientTimeout, UnreachableError
@@ -33,6 +34,10 @@ _IGNORES_SIGNAL = (
     f"still runs {STOP_S:g} s after its stop signal, and will be killed. If it ignores SIGTERM, as a container's first "
     "process does by default, add 'init: true' (RunInit=true) or handle the signal; if it needs the time, raise "
     "stop_grace_period"
+)
+_HAS_INIT = (
+    f"still runs {STOP_S:g} s after its stop signal, and will be killed. If its program stops on another signal, set "
+    "stop_signal; if it needs the time, raise stop_grace_period"
 )
 #: The polls in which a service must be down to fail a deployment that does not change it.
 _DOWN_POLLS = 4
@@ -58,6 +63,8 @@ def follow(
     release = follower.release_in(status)
     for job in release.interrupted:
         warn(f"warning: release {number} has stopped a run of {job}, which did not end within its deadline")
+    if status.maintenance_advice:
+        warn(show.cell(status.maintenance_advice))
     row: dict[str, Any] = msgspec.to_builtins(release)
     return row | {"canaries": _canaries(status), "live": status.release, "way_back": status.way_back}
 
@@ -132,7 +139,8 @@ class _ReleaseFollower(_StatusFollower):
             warn(show.cell(f"release {self._number} of {self.name} has failed: {release.reason}"))
             _show_log(self.session, self.name)
         for unit in _slow_to_stop(status, self._slow):
-            warn(show.cell(f"warning: {unit} {_IGNORES_SIGNAL}"))
+            remedy = _HAS_INIT if _has_init(self.session, unit) else _IGNORES_SIGNAL
+            warn(show.cell(f"warning: {unit} {remedy}"))
         self._display([msgspec.to_builtins(row) for row in status.services if row.unit in release.changes])
         is_moving = any(row.state in ("starting", "updating") for row in status.services)
         return bool(release.ended or (_canaries(status) and not is_moving))
@@ -165,6 +173,17 @@ def _slow_to_stop(status: AppProgress, named: set[str]) -> Iterator[str]:
         if row.sub == "stop-sigterm" and (row.since_s or 0.0) >= STOP_S and service not in named:
             named.add(service)
             yield row.unit
+
+
+def _has_init(session: ClientSession, unit: str) -> bool:
+    """Return whether a unit's container is known to have an init process."""
+    from fleet.unitfile import parser
+
+    try:
+        container = parser.load_shared(unit, session.try_call(unit_verbs.CAT(unit), LOG_S)).container
+    except (RemoteError, ClientTimeout, UnreachableError, ValueError):
+        return False
+    return container is not None and bool(container.run_init)
 
 
 def left_down(session: ClientSession, name: str, is_unchanged: bool) -> str:

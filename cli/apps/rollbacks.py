@@ -25,7 +25,7 @@ def begin_with_data(session: ClientSession, request: DataRollbackArguments, yes:
     """Say what a rollback with data loses, and begin exactly that one; returns the plan of its release."""
     found = msgspec.convert(session.call(app_verbs.PLAN_DATA_ROLLBACK.of(request), ANSWER_S), DataRollback)
     name, source = request.name, f"backup {found.backup[:8]}" if found.backup else f"before release {found.undoes}"
-    warn(f"{name} is stopped, and returns to release {found.release} with the data from {source}")
+    warn(f"this will stop {name}, and return it to release {found.release} with the data from {source}")
     warn(f"all writes since {show.stamp(found.time)} to {', '.join(found.copies)} will be lost")
     for line in (*(f"left out: {one}" for one in found.left_out), *found.warnings):
         warn(show.cell(line))

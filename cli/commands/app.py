@@ -83,10 +83,11 @@ def _more() -> Iterator[click.Command]:
     yield from COMMANDS
     from .app_backups import app_backup, app_backups, app_restore
     from .app_clone import app_clone
+    from .app_maintenance import app_maintenance
     from .app_updates import app_rehearsals, app_update
     from .logs import app_logs
 
-    yield from (app_backup, app_backups, app_clone, app_logs, app_rehearsals, app_restore, app_update)
+    yield from (app_backup, app_backups, app_clone, app_logs, app_maintenance, app_rehearsals, app_restore, app_update)
 
 
 @click.group(cls=LazyGroup, load=_more)
@@ -289,6 +290,11 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
 @click.option(
     "--rehearse", is_flag=True, help="First deploy to a sealed clone with the real data; stop unless it passes."
 )
+@click.option(
+    "--maintenance",
+    is_flag=True,
+    help="Answer visitors with the maintenance page, and stop the services that depend on jobs while those run.",
+)
 @tests_option
 @incompatible_data_option
 @click.option("--verbose", "-v", is_flag=True, help="In a terminal, also show the notes that you have already seen.")
@@ -314,6 +320,10 @@ def app_deploy(
     if tests and not rehearses:
         die("--test needs --rehearse", USAGE)
     session.waits_for_quorum = True
+    if has_window := choices.pop("maintenance", False):
+        from .app_maintenance import require_windows
+
+        require_windows(session)
     target = Target.of_options(name, choices.pop("clone", None))
     project, units = target.load(session, path, changes=_changes(choices), **choices)
     if rehearses:
@@ -323,7 +333,7 @@ def app_deploy(
     release, imported = loading.prepare(
         session, project, units, bool(target.name), dry_run=False, pull=pull, adopt=adopt
     )
-    release = replace(release, no_snapshot=no_snapshot, is_clone=target.is_clone)
+    release = replace(release, no_snapshot=no_snapshot, is_clone=target.is_clone, maintenance=has_window)
     require_usable_data(session, release, allows_incompatible_data)
     if rehearses:
         plan = rehearsals.deploy(session, release, tests, backs_up, no_block, as_json)
@@ -333,7 +343,8 @@ def app_deploy(
 
             release = replace(release, backed_up=back_up_now(session, project.name))
         plan = session.call(app_verbs.DEPLOY.of(release))
-    plan["notes"] = loading.notes(project) + imported + plan.get("notes", [])
+    notes = loading.notes(project) if as_json or _is_for_person() else loading.merged_notes(project)
+    plan["notes"] = notes + imported + plan.get("notes", [])
     if _is_for_person() and not as_json:
         from ..apps.seen_notes import without_seen
 
@@ -505,6 +516,8 @@ def app_status(session: ClientSession, name: str) -> Answer:
     schedules: list[Table | str] = (
         [Table(status["schedules"], _SCHEDULE_COLUMNS), ""] if status.get("schedules") else []
     )
+    if status.get("maintenance_advice"):  # hosts before 0.6.0 have no such key
+        urls += [show.cell(status["maintenance_advice"]), ""]
     return Answer(status, tables[0], "", tables[1], "", *urls, *schedules, instances, *verdict)
 
 

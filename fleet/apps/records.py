@@ -8,6 +8,7 @@ from typing import Annotated
 from msgspec import Meta
 
 from ..causes import Cause, cause_of_old_message
+from ..ingress.maintenance_page import MaintenancePage
 from ..records import Record, RolloutPolicy, UnitRecord, key_of
 
 #: :class:`AppRecord` by application.
@@ -188,6 +189,22 @@ class Progress(Record, frozen=True, array_like=True):
     since: float
 
 
+class Window(Record, frozen=True, omit_defaults=True):
+    """A maintenance window, in which the application's HTTP routes answer 503."""
+
+    who: str
+    since: float
+    release: int = 0  # that has opened it; 0 if a person has
+    migration: int = 0  # the release that has started a job or a service in it, and has not gone live
+
+
+class MaintenancePlan(Record, frozen=True, omit_defaults=True):
+    """What a release with a maintenance window does between its pulls and its snapshots."""
+
+    stops: tuple[str, ...] = ()  # the parts that depend on its jobs
+    since: float = 0.0  # when it opened the window, or found it open
+
+
 class Deployment(Record, frozen=True, omit_defaults=True):
     """The work on the newest release.  A part is in ``progress`` from the transaction that first changes it."""
 
@@ -207,6 +224,7 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     #: of a rollback with data: the operations on its volumes, until they are done; and since when it stops the units
     restores: tuple[str, ...] = ()
     stopping_since: float = 0.0
+    maintenance: MaintenancePlan | None = None
 
 
 class Checkout(Record, frozen=True, omit_defaults=True):
@@ -233,6 +251,8 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
     failed_images: tuple[tuple[str, str], ...] = ()
     #: by image of the live and the newest release, the platforms that it is available for; hosts before 0.6.0 drop it
     platforms: dict[str, tuple[str, ...]] = {}
+    window: Window | None = None  # hosts before 0.6.0 drop it, and the page
+    maintenance_page: MaintenancePage | None = None
 
     @property
     def kept(self) -> set[int]:

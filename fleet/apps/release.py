@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from dataclasses import replace as replace_field
 from functools import cached_property
 
 from msgspec.structs import replace
@@ -22,9 +23,20 @@ from ..records import Desired, RolloutKind, RolloutPhase, VolumeOperation, Volum
 from ..records.rollouts import failure_in
 from ..unitfile import names
 from ..volumes.operations import STOP_WAIT_S, is_waiting
-from . import failed_images, handover, relapses, synced
+from . import failed_images, handover, maintenance, relapses, replicas, synced
 from .parts import Seen
-from .records import ROLLBACK_STOPPED, AppRecord, Change, Contents, Moment, Part, Phase, Progress, Stage
+from .records import (
+    ROLLBACK_STOPPED,
+    AppRecord,
+    Change,
+    Contents,
+    MaintenancePlan,
+    Moment,
+    Part,
+    Phase,
+    Progress,
+    Stage,
+)
 from .release_edits import Delete, Edit, Halt, Put, Revert, Roll, needs_rollout, stale_units, start_edits, stop_edits
 from .release_history import fail, finish, unreturned, with_snapshots
 
@@ -64,8 +76,8 @@ class Facts:
     #: by unit: why its machine cannot have the new image; empty once it has it, None while it fetches it
     images: Mapping[str, str | None]
     is_stopping: bool = False  # a destroyed unit has not ended yet
-    #: of a rollback with data: the operations on its volumes, and the stopped units that have not ended yet
-    restores: Sequence[VolumeOperation] = ()
+    restores: Sequence[VolumeOperation] = ()  # of a rollback with data: the operations on its volumes
+    #: the stopped units that have not ended yet, if the release restores data or has a maintenance window
     busy: Sequence[str] = ()
 
 
@@ -86,7 +98,8 @@ def step(record: AppRecord, facts: Facts) -> Step:
         decided = Step(fail(record, str(failure), failure.unit, failure.cause))
     if decided.record is None or decided.record == record or not facts.new.parts:
         return decided
-    return Step(failed_images.noted(decided.record, facts.old, facts.new), decided.edits, decided.proceeds)
+    after = maintenance.after_step(record, decided.record, facts.new)
+    return replace_field(decided, record=failed_images.noted(after, facts.old, facts.new))
 
 
 class _Turn:
@@ -152,6 +165,8 @@ class _Turn:
             raise _Failure(unit, f"no suitable machine had its image after {FETCH_S:g} s", cause)
         if waiting or self._edits:
             return self._step()
+        if (plan := self._deployment.maintenance) is not None and not self._quiesce(plan):
+            return self._step()
         if self._deployment.snapshots:
             return self._await_snapshots()
         if self._deployment.restores:
@@ -164,6 +179,33 @@ class _Turn:
         part = parts.get(unit) or parts.get(names.parse(unit).template)
         images = images_in(part.content) if part is not None else []
         return cause_of_pull(images[-1], answer) if images else Cause.REGISTRY
+
+    def _quiesce(self, plan: MaintenancePlan) -> bool:
+        """Open the maintenance window, and stop the services that depend on the jobs; returns whether that is done."""
+        if not plan.since:
+            self._record = maintenance.opened_by_release(self._record, self._now)
+            self._deployment = replace(self._deployment, maintenance=replace(plan, since=self._now))
+            return False
+        waited_s = self._now - plan.since
+        if 0 <= waited_s < maintenance.LEAD_S:
+            return False
+        facts, units = self._facts, set[str]()
+        for name in plan.stops:
+            seen, part = self._own(name), facts.new.parts.get(name) or facts.old.parts[name]
+            units.update(seen.runs)
+            edits: list[Edit] = [Put(unit, part, Desired.LOADED) for unit, run in seen.runs.items() if run.is_launched]
+            if seen.active is not None:
+                edits = [Halt(name)]
+            if edits:
+                self._change(name, edits, Stage.PLACED, Stage.PLACED)
+        scaled = [name for name in replicas.extra_templates(plan.stops) if name in self._release.changes]
+        scaled = [name for name in scaled if name not in facts.new.parts and name not in facts.old.parts]
+        self._add(self._deletions(scaled))  # the release would destroy what ``app scale`` has added in any case
+        busy = [unit for unit in facts.busy if unit in units]
+        is_late = waited_s > STOP_WAIT_S
+        if busy and is_late:
+            raise _Failure(busy[0], f"it did not stop within {STOP_WAIT_S / 60:.0f} minutes", Cause.MACHINE)
+        return not (self._edits or busy or (scaled and facts.is_stopping and not is_late))
 
     def _await_snapshots(self) -> Step:
         self._deployment = replace(self._deployment, snapshots_due=self._deployment.snapshots_due or self._now)

@@ -11,6 +11,7 @@ from kernel.errors import ArgosyError
 
 from ..cluster.firewall_commands import FirewallKind
 from .front import Front
+from .maintenance_page import MaintenancePage
 from .offers import Protection
 from .passwords import Users
 from .request_log import Search
@@ -56,6 +57,7 @@ class Layout:
     options: Mapping[str, RouteOptions] = field(default_factory=dict)  # of the routes that have some
     #: by secret; a route whose secret is not among them is closed
     users: Mapping[str, Users] = field(default_factory=dict, repr=False)
+    maintenance: Mapping[str, MaintenancePage] = field(default_factory=dict)  # of the routes that are in maintenance
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 from ..records import Record, key_of
+from .maintenance_page import MaintenancePage
 from .route_options import NO_OPTIONS, RouteOptions
 
 #: The global unit that runs HAProxy.
@@ -57,6 +58,8 @@ class RouteRecord(Record, frozen=True):
     #: none of its units is started, and no release is about to start one
     is_stopped: bool = False
     options: RouteOptions = NO_OPTIONS
+    #: the answer to every request while its application is in maintenance
+    maintenance: MaintenancePage | None = None
 
     def admits(self, service: str) -> bool:
         """Whether the instances of a service may get the requests."""

@@ -44,6 +44,7 @@ _REFUSALS = {
     "secret": "the secret with the route's passwords is missing or unusable",
     "guesses": "the client has sent too many wrong passwords",
     "rate": "the client has exceeded the route's rate limit",
+    "maintenance": "the application is in maintenance",
     "misdirected": "the host name is passed through, but the handshake named another",
     "path": "the path is ambiguous, and could evade a route's protection",
 }

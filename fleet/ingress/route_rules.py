@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from . import waiting_room
+from .maintenance_page import DEFAULT_HTML, MaintenancePage
 from .proxy import Layout, short_digest
 from .route_options import NO_OPTIONS, RouteOptions
 from .routes import host_of
@@ -112,6 +113,8 @@ def http_rules(layout: Layout, route: str) -> Iterator[str]:
     for name, value in options.headers:
         action = f"set-header {literal(name)} {_format(value)}" if value else f"del-header {literal(name)}"
         yield f"http-after-response {action}"
+    if (page := layout.maintenance.get(route)) is not None:
+        yield from _maintenance(page)
     if options.strips_prefix:
         prefix = route.removeprefix(host_of(route))
         yield f"http-request set-header {_PREFIX} {_format(prefix)}"
@@ -126,6 +129,13 @@ def http_rules(layout: Layout, route: str) -> Iterator[str]:
     if options.timeout_s:
         yield f"timeout server {options.timeout_s}s"
         yield f"timeout tunnel {max(options.timeout_s, TUNNEL_S)}s"
+
+
+def _maintenance(page: MaintenancePage) -> Iterator[str]:
+    headers = f"hdr retry-after {page.retry_after_s} hdr cache-control no-store"
+    body = f"content-type {literal('text/html; charset=utf-8')} string {literal(page.html or DEFAULT_HTML)}"
+    yield "http-request set-var(txn.reason) str(maintenance)"
+    yield f"http-request return status 503 {body} {headers} if {{ var(txn.reason) -m found }}"
 
 
 def tcp_rules(options: RouteOptions) -> Iterator[str]:

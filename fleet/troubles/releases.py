@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from ..apps import way_back
+from ..apps import maintenance, way_back
 from ..apps.records import AppRecord
 from ..causes import Cause
 from ..records import RolloutPhase, RolloutRecord
 from ..records.rollouts import failure_in
+from .maintenance import left_open
 from .trouble import Kind, Severity, Subject, Trouble, argosy, deploy_again, id_of
 
 #: Seconds for which a failure counts after it was undone: its author may have given the change up.
@@ -21,6 +22,8 @@ def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | N
     """The last failure unless a later release has succeeded, and when it stops counting by itself."""
     if record.half_restored is not None:
         return _half_restored(name, record), None
+    if record.window is not None and maintenance.is_left_open(record):
+        return left_open(name, record, record.window, now), None
     settled = [
         one for one in record.releases if one.is_given_up or (not one.is_canceled and (one.failure or one.ended))
     ]
@@ -68,6 +71,8 @@ def with_relapse(trouble: Trouble, record: AppRecord, failing: str, now: float) 
     """The trouble of :func:`of_app`, given how a service of the live release is ``failing`` now, if one is."""
     last = record.releases[-1]
     if not last.failure or not last.ended or not record.current or record.half_restored is not None:
+        return trouble
+    if maintenance.is_left_open(record):
         return trouble
     if not failing or not (last.relapse or now < last.ended + _RELAPSE_S):
         return trouble if now < last.ended + UNDONE_S else None

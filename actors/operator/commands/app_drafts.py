@@ -8,12 +8,14 @@ from dataclasses import dataclass, field
 from fleet.apps import handover, parts, path_volumes, storage
 from fleet.apps.adoption import Adoption
 from fleet.apps.data_search import Search
+from fleet.apps.maintenance import services_to_stop
 from fleet.apps.parts import Seen
-from fleet.apps.records import APPS, APPS_MAX, AppRecord, Change, Contents, Part
+from fleet.apps.records import APPS, APPS_MAX, AppRecord, Change, Contents, MaintenancePlan, Part
 from fleet.conflicts import Kind, Request
 from fleet.records import key_of
 from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements, lasting_refusal, platform_refusal
 from fleet.unitfile import names, parser
+from fleet.version import HAS_MAINTENANCE
 from fleet.volumes import host_paths
 from fleet.volumes.usage import Volumes
 from kernel.errors import Failed
@@ -51,6 +53,7 @@ class Draft:
     room: storage_ledger.StoredLedger | None = None
     #: by image of this release and of the live one, the platforms that it is known to be available for
     platforms: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    maintenance: MaintenancePlan | None = None
 
     @property
     def is_new(self) -> bool:
@@ -95,6 +98,7 @@ async def draft_release(
     volumes: Volumes | None = None,
     stops_all: bool = False,
     part_of: frozenset[Kind] = frozenset(),
+    has_window: bool = False,
 ) -> Draft:
     """Compare a release with the application as it is now; raises whatever prevents it.
 
@@ -123,6 +127,12 @@ async def draft_release(
         if unit not in changes and (unit not in old.parts or old.parts[unit] != new.parts[unit]):
             changes[unit] = Change.UPDATE  # it was given this file by hand, and the release takes note of that
     changes = dict.fromkeys(new.parts if stops_all else (), Change.START) | changes
+    window = None
+    if has_window:
+        fleet.require(HAS_MAINTENANCE)
+    if has_window and changes and old.parts:  # a first release has no visitors to keep out
+        window = MaintenancePlan(services_to_stop(new, old, changes))
+        changes = dict.fromkeys(window.stops, Change.START) | changes
     refuse_other_names(known, files)
     replaced = converted_paths(fleet, name).union(map(host_paths.normalized, search.paths if search else ()))
     for problem in path_volumes.stale_mounts(files.services.values(), replaced):
@@ -137,13 +147,16 @@ async def draft_release(
     claiming = {unit: part.content for file, part in new.parts.items() for unit in (file, *part.units)}
     reservation = await reserve(call, claiming, own) if changes else None
     stopping = changes.keys() if stops_all else {one.giver for one in changing}
+    stopping = {*stopping, *(window.stops if window is not None else ())}
     waits = parts.order(new, changes, seen, stops_all or record is None or not record.current, stopping)
     given = [unit for unit in waits if changes[unit] in (Change.CREATE, Change.UPDATE) and not is_timer(unit)]
     platforms = await platforms_of(call, (new, old), record.platforms if record is not None else {})
     machines = await _qualified(call, {unit: new.parts[unit] for unit in given}, volumes, {name: platforms})
     room = await call.read(storage_ledger.read, linearizable=False)
     data = await plan_data(call, name, new, old, search, room.ledger) if changes else Adoption()
-    return Draft(name, record, revision, new, seen, changes, reservation, waits, machines, data, room, platforms)
+    return Draft(
+        name, record, revision, new, seen, changes, reservation, waits, machines, data, room, platforms, window
+    )
 
 
 async def _qualified(

@@ -17,6 +17,7 @@ from ..call import Call
 from ..troubles import shared_names
 from ..troubles.survival import Survival
 from .app_drafts import Draft
+from .app_maintenance import about_routes
 from .edits import CheckedFiles
 from .plans import DIFF_LINES_MAX, PlanRow, predict
 
@@ -86,6 +87,10 @@ async def plan_of(
     warnings += await shared_names.warnings(call, draft.name, draft.new)
     data = draft.data
     notes = [*(f"note: {note}" for note in data.notes), *(f"warning: {warning}" for warning in data.warnings)]
+    if draft.maintenance is not None:
+        stopped = ", ".join(draft.maintenance.stops[:10]) or "no service, because none depends on a job that runs"
+        notes.append(f"note: after the pulls, the release opens a maintenance window, and stops {stopped}")
+        warnings += about_routes(draft.name, draft.new.by_name())
     runs_job, snapshots = draft.runs_job and not is_rollback, tuple[str, ...]()
     if draft.room is not None and not no_snapshot and (runs_job or not fleet.lacking(UNDOES_RESTORES)):
         snapshots = data.precautions.snapshots(draft.room.ledger, runs_job)

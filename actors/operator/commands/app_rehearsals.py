@@ -65,6 +65,7 @@ async def rehearse(call: Call, args: RehearseArguments) -> Rehearsals:
     tests = _checked(args.name, args.tests, files.texts)
     texts = {unit: as_submitted(text) for unit, text in files.texts.items()}
     new = Candidate(texts, args.replicas, args.reading, args.checkout, args.search, args.no_snapshot, args.backs_up)
+    new = replace(new, maintenance=args.maintenance)
     return await _begin(
         call, args.name, Purpose.DEPLOY, tests, 0.0, commands.put(key_of(CANDIDATES, args.name), new.dump())
     )

@@ -70,7 +70,7 @@ async def plan(call: Call, args: DeployArguments) -> AppPlan:
     """Show what ``app.deploy`` would change."""
     files, new = await read_deployed(call, args, is_plan=True)
     refuse_forgotten_choices(call, args, new)
-    draft = await draft_release(call, args.name, files, new, args.search)
+    draft = await draft_release(call, args.name, files, new, args.search, has_window=args.maintenance)
     await refuse_collisions(call, draft)
     answer = await plan_of(call, draft, files, no_snapshot=args.no_snapshot, is_backed_up=bool(args.backed_up))
     verdict = await survival.of_release(call, args.name, new, draft.data.replication.records, draft.platforms)
@@ -92,6 +92,7 @@ async def deploy(call: Call, args: DeployArguments) -> AppPlan:
         backed_up=args.backed_up[:64],
         reading=args.reading,
         rehearsal=args.rehearsal,
+        has_window=args.maintenance,
     )
 
 
@@ -205,11 +206,14 @@ async def _begin(
     reading: Reading | None = None,
     clone: CloneRecord | None = None,
     rehearsal: int = 0,
+    has_window: bool = False,
 ) -> AppPlan:
     replaces_data = request is not None or data is not None  # then what is replaced is kept instead
     part_of = _part_of(request, data, rehearsal)
     for _ in range(EDIT_TRIES):
-        draft = await draft_release(call, name, files, new, search, stops_all=data is not None, part_of=part_of)
+        draft = await draft_release(
+            call, name, files, new, search, stops_all=data is not None, part_of=part_of, has_window=has_window
+        )
         if not restores and request is None:  # a way back must stay open
             await refuse_collisions(call, draft)
         answer = await plan_of(
@@ -248,6 +252,7 @@ async def _begin(
         key, work = key_of(APPS, name), begun.deployment
         assert work is not None
         work = replace(work, snapshots_yield=bool(answer.snapshots) and (bool(restores) or not draft.runs_job))
+        work = replace(work, maintenance=draft.maintenance)
         guards, steps = homes_transaction(call, draft.data)
         if run is not None and run.purpose is Purpose.UPDATE:
             work = replace(work, snapshots_yield=False, needs_way_back=True)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import prefix_end
-from fleet.apps import way_back
+from fleet.apps import maintenance, way_back
 from fleet.apps.backups import tasks
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
 from fleet.apps.parts import Seen
@@ -30,6 +30,7 @@ from fleet.apps.records import (
     Phase,
     Release,
     Stage,
+    Window,
     release_key,
 )
 from fleet.apps.release import is_at_work
@@ -94,7 +95,8 @@ class AppRow(_CloneFields):
 
     app: str
     release: int  # the live one; 0 if there is none
-    state: str  # running, degraded, stopped, failed, deploying, rolling-back, removing or unknown; copying or removed
+    #: running, maintenance, degraded, stopped, failed, deploying, rolling-back, removing or unknown; copying or removed
+    state: str
     units: int
     healthy: int
     detail: str
@@ -116,6 +118,8 @@ class AppStatus(AppRow):
     schedules: list[ScheduleRow] = []
     way_back: str = ""  # after a failed release: what to do if the data no longer fits the live one
     sites: list[Site] = []  # only on request, and with a quorum
+    maintenance: Window | None = None
+    maintenance_advice: str = ""  # why the window is open, and how to close it
 
 
 # -- showing -----------------------------------------------------------------------------------------
@@ -164,6 +168,8 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     status.clone_of, status.expires = row.clone_of, row.expires
     if record.releases[-1].failure and record.current and not row.clone_of:
         status.way_back = "{}: '{}'".format(*way_back.advice(name, record, call.wall()))
+    status.maintenance = record.window
+    status.maintenance_advice = maintenance.advice(name, record, call.wall())
     status.schedules = schedules(fleet, filter(is_timer, units))
     if cpus := [one.cpu for one in instances if one.cpu is not None]:
         status.cpu = round(sum(cpus), 4)
@@ -318,6 +324,8 @@ def _stage(unit: str, change: Change, deployment: Deployment, seen: Seen, part: 
         return "" if stage is None else "undone" if stage is Stage.RETURNED else "rolling-back"
     if deployment.phase is Phase.FETCHING and deployment.restores:
         return "restoring" if deployment.stopping_since else "waiting"
+    if deployment.phase is Phase.FETCHING and deployment.maintenance is not None and deployment.maintenance.since:
+        return "waiting"
     if deployment.phase is not Phase.ROLLING:
         return ("fetching" if part.has_image else "waiting") if deployment.phase is Phase.FETCHING else ""
     if seen.active is not None:
@@ -364,7 +372,9 @@ def _summary(fleet: FleetMirror, name: str, record: AppRecord, services: list[Se
             newest.relapse and not is_stopped
         )
     else:
-        state = "running"
+        state = "running" if record.window is None else "maintenance"
+    if record.window is not None and state != "maintenance":
+        detail = "; ".join(filter(None, ("in maintenance", detail)))
     return _of_clone(fleet, AppRow(name, record.current, state, units, healthy, detail))
 
 

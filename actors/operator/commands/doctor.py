@@ -16,7 +16,7 @@ from fleet.ingress.records import CONFIG
 from fleet.programs import HAPROXY, LEGO, Program
 from fleet.records import MachineRecord, name_in
 from fleet.storage.cluster import CLUSTER
-from fleet.troubles import advice, rehearsals
+from fleet.troubles import advice, maintenance, rehearsals
 from fleet.troubles.distributions import of_distributions, of_programs
 from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, Report, as_problem, some
 from fleet.troubles.trouble import Kind, Troubles
@@ -166,6 +166,8 @@ async def _check_rehearsals(call: Call, findings: Findings) -> None:
         record, app = rehearsals_of(fleet, name), fleet.find(AppRecord, APPS, name)
         if fleet.unit(backup_unit(name)) is not None:
             findings.note(Check.BACKUPS, rehearsals.about_proof(name, record))
+        if app is not None:
+            findings.add(maintenance.reminders(name, app, call.wall()))
         if record.schedules and app is not None:
             findings.add(rehearsals.of_updates(name, record, contents(fleet, name, app.current).texts()))
         await call.actor.sleep(0)

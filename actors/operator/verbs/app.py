@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from fleet.apps.data_search import Search
-from fleet.apps.records import Change, Checkout, Reading
+from fleet.apps.records import Change, Checkout, Reading, Window
 from fleet.causes import Cause
 
 from ..arguments import Arguments, FilesArguments
@@ -29,6 +29,8 @@ class _DeployKeywords(FilesArguments, frozen=True, kw_only=True):
     dropped_choices: tuple[tuple[str, str], ...] = ()
     #: The deployment fails unless ``name`` is a clone.
     is_clone: bool = False
+    #: The release opens a maintenance window, and stops the services that depend on its jobs.
+    maintenance: bool = False
 
 
 class DeployArguments(_DeployKeywords, frozen=True):
@@ -101,6 +103,24 @@ class KeepArguments(AppArguments, frozen=True):
     releases: int
 
 
+class MaintenanceArguments(AppArguments, frozen=True):
+    """What is None stays as it is.  An empty ``html`` stands for the default page."""
+
+    is_on: bool | None = None
+    html: str | None = None
+    retry_after_s: int | None = None
+
+
+class MaintenanceState(Struct):
+    """An application's window, which is None while it is closed, and the settings of its page."""
+
+    app: str
+    window: Window | None
+    has_own_page: bool
+    retry_after_s: int
+    warnings: list[str] = []
+
+
 class WaitArguments(AppArguments, frozen=True):
     """``within``: seconds to wait until it is done."""
 
@@ -168,6 +188,7 @@ class AppProgress(Struct):
     instances: list[InstanceProgress]
     releases: list[ReleaseRow]
     way_back: str = ""
+    maintenance_advice: str = ""
 
 
 PLAN = Verb("app.plan", DeployArguments)
@@ -183,6 +204,7 @@ REMOVE = Verb("app.remove", RemoveArguments)
 LIST = Verb("app.list", Arguments)
 STATUS = Verb("app.status", StatusArguments).answering(AppProgress)
 RELEASES = Verb("app.releases", AppArguments)
+MAINTENANCE = Verb("app.maintenance", MaintenanceArguments).answering(MaintenanceState)
 KEEP = Verb("app.keep", KeepArguments)
 DEPLOYED, DEPLOYED_SINCE = Verb("app.deployed", AppArguments), "0.5.0"
 FAILURE_LOG = Verb("app.failure-log", AppArguments)

@@ -207,3 +207,4 @@ class Candidate(Record, frozen=True, omit_defaults=True):
     search: Search | None = None
     no_snapshot: bool = False
     backs_up: bool = False
+    maintenance: bool = False

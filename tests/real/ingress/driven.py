@@ -12,6 +12,7 @@ from typing import Any
 
 from fleet.ingress.address import Address
 from fleet.ingress.front import Front
+from fleet.ingress.maintenance_page import MaintenancePage
 from fleet.ingress.offers import Protection
 from fleet.ingress.passwords import Users
 from fleet.ingress.proxy import Applied, Layout, ProxyError, Server, Statistics, Wanted
@@ -42,6 +43,7 @@ class Ingress:
         self.options: dict[str, RouteOptions] = {}
         self.users: dict[str, Users] = {}
         self.required: dict[str, frozenset[Protection]] = {}
+        self.maintenance: dict[str, MaintenancePage] = {}
         self.thumbprint = ""
         self.front, self.is_leaving = Front(), False
         self.held: set[str] = set()
@@ -98,7 +100,9 @@ class Ingress:
         return found
 
     def _wanted(self) -> Wanted:
-        layout = Layout(dict(self.routes), self.thumbprint, self.front, dict(self.options), dict(self.users))
+        layout = Layout(
+            dict(self.routes), self.thumbprint, self.front, dict(self.options), dict(self.users), dict(self.maintenance)
+        )
         held, stopping = frozenset(self.held), frozenset(self.stopping)
         return Wanted(
             layout, dict(self.servers), dict(self.certificates), held, stopping, self.is_leaving, dict(self.required)

@@ -18,6 +18,8 @@ import pytest
 
 from fleet.ingress import haproxy, route_rules, routes
 from fleet.ingress.front import Front
+from fleet.ingress.listeners import READY_PATH
+from fleet.ingress.maintenance_page import DEFAULT_HTML, PAGE_BYTES_MAX, MaintenancePage
 from fleet.ingress.passwords import Users, users_in
 from fleet.ingress.proxy import Applied, Server
 from fleet.ingress.records import Tls
@@ -365,3 +367,40 @@ def test_a_rejected_configuration_replaces_nothing_and_closes_what_it_would_prot
         saved = Path(ingress.port.directory, haproxy.CONFIG).read_text()
         assert "nonsense" not in saved and "server closed:" not in saved and "server successor:" in saved
     assert not ingress.apply().problem and get(ingress.http, "closed.test").status == 200
+
+
+def test_a_route_in_maintenance_answers_with_its_page_and_affects_nothing_else(ingress: Ingress) -> None:
+    ingress.thumbprint = "thumb"
+    ingress.route("closed.test", "closed", tls=True)
+    ingress.route("open.test", "open")
+    serve(ingress, "private.closed.test,allow=127.0.0.1,header=X-Site:shop", "closed")
+    html = "<p>\"'%[src] $HOME # \\x00 }\r\n\n  http-request deny"
+    html += "é" * ((PAGE_BYTES_MAX - len(html)) // 2)
+    ingress.maintenance = {"closed.test": MaintenancePage(html, 600), "private.closed.test": MaintenancePage()}
+    assert not ingress.apply().problem
+    assert get(ingress.https, "closed.test/edit", tls=True)[:2] == (503, html)
+    assert get(ingress.http, "private.closed.test")[:2] == (503, DEFAULT_HTML)
+    headers = ask(ingress.http, "private.closed.test").headers
+    assert (headers["Retry-After"], headers["Cache-Control"], headers["X-Site"]) == ("60", "no-store", "shop")
+    assert headers["Content-Type"] == "text/html; charset=utf-8"
+    assert ask(ingress.http, "private.closed.test", OTHER).status == 403
+    assert get(ingress.http, "closed.test/.well-known/acme-challenge/token")[:2] == (200, "token.thumb")
+    assert get(ingress.http, f"private.closed.test{READY_PATH}").status == 200
+    assert get(ingress.http, "open.test").seen["name"] == "open"
+    wait_until("the log", lambda: any("in maintenance" in request.reason for request in ingress.requests()))
+    ingress.maintenance = {}
+    ingress.apply()
+    assert get(ingress.https, "closed.test", tls=True).seen["name"] == "closed"
+
+
+def test_a_request_that_waits_for_an_instance_gets_the_maintenance_page(ingress: Ingress) -> None:
+    ingress.held.add("late.test")
+    ingress.route("late.test")
+    with ThreadPoolExecutor() as pool:
+        waiting = pool.submit(get, ingress.http, "late.test")
+        await_held(ingress, "late.test")
+        ingress.maintenance = {"late.test": MaintenancePage()}
+        ingress.apply()
+        assert waiting.result()[:2] == (503, DEFAULT_HTML)
+    ingress.maintenance = {}
+    ingress.held.clear()

@@ -154,3 +154,19 @@ def test_app_restart_takes_the_names_of_services(shell: Shell, tmp_path: Path) -
     assert processes()[0] == db and processes()[1] != web
     shell.ok("app", "stop", "shop", "db")
     assert "db is a job, or is stopped" in shell.run("app", "restart", "shop", "db").stderr
+
+
+def test_maintenance_is_switched_and_shown_on_the_command_line(shell: Shell, tmp_path: Path) -> None:
+    shell.ok("app", "deploy", project(tmp_path, web=WEB.format(1)))
+    (page := tmp_path / "page.html").write_bytes(b"\xff")
+    refused = shell.run("app", "maintenance", "on", "shop", "--page", page)
+    assert refused.exit_code == 2 and "UTF-8" in refused.stderr
+    page.write_text("<p>soon")
+    said = shell.ok("app", "maintenance", "set", "shop", "--page", page, "--retry-after", "10min")
+    assert "its own page and Retry-After: 600" in said and "maintenance" not in shell.ok("app", "list")
+    assert "no HTTP route" in shell.run("app", "maintenance", "on", "shop").stderr
+    assert "'argosy app maintenance off shop' ends that" in shell.ok("app", "status", "shop")
+    done = shell.run("app", "deploy", project(tmp_path, web=WEB.format(2)), "--maintenance")
+    assert done.exit_code == 0 and "opens a maintenance window" in done.stdout and "is in maintenance" in done.stderr
+    shell.ok("app", "maintenance", "off", "shop")
+    assert json.loads(shell.ok("app", "status", "shop", "--json"))["maintenance"] is None

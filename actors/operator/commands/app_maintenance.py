@@ -1,0 +1,85 @@
+"""The command that opens and closes an application's maintenance window, and sets its page."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from brain import commands
+from fleet.apps import maintenance
+from fleet.apps.records import APPS, AppRecord, Window
+from fleet.ingress.claims import claims_of
+from fleet.ingress.maintenance_page import MaintenancePage, problem_of
+from fleet.ingress.routes import is_stream
+from fleet.records import key_of
+from fleet.version import HAS_MAINTENANCE
+from kernel.errors import BadRequest, Failed
+
+from ..call import Call
+from ..verbs.app import MaintenanceArguments, MaintenanceState
+from .app_records import catch_up, contents, find_app, unchanged
+from .edits import EDIT_TRIES
+
+#: The most routes that a warning names.
+_NAMED_MAX = 5
+
+
+async def set_maintenance(call: Call, args: MaintenanceArguments) -> MaintenanceState:
+    """Change the window or the page.  This is allowed during every operation, because it may be the emergency brake."""
+    fleet, name = call.fleet, args.name
+    for _ in range(EDIT_TRIES):
+        await catch_up(call, name)
+        before = find_app(fleet, name)
+        after = _changed(call, before, args)
+        if after != before:
+            step = commands.put(key_of(APPS, name), after.dump())
+            if not (revision := await call.transaction([unchanged(fleet, APPS, name)], [step])):
+                continue
+            await fleet.catch_up(APPS, revision)
+        page = after.maintenance_page or MaintenancePage()
+        warnings = _warnings(call, name, before, args)
+        return MaintenanceState(name, after.window, bool(page.html), page.retry_after_s, warnings)
+    raise Failed(f"{name} is being changed by other commands; nothing was changed, try again")
+
+
+def _changed(call: Call, record: AppRecord, args: MaintenanceArguments) -> AppRecord:
+    if args.is_on or args.html is not None or args.retry_after_s is not None:  # closing must always work
+        call.fleet.require(HAS_MAINTENANCE)
+    page = record.maintenance_page or MaintenancePage()
+    if args.html is not None:
+        page = replace(page, html=args.html)
+    if args.retry_after_s is not None:
+        page = replace(page, retry_after_s=args.retry_after_s)
+    if problem := problem_of(page):
+        raise BadRequest(problem)
+    window = record.window
+    if args.is_on is False:
+        window = None
+    elif args.is_on and window is None:
+        window = Window(call.caller, round(call.wall(), 3))
+    elif args.is_on and window is not None and window.release:  # from now on, no deployment closes it
+        window = replace(window, who=call.caller, release=0)
+    return replace(record, window=window, maintenance_page=None if page == MaintenancePage() else page)
+
+
+def _warnings(call: Call, name: str, before: AppRecord, args: MaintenanceArguments) -> list[str]:
+    if args.is_on:
+        return about_routes(name, contents(call.fleet, name, before.current).by_name())
+    window = before.window
+    if args.is_on is False and window is not None:
+        if maintenance.is_left_open(before) and before.releases[-1].failure:
+            return [f"release {window.migration} has failed after it may have changed the data, which was not restored"]
+        if before.deployment is not None and before.deployment.maintenance is not None:
+            return [f"release {before.releases[-1].number} has not ended, so its services may be stopped"]
+    return []
+
+
+def about_routes(name: str, texts: dict[str, str]) -> list[str]:
+    """Warn of the visitors that a window does not keep out, given the files of a release."""
+    routes = {claim.route for unit, text in texts.items() for claim in claims_of(unit, text)}
+    streams = sorted(filter(is_stream, routes))
+    warnings = []
+    if len(streams) == len(routes):
+        warnings.append(f"{name} has no HTTP route, so nobody gets the maintenance page")
+    if streams:
+        warnings.append(f"a maintenance window does not close {', '.join(streams[:_NAMED_MAX])}")
+    return warnings

@@ -1,0 +1,29 @@
+"""The notes and warnings of a deployment say each thing once, and only where it is true."""
+
+from __future__ import annotations
+
+import click
+import pytest
+from click.testing import CliRunner
+
+from cli.apps import loading, progress
+from cli.session import ClientSession
+from fleet.apps.project import Note, Project
+
+from .test_following import answer_with, status
+
+
+def test_a_note_names_all_the_services_that_it_concerns():
+    notes = [Note("web", "restarts"), Note("db", "is slow", True), Note("worker", "restarts")]
+    project = Project("shop", "/shop", {}, notes=notes)
+    assert loading.merged_notes(project) == ["note: web, worker: restarts", "warning: db: is slow"]
+
+
+@pytest.mark.parametrize("has_init", [False, True])
+def test_only_a_service_without_an_init_process_is_advised_to_add_one(monkeypatch, has_init):
+    stopping = status(ended=2.0) | {"instances": [{"unit": "shop-web.service", "sub": "stop-sigterm", "since_s": 7.0}]}
+    text = f"[Container]\nImage=r.test/web:1\nRunInit={str(has_init).lower()}\n"
+    answer_with(monkeypatch, {"unit.cat": text}, "app.status", iter([stopping]))
+    command = click.Command("follow", callback=lambda: progress.follow(ClientSession(), "shop", 3, is_quiet=True))
+    said = CliRunner().invoke(command, catch_exceptions=False).stderr
+    assert "stop_grace_period" in said and ("init: true" in said) != has_init

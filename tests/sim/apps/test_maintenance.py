@@ -1,0 +1,117 @@
+"""Maintenance windows of applications, by hand and around a release."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from actors.replica.messages import Propose
+from brain import commands
+from fleet.apps.records import APPS, AppRecord
+from fleet.ingress.maintenance_page import PAGE_BYTES_MAX, MaintenancePage
+from fleet.troubles import maintenance as troubles
+from kernel.sim import Faults, World
+
+from ..ingress.edge import Edge, file
+from . import shop as units
+from .shop import Shop
+
+WORKER = units.DB.replace("[Service]", "[Unit]\nRequires=shop-migrate.service\nAfter=shop-migrate.service\n[Service]")
+
+
+class Site(Shop):
+    """The shop with a route and a worker."""
+
+    def texts(self, migrate="1", web="1"):
+        routed = units.WEB.replace("Restart=", "User=app\nRestart=") + "Service=web\nRoute=shop.test,tls=none\n"
+        own = {"db": units.DB.format(1), "worker": WORKER.format(1)}
+        return own | {"migrate": units.MIGRATE.format(migrate), "web@": routed.format(web)}
+
+    def in_window(self, **versions):
+        self.started.clear()
+        return self.fleet.do("app.deploy", **units.arguments(self.texts(**versions)), maintenance=True)
+
+    def pages(self):
+        return dict(self.stage.proxies["m1"].wanted.layout.maintenance)
+
+    def record(self):
+        return AppRecord.load(self.stage.stored(APPS)[APPS + b"shop"].value)
+
+    def switch(self, is_on, **more):
+        return self.fleet.do("app.maintenance", name="shop", is_on=is_on, **more)
+
+    def troubles(self):
+        return [trouble for trouble in self.fleet.do("troubles")["troubles"] if trouble["app"] == "shop"]
+
+
+@pytest.fixture
+def site(monkeypatch):
+    with World(1, Faults()) as world:
+        made = Site(edge := Edge(world, monkeypatch), monkeypatch)
+        edge.ask("ingress.enable")
+        assert not made.outcome(made.texts())
+        yield made
+
+
+def test_a_window_closes_only_the_routes_of_its_application(site):
+    site.stage.ask("unit.submit", files=[file("other", "Port=http\nRoute=other.test,tls=none")])
+    assert not site.switch(True, html="<p>soon", retry_after_s=600)["warnings"]
+    site.stage.wait(lambda: site.pages() == {"shop.test": MaintenancePage("<p>soon", 600)})
+    assert "other.test" in site.stage.routes() and site.status()["state"] == "maintenance"
+    record = site.record()
+    assert not troubles.reminders("shop", record, record.window.since + 60)
+    assert troubles.reminders("shop", record, record.window.since + 7200)[0].fix == "argosy app maintenance off shop"
+    site.switch(False)
+    site.stage.wait(lambda: not site.pages())
+    assert site.status()["state"] == "running" and site.switch(None)["has_own_page"]
+    for bad in ({"html": "x" * (PAGE_BYTES_MAX + 1)}, {"html": "\0"}, {"retry_after_s": 0}):
+        assert site.refusal("app.maintenance", name="shop", is_on=True, **bad) != "None" and not site.record().window
+
+
+def test_a_migration_runs_behind_the_page_while_its_dependents_are_stopped(site):
+    site.in_window(migrate="2", web="2")
+    site.stage.wait(lambda: "worker" not in site.running() or "web@1" not in site.running())
+    assert site.pages(), "the page comes before the first stop"
+    site.stage.wait(lambda: "migrate 2" in site.started)
+    assert site.running() == {"db": "1"} and site.pages()
+    site.stage.wait(lambda: not site.pages())
+    assert site.running() == {"db": "1", "worker": "1", "web@1": "2", "web@2": "2"}
+    assert site.ended()["state"] == "current" and site.started[0] == "migrate 2"
+
+
+def test_a_failed_migration_leaves_the_window_open_until_a_person_or_a_repair_closes_it(site):
+    site.in_window(migrate="bad", web="2")
+    assert site.ended()["state"] == "failed"
+    site.settles_on(replicas=2, worker="1")
+    [trouble] = site.troubles()
+    assert site.pages() and trouble["severity"] == "critical" and "app maintenance off shop" in trouble["reason"]
+    site.in_window(migrate="2")
+    site.stage.wait(lambda: site.record().deployment.maintenance.since)
+    site.fleet.do("app.rollback", name="shop")
+    assert site.ended()["state"] == "failed" and site.record().window, "an early failure repairs nothing"
+    assert not site.outcome(site.texts(web="3")) and site.record().window, "nor does a deployment without the option"
+    site.in_window(migrate="2", web="2")
+    assert site.ended()["state"] == "current" and not site.record().window and not site.troubles()
+
+
+def test_a_release_that_ends_before_its_job_closes_the_window_after_the_rollback(site):
+    site.in_window(migrate="2", web="2")
+    site.stage.wait(lambda: site.record().deployment.maintenance.since)
+    record = site.record()  # a snapshot that never comes holds the release between the stop and the job
+    held = replace(record, deployment=replace(record.deployment, snapshots=("shop.x",)))
+    site.fleet.leader().host.raft.ask(Propose(commands.put(APPS + b"shop", held.dump())), block=False)
+    site.stage.wait(lambda: site.record().deployment.snapshots_due)
+    assert site.running() == {"db": "1"}, "snapshots are taken after the stop"
+    site.fleet.do("app.rollback", name="shop")
+    site.stage.wait(lambda: not site.pages())
+    assert site.running() == {"db": "1", "worker": "1", "web@1": "1", "web@2": "1"}
+    assert "migrate 2" not in site.started
+
+
+def test_a_deployment_never_closes_the_window_of_a_person(site):
+    site.in_window(migrate="2")
+    site.stage.wait(lambda: bool(site.pages()))
+    site.switch(True)
+    assert site.ended()["state"] == "current"
+    site.in_window(migrate="3")
+    assert site.ended()["state"] == "current" and site.pages() and not site.troubles()
