@@ -130,7 +130,7 @@ async def _rehearse(work: RunWork, candidate: Candidate, subjects: Sequence[Subj
 
 async def _release(work: RunWork, candidate: Candidate, backup: str) -> None:
     arguments = replace(deployment_of(work.name, candidate), backed_up=backup, rehearsal=work.run.number)
-    arguments = replace(arguments, maintenance=candidate.maintenance)
+    arguments = replace(arguments, maintenance=candidate.maintenance or work.run.maintenance)
     await work.do(app_verbs.DEPLOY.of(arguments), object, tries=1)
     await work.actor.events_taken()
     if not work.release:

@@ -57,6 +57,7 @@ async def search(work: Work) -> None:
         is_scheduled=True,
         images=_new(tags),
         compares=schedule.compares,
+        maintenance=schedule.maintenance,
     )
 
     def change(record: Rehearsals) -> Rehearsals:

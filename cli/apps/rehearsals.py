@@ -244,6 +244,7 @@ def about_schedule(name: str, purpose: Purpose, schedule: Schedule | None) -> st
     facts += [f"minimum age {show.age(schedule.min_age)}"] if schedule.min_age else []
     facts += [f"tests in {', '.join(one.service for one in schedule.tests)}"] if schedule.tests else []
     facts += ["with comparison"] if schedule.compares else []
+    facts += ["in a maintenance window"] if schedule.maintenance else []
     facts += [f"next at {show.stamp(schedule.due)}"] if schedule.due else []
     return show.cell(f"{what}: {'; '.join(filter(None, [*facts, schedule.problem]))}")
 

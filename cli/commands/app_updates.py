@@ -16,6 +16,7 @@ from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die
 from . import complete
+from .app_maintenance import require_windows
 from .options import answers, lists, no_block_option, pass_session, tests_option
 
 #: Seconds in which the registries must answer for all images.
@@ -56,6 +57,11 @@ _app_argument = click.argument("name", metavar="APP", shell_complete=complete.ap
     help="Accept services without a health check if they open the same ports, answer their routes alike, and keep "
     "running. Default: as scheduled, or off.",
 )
+@click.option(
+    "--maintenance/--no-maintenance",
+    default=None,
+    help="Deploy the update in a maintenance window, as `app deploy --maintenance` does. Default: as scheduled, or no.",
+)
 @tests_option
 @no_block_option
 @answers
@@ -69,6 +75,7 @@ def app_update(
     compares: bool | None,
     tests: rehearsals.Tests,
     no_block: bool,
+    maintenance: bool | None = None,
 ) -> Answer:
     """Update an application to the newest images behind its tags.
 
@@ -80,6 +87,9 @@ def app_update(
     rehearsals.require_version(session)
     when = verbs.NOW if every is None else every
     args = verbs.ScheduleArguments(name, when, rehearsals.probes(tests) or None, min_age)
+    if maintenance:
+        require_windows(session)
+    args = msgspec.structs.replace(args, maintenance=maintenance)
     if compares is not None:
         args = rehearsals.with_comparison(session, args, compares)
     if not check:

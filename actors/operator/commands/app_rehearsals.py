@@ -30,7 +30,7 @@ from fleet.conflicts import Request
 from fleet.records import key_of
 from fleet.unitfile import names
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import CLONES_APPLICATIONS, COMPARES_RELEASES
+from fleet.version import CLONES_APPLICATIONS, COMPARES_RELEASES, HAS_MAINTENANCE
 from kernel.errors import BadRequest, Failed, Missing
 
 from ...pace import Pace
@@ -81,7 +81,7 @@ async def verify(call: Call, args: ScheduleArguments) -> Rehearsals:
     await live_app(call, args.name)
     if args.every != NEVER:
         _require_backups(call, args.name)
-    return await _request(call, replace(args, min_age=0.0, compares=False), Purpose.DRILL)
+    return await _request(call, replace(args, min_age=0.0, compares=False, maintenance=False), Purpose.DRILL)
 
 
 async def cancel(call: Call, args: AppArguments) -> Rehearsals:
@@ -219,9 +219,13 @@ async def _request(call: Call, args: ScheduleArguments, purpose: Purpose) -> Reh
         raise BadRequest("--min-age: expected a time span of up to a year, such as 72h")
     if compares := before.compares if args.compares is None else args.compares:
         call.fleet.require(COMPARES_RELEASES)
+    if maintenance := before.maintenance if args.maintenance is None else args.maintenance:
+        call.fleet.require(HAS_MAINTENANCE)
     if args.every == NOW:
-        return await _begin(call, name, purpose, tests, min_age, compares=compares)
-    schedule = Schedule(args.every, call.sponsor, call.wall(), None, tests, min_age, compares=compares)
+        return await _begin(call, name, purpose, tests, min_age, compares=compares, maintenance=maintenance)
+    schedule = Schedule(
+        args.every, call.sponsor, call.wall(), None, tests, min_age, compares=compares, maintenance=maintenance
+    )
     try:
         schedule = updates.advanced(schedule, call.wall())
     except ValueError as error:
@@ -248,6 +252,7 @@ async def _begin(
     min_age: float,
     *more: Operation,
     compares: bool = False,
+    maintenance: bool = False,
 ) -> Rehearsals:
     """A scheduled run gives way to a requested one, and is repeated after it."""
     guards: list[Compare] = []
@@ -264,7 +269,7 @@ async def _begin(
         run = Run(
             purpose, call.sponsor, call.wall(), app.releases[-1].number, tests, min_age=min_age, compares=compares
         )
-        return record.adding(run)
+        return record.adding(replace(run, maintenance=maintenance))
 
     return await _edit(call, name, change, *more, more_guards=guards)
 

@@ -29,6 +29,7 @@ class ScheduleArguments(AppArguments, frozen=True):
     tests: tuple[Probe, ...] | None = None
     min_age: float | None = None
     compares: bool | None = None  # of updates: check services by comparison with the live release
+    maintenance: bool | None = None  # of updates: deploy in a maintenance window
 
 
 class ObstaclesArguments(ScheduleArguments, frozen=True):

@@ -123,6 +123,7 @@ class Run(Record, frozen=True, omit_defaults=True):
     compares: bool = False  # services are also checked by comparison with the live release
     held: tuple[NewImage, ...] = ()  # the new images that it leaves out, because nothing checks a service
     lacks_checks: bool = False  # it was held for that reason
+    maintenance: bool = False  # the release of this update gets a maintenance window
 
 
 class Schedule(Record, frozen=True, omit_defaults=True):
@@ -136,6 +137,7 @@ class Schedule(Record, frozen=True, omit_defaults=True):
     min_age: float = 0.0
     problem: str = ""  # why the last search for images has failed
     compares: bool = False  # hosts before 0.6.0 drop it
+    maintenance: bool = False  # likewise
 
 
 class Proof(Record, frozen=True):

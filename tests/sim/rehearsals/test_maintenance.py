@@ -1,0 +1,38 @@
+"""Rehearsed releases and automatic updates get a maintenance window only on request, and only in production."""
+
+from __future__ import annotations
+
+from fleet.apps.records import APPS, AppRecord
+
+from .theatre import JOB, TEST, URL, container, theatre
+
+__all__ = ["theatre"]
+OFTEN = ("--every", "*:*:0/10")
+
+
+def window(theatre):
+    return AppRecord.load(theatre.fleet.leader().host.raft.view.store.live[APPS + b"shop"].value).window
+
+
+def test_a_migration_that_fails_only_in_production_is_notified_with_the_way_out(theatre):
+    theatre.ask("notify.add", {"name": "ops", "url": URL})
+    theatre.crashes = lambda unit, version: unit == "shop-migrate.service"
+    theatre.write(migrate=container(more=JOB), web=container(more="[Unit]\nAfter=migrate.service\n"))
+    theatre.app("deploy", "--rehearse", "--maintenance", "--no-block")
+    theatre.wait(lambda: any("migrate" in unit for unit, _ in theatre.started), 200)
+    assert window(theatre) is None
+    theatre.await_tidy()
+    assert window(theatre).migration == 2 and "app maintenance off shop" in theatre.run("doctor").output
+    theatre.wait(lambda: any("app maintenance off shop" in str(message) for message in theatre.hook.messages), 200)
+
+
+def test_a_schedule_has_a_window_until_it_is_told_otherwise(theatre):
+    assert "maintenance" not in theatre.app("update", *OFTEN, *TEST)
+    theatre.app("update", *OFTEN, "--maintenance")
+    assert "in a maintenance window" in theatre.app("update", *OFTEN)
+    theatre.publish("2")
+    theatre.wait(lambda: window(theatre) is not None, 200)
+    assert theatre.production() == ["1"]
+    theatre.await_tidy()
+    assert theatre.outcomes() == ["live"] and window(theatre) is None
+    assert "maintenance" not in theatre.app("update", *OFTEN, "--no-maintenance")
