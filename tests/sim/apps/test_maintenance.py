@@ -115,3 +115,15 @@ def test_a_deployment_never_closes_the_window_of_a_person(site):
     assert site.ended()["state"] == "current"
     site.in_window(migrate="3")
     assert site.ended()["state"] == "current" and site.pages() and not site.troubles()
+
+
+def test_timers_and_scaled_services_are_stopped_for_a_migration_too(site):
+    report = WORKER.format(1).replace("Restart=always", "Type=oneshot")
+    scheduled = {"report": report, "report.timer": "[Timer]\nOnCalendar=yearly\n"}
+    assert not site.outcome(site.texts() | scheduled)
+    site.fleet.do("app.scale", name="shop", replicas={"worker": 2}, no_block=True)
+    site.stage.wait(lambda: len(site.running()) == 5)
+    site.fleet.do("app.deploy", **units.arguments(site.texts(migrate="2") | scheduled), maintenance=True)
+    site.stage.wait(lambda: "migrate 2" in site.started)
+    assert site.running() == {"db": "1"} and site.stored()["shop-report.timer"].desired != "launched"
+    assert site.ended()["state"] == "current" and site.stored()["shop-report.timer"].desired == "launched"

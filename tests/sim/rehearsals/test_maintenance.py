@@ -23,6 +23,7 @@ def test_a_migration_that_fails_only_in_production_is_notified_with_the_way_out(
     assert window(theatre) is None
     theatre.await_tidy()
     assert window(theatre).migration == 2 and "app maintenance off shop" in theatre.run("doctor").output
+    assert "app maintenance off shop" in theatre.app("rehearsals", "1")
     theatre.wait(lambda: any("app maintenance off shop" in str(message) for message in theatre.hook.messages), 200)
 
 
