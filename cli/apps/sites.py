@@ -19,7 +19,6 @@ from transport.errors import RemoteError
 
 from ..output import show
 from ..session import ClientSession
-from . import visitors
 
 #: Seconds for all lookups together, and for the question about the sites after a deployment.
 LOOKUP_S, ANSWER_S = 2.0, 10.0
@@ -49,6 +48,8 @@ def checked(session: ClientSession, answer: object) -> list[Site]:
 
 def note_visitors(session: ClientSession, sites: Sequence[Site]) -> None:
     """Add to each site whether its visitors would follow a failover."""
+    from . import visitors
+
     notes = visitors.notes(session, look_up, {site.host for site in sites}) if sites else {}
     for site in sites:
         site.visitors = notes.get(site.host, "")
