@@ -15,7 +15,7 @@ from typing import Protocol
 import msgspec
 from msgspec.structs import replace
 
-from fleet.apps.choices import Changes
+from fleet.apps.choices import Changes, Choice
 from fleet.apps.deployed import Deployed
 from fleet.apps.project import Project, ProjectError, check_name
 from fleet.compose.context import slug
@@ -111,9 +111,14 @@ class Translator(Protocol):
     """Translates a project that Compose has read; the arguments are as in :class:`Source`."""
 
     def __call__(
-        self, *, is_upgraded: bool = True, version: str = VERSION, deployed: Deployed | None = None
+        self,
+        *,
+        is_upgraded: bool = True,
+        version: str = VERSION,
+        deployed: Deployed | None = None,
+        joins: Sequence[Choice] = (),
     ) -> Project:
-        """Raises :class:`ProjectError`."""
+        """``joins``: new choices for the networks of other applications.  Raises :class:`ProjectError`."""
 
 
 def read_translator(
@@ -179,8 +184,14 @@ def read_translator(
     )
     other_name, own_digest = usual.result(), digest([one.read_bytes() for one in named or [file] if one.is_file()])
 
-    def translated(*, is_upgraded: bool = True, version: str = VERSION, deployed: Deployed | None = None) -> Project:
-        choices = changes.applied_to(deployed.choices if deployed is not None else ())
+    def translated(
+        *,
+        is_upgraded: bool = True,
+        version: str = VERSION,
+        deployed: Deployed | None = None,
+        joins: Sequence[Choice] = (),
+    ) -> Project:
+        choices = changes.applied_to([*(deployed.choices if deployed is not None else ()), *joins])
         given = dataclasses.replace(
             source, is_upgraded=is_upgraded, version=version, deployed=deployed, choices=choices
         )

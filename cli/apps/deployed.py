@@ -7,8 +7,11 @@ import msgspec
 from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import unit as unit_verbs
+from fleet.apps import project_networks
+from fleet.apps.choices import Choice
 from fleet.apps.deployed import SECOND_TRANSLATION, Deployed
-from kernel.errors import Missing
+from fleet.apps.project import Project
+from kernel.errors import BadRequest, Missing
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -28,6 +31,28 @@ def read_deployed(session: ClientSession, application: str) -> Deployed | None:
         answer = session.call(app_verbs.DEPLOYED(application))  # it explains the error, if that has not passed
     deployed: Deployed | None = msgspec.convert(answer, Deployed | None)
     return deployed
+
+
+def networks_to_join(session: ClientSession, project: Project) -> list[Choice]:
+    """A choice for each shared network of a project that Compose would have created for another application."""
+    found = []
+    for name in project.shared_networks:
+        for owner, choice in project_networks.candidates(name):
+            if owner != project.name and project_networks.is_used(choice.value, _texts_of(session, owner)):
+                found.append(choice)
+                break
+    return found
+
+
+def _texts_of(session: ClientSession, application: str) -> list[str]:
+    """The files of another application's live release; none if the caller may not read them."""
+    try:
+        deployed = msgspec.convert(session.try_call(app_verbs.DEPLOYED(application)), Deployed | None)
+    except _FAILURES as error:
+        if isinstance(error, RemoteError) and error.code in (BadRequest.code, "forbidden"):
+            return []
+        deployed = read_deployed(session, application)
+    return list(deployed.texts.values()) if deployed is not None else []
 
 
 def _from_units(session: ClientSession, application: str) -> Deployed | None:

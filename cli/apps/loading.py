@@ -28,7 +28,7 @@ from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import edits
 from .compose import Translator, compose_file, read_translator
 from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
-from .deployed import read_deployed
+from .deployed import networks_to_join, read_deployed
 from .folder import Units, read_folder, units_of
 
 _NEW_CONTAINERS = Note("", "unlike with Compose, each restart loses what a container has written outside its volumes")
@@ -111,8 +111,10 @@ def _for_cluster(session: ClientSession, translate: Translator, project: Project
     for own in versions.values():  # ``is_upgraded`` stands for what is older still
         version = SECOND_TRANSLATION if older else own if is_older(own, version) else version
     deployed = read_deployed(session, project.name)
-    if older or deployed is not None or version != VERSION:
-        project = translate(is_upgraded=not older, version=version, deployed=deployed)
+    may_join = not is_older(version, STORES_CHOICES) and not (deployed is not None and deployed.keeps_rights)
+    joins = networks_to_join(session, project) if may_join else []
+    if older or joins or deployed is not None or version != VERSION:
+        project = translate(is_upgraded=not older, version=version, deployed=deployed, joins=joins)
     if deployed is None or not deployed.is_restricted or not is_older(deployed.version, version):
         return project
     is_first = deployed.version == FIRST_TRANSLATION

@@ -25,6 +25,8 @@ class Deployed(Struct, frozen=True):
     has_checkout: bool = False
     #: whether the caller is an operator, and one of the files is not confined
     is_restricted: bool = False
+    #: whether the caller is no administrator
+    keeps_rights: bool = False
 
     @property
     def version(self) -> str:

@@ -62,6 +62,8 @@ class Project(Struct, frozen=True):
     dropped_choices: tuple[ChoiceKey, ...] = ()
     #: the variables that the secrets of its builds come from; they stay on this computer
     build_variables: dict[str, str] = {}
+    #: the names of the networks in its Compose file that other projects may have too
+    shared_networks: tuple[str, ...] = ()
 
 
 def check_name(name: str) -> str:

@@ -5,8 +5,10 @@ from __future__ import annotations
 import ipaddress
 import re
 
+from ..apps.choices import Choice, Kind
 from ..container.database_ports import BYPASS, exposed_database
 from ..container.networks import ALIAS
+from ..network.resolv_conf import DNS_PORT
 from . import pods
 from .context import Context, Names, Unit
 from .model import EXTENSION, Port
@@ -14,6 +16,7 @@ from .model import EXTENSION, Port
 _DRIVERS = ("", "bridge", "overlay")
 _ENGINES_OWN = ("host", "none", "bridge")
 _PRIVATE = "all networks are part of the cluster's private network"
+_DEFAULT = "_default"
 _INGRESS_PORTS = ("80", "443")
 
 
@@ -23,6 +26,9 @@ class Networks:
     def __init__(self, context: Context) -> None:
         self._context = context
         self._names = Names()
+        self._joins = {choice.subject: choice for choice in context.source.choices if choice.kind == Kind.NETWORK}
+        #: the names of the networks that other projects may have too, by their keys
+        self.shared: dict[str, str] = {}
         self._guests = pods.form(context)
         self._linked: dict[str, list[str]] = {}  # by service, the names that links give it
         for unit in context.units.values():
@@ -70,11 +76,19 @@ class Networks:
         if unit.is_reached_early:
             text.add("", "X-Argosy.Reachable", "running")  # peers such as MinIO's become healthy only together
 
+    def forget_unused(self) -> None:
+        """Drop the stored choices for networks that no service is in any more."""
+        used = self.shared.values()
+        self._context.dropped_choices += [choice.key for name, choice in self._joins.items() if name not in used]
+
     def _join(self, unit: Unit) -> None:
         service, text = unit.service, unit.network_text
         for key, attachment in (service.networks or {"default": None}).items():
             options = ",".join(f"alias={alias}" for alias in (attachment.aliases if attachment else ()))
             text.add("networks", "Network", f"{self._file(key)}:{options}".removesuffix(":"))
+            if choice := self._joins.get(self.shared.get(key, "")):
+                text.add("networks", "Network", f"{self._file_of_owner(key, choice)}:{options}".removesuffix(":"))
+                unit.record(choice)
         for alias in filter(None, (unit.name, service.container_name, *self._linked.get(unit.name, ()))):
             if ALIAS.fullmatch(alias.lower()):
                 text.add("", "NetworkAlias", alias)
@@ -97,9 +111,25 @@ class Networks:
         if network.name in _ENGINES_OWN:
             text.refuse("name", f"{network.name} is a built-in Docker network; use network_mode")
         elif model.has_own_name(key, network):
-            text.add("name", "NetworkName", network.name or key)
+            name = self.shared[key] = network.name or key
+            text.add("name", "NetworkName", name)
             text.add_switch("external", "X-Argosy.External", True)
-            text.note("", f"is shared with all applications that name the network {network.name or key}")
+            text.note("", f"is shared with all applications that name the network {name}")
+            if name.endswith(_DEFAULT) and name not in self._joins:
+                remedy = "deploy that project first, and then this one, as an administrator"
+                text.warn("", f"does not lead to the services of {name.removesuffix(_DEFAULT)}; {remedy}")
+        return file
+
+    def _file_of_owner(self, key: str, choice: Choice) -> str:
+        """The file for the network of another application.  Its members stay in the network of the written name."""
+        owner = choice.value.partition(".")[0]
+        file = f"{self._names.of(choice, f'{key}-of-{owner}')}.network"
+        if file not in self._context.companions:
+            text = self._context.add_companion(file, "Network", ("networks", key))
+            text.add_switch("internal", "Internal", self._context.model.networks[key].internal)
+            text.add("name", "NetworkName", choice.value)
+            text.add_switch("external", "X-Argosy.External", True)
+            text.note("", f"is a network of the application {owner}, whose services and these reach each other")
         return file
 
 
@@ -140,6 +170,8 @@ def _published(unit: Unit, port: Port) -> int:
         unit.text.note("ports", f"only the first port of {port.published} is used")
     if match[1] in _INGRESS_PORTS and port.protocol == "tcp" and unit.replicas != 0:
         unit.text.warn("ports", f"{match[1]} cannot be published on a machine that runs the ingress")
+    if int(match[1]) == DNS_PORT and port.host_ip in ("", "0.0.0.0"):  # noqa: S104
+        unit.text.note("ports", "53 is published on the addresses that the machine has when the service starts")
     return int(match[1])
 
 

@@ -69,6 +69,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         hooks.translate(context, unit, hider, unit.name in awaited)
         schedules.translate(context, unit)
         confinement.translate(context, unit)
+    networks.forget_unused()
     if given.is_since("0.4.0"):
         images.tag_bases(context)
     swarm.check_secrets(context)
@@ -100,6 +101,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         reading=reading,
         build_variables=context.build_variables,
         dropped_choices=tuple(context.dropped_choices),
+        shared_networks=tuple(networks.shared.values()),
     )
 
 

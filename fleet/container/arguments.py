@@ -261,6 +261,10 @@ class Networking:
     #: the request that creates the holder of its sealed network namespace
     holder: Mapping[str, object] | None = None
     service_range: str = ""
+    #: the address ranges to which it gets routes of its own, besides its default route
+    routes: tuple[str, ...] = ()
+    #: the address at which the machine's resolver listens, and at which no container may publish port 53
+    resolver: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Any
 
 from ..network import isolation
-from ..network.records import ENGINE_NETWORK
-from ..network.resolv_conf import DOMAIN, ResolvConf
+from ..network.records import ENGINE_NETWORK, NetworkConfig
+from ..network.resolv_conf import DNS_PORT, DOMAIN, NETWORKS_DOMAIN, ResolvConf
 from ..unitfile.spec import UnitSpec
 from . import assembly, networks, pods
 from .arguments import ContainerRun, EngineNetwork, Networking, create_arguments
@@ -26,6 +27,8 @@ def on_bridge(run: ContainerRun, spec: UnitSpec, address: str, container_range: 
     taken = {line.partition(":")[0].lower() for line in given}
     options["ExtraHosts"] = given + [f"{name}:{address}" for name in _own_names(spec) if name not in taken]
     servers, search, settings = (tuple(options.pop(key, ())) for key in ("Dns", "DnsSearch", "DnsOptions"))
+    if set(search) - {"."} and _container(spec).private_networks:  # a wildcard there must not hide a service
+        search = (NETWORKS_DOMAIN, *search)
     search = tuple(dict.fromkeys(domain for domain in search + conf.search if domain != "."))
     conf = ResolvConf(conf.servers or servers, search, conf.options + settings)
     options["Dns"] = list(conf.servers)  # for programs that ask the engine at 127.0.0.11
@@ -34,6 +37,44 @@ def on_bridge(run: ContainerRun, spec: UnitSpec, address: str, container_range: 
     create["NetworkingConfig"] = {"EndpointsConfig": {ENGINE_NETWORK: endpoint}}
     networking = replace(run.networking, address=address, container_range=container_range, resolv_conf=conf.text())
     return replace(run, create=create, name="", networking=networking)
+
+
+def may_change_routes(container: ContainerSpec) -> bool:
+    """Whether a container has the capability that a VPN client needs."""
+    return container.is_privileged or not {"CAP_NET_ADMIN", "ALL"}.isdisjoint(container.add_capabilities)
+
+
+def with_routes(run: ContainerRun, spec: UnitSpec, config: NetworkConfig) -> ContainerRun:
+    """Keep the private network outside a tunnel, as Compose keeps a project's subnet.  Any pod may have a tunnel."""
+    container = _container(spec)
+    if not container.is_pod and not may_change_routes(container):
+        return run
+    return replace(run, networking=replace(run.networking, routes=(config.container_range, config.service_range)))
+
+
+def beside_resolver(
+    bindings: Mapping[str, list[dict[str, str]]], addresses: Collection[str]
+) -> dict[str, list[dict[str, str]]]:
+    """A container's ``PortBindings``, with port 53 on each of these addresses instead of on all.
+
+    The resolver has that port on the bridge, so the engine could not bind it on all addresses.
+    """
+    ipv4 = sorted(address for address in addresses if ":" not in address)
+    ipv6 = ["::"] if len(ipv4) < len(addresses) else []  # the resolver has only IPv4
+    instead = {"": ipv4 + ipv6, "0.0.0.0": ipv4}  # noqa: S104
+
+    def narrowed(binding: dict[str, str]) -> list[dict[str, str]]:
+        if binding["HostPort"] != str(DNS_PORT) or binding["HostIp"] not in instead:
+            return [binding]
+        return [{**binding, "HostIp": address} for address in instead[binding["HostIp"]]]
+
+    return {port: [new for binding in given for new in narrowed(binding)] for port, given in bindings.items()}
+
+
+def publishes_dns(run: ContainerRun) -> bool:
+    """Whether a container publishes port 53."""
+    bindings = run.create["HostConfig"].get("PortBindings", {}).values()
+    return any(binding["HostPort"] == str(DNS_PORT) for given in bindings for binding in given)
 
 
 def behind_seal(run: ContainerRun, service_range: str) -> ContainerRun:

@@ -10,14 +10,14 @@ from itertools import product
 from typing import NamedTuple
 
 from . import docker_names
-from .names_table import Client, Instance, Service, Table
-from .resolv_conf import DOMAIN
+from .names_table import Client, Instance, NetworkNames, Service, Table
+from .resolv_conf import DOMAIN, NETWORKS_DOMAIN
 from .services import is_name
 
 #: ``instances.db.internal`` has the addresses of the instances.
 INSTANCES = "instances"
 #: Every resolver answers this name, with 127.0.0.1; no service can have it.
-PROBE = f"_probe._argosy.{DOMAIN}"
+PROBE = f"_probe.{NETWORKS_DOMAIN}"
 _SUFFIX, _REVERSE = f".{DOMAIN}", ".in-addr.arpa"
 #: What may precede the name of a service: a port as in RFC 2782, all instances, or the address of one.
 _PREFIX = re.compile(
@@ -43,6 +43,8 @@ class Found:
     is_stable: bool = False
     #: the services whose changes can change the records
     services: tuple[str, ...] = ()
+    #: the name of an address, for a reverse look-up
+    pointer: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +77,9 @@ def look_up(table: Table, client: Client, name: str) -> Meaning:
     if name in (PROBE, DOMAIN):
         return Found(("127.0.0.1",) if name == PROBE else ())
     if name.endswith(_REVERSE):
-        return Absent() if _is_private(table, name.removesuffix(_REVERSE)) else Foreign()
+        return _reverse(table, client, ".".join(reversed(name.removesuffix(_REVERSE).split("."))))
+    if name.endswith(f".{NETWORKS_DOMAIN}"):
+        return _searched(table, client, name.removesuffix(f".{NETWORKS_DOMAIN}"))
     is_qualified = name.endswith(_SUFFIX)
     prefix = _PREFIX.match(name.removesuffix(_SUFFIX)) if is_qualified else None
     base = name.removesuffix(_SUFFIX)[prefix.end() if prefix else 0 :]
@@ -85,19 +89,54 @@ def look_up(table: Table, client: Client, name: str) -> Meaning:
     may_be_dockers = base.startswith(docker_names.TASKS) or "_" in base.rpartition(".")[2]
     if (is_local or may_be_dockers) and any(network not in table.networks for network in client.networks):
         return Unknown()
-    networks = [table.networks[network] for network in client.networks if network in table.networks]
-    for owner in _owners(client):
-        if names := [service for network in networks for service in network.services_of(base, owner)]:
-            return _of_services(table, names, prefix)
-        if addresses := [address for network in networks for address in network.addresses_of(base, owner)]:
-            return Absent() if prefix else Found(tuple(dict.fromkeys(addresses)))
+    if meaning := _of_alias(table, client, base, prefix):
+        return meaning
     if prefix is None and base not in table.services and (meaning := _as_in_docker(table, client, base)):
         return meaning
     if not is_local:
         return Foreign()
-    if client.is_sealed and not any(base in names for network in networks for names in network.services.values()):
+    if client.is_sealed and base not in _neighbours(table, client):
         return Foreign() if base in table.services else Absent()
     return _records({base: table.services[base]}, prefix) if base in table.services else Unknown(base, True)
+
+
+def _networks(table: Table, client: Client) -> list[NetworkNames]:
+    return [table.networks[network] for network in client.networks if network in table.networks]
+
+
+def _neighbours(table: Table, client: Client) -> set[str]:
+    """The services that have a name in one of the client's networks."""
+    return {name for network in _networks(table, client) for names in network.services.values() for name in names}
+
+
+def _of_alias(table: Table, client: Client, alias: str, prefix: re.Match[str] | None) -> Meaning | None:
+    networks = _networks(table, client)
+    for owner in _owners(client):
+        if names := [service for network in networks for service in network.services_of(alias, owner)]:
+            return _of_services(table, names, prefix)
+        if addresses := [address for network in networks for address in network.addresses_of(alias, owner)]:
+            return Absent() if prefix else Found(tuple(dict.fromkeys(addresses)))
+    return None
+
+
+def _searched(table: Table, client: Client, name: str) -> Meaning:
+    """The meaning of a name in the client's networks alone.  If they lack it, the client tries its next domain."""
+    if any(network not in table.networks for network in client.networks):
+        return Unknown()
+    return _of_alias(table, client, name, None) or _as_in_docker(table, client, name) or Absent()
+
+
+def _reverse(table: Table, client: Client, address: str) -> Meaning:
+    """The name of an address in the client's networks.  It resolves to that address again."""
+    if not _is_private(table, address):
+        return Foreign()
+    for name in sorted(_neighbours(table, client) & table.services.keys()):
+        service = table.services[name]
+        if service.address == address:
+            return Found(services=(name,), pointer=f"{name}{_SUFFIX}")
+        if any(instance.has_own_address and instance.address == address for instance in service.instances):
+            return Found(services=(name,), pointer=f"{_label(address)}.{name}{_SUFFIX}")
+    return Absent()
 
 
 def _owners(client: Client) -> tuple[str, ...]:
@@ -123,9 +162,9 @@ def _as_in_docker(table: Table, client: Client, name: str) -> Meaning | None:
     return None
 
 
-def _is_private(table: Table, reversed_address: str) -> bool:
+def _is_private(table: Table, text: str) -> bool:
     try:
-        address = IPv4Address(".".join(reversed(reversed_address.split("."))))
+        address = IPv4Address(text)
     except ValueError:
         return False
     return any(address in IPv4Network(addresses) for addresses in table.scope.ranges)

@@ -7,6 +7,9 @@ from dataclasses import dataclass
 
 #: The domain of all services.
 DOMAIN = "internal"
+#: The search domain that has only the names in a client's own networks.  No service can have a name in it.
+NETWORKS_DOMAIN = f"_argosy.{DOMAIN}"
+DNS_PORT = 53
 #: The C libraries ignore further servers.
 SERVERS_MAX = 3
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import io
+import json
 import tarfile
 import time
 from collections.abc import Callable
@@ -12,11 +13,14 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
-from fleet.container import mounts, pods
+from fleet.container import connection, mounts, pods
 from fleet.container.arguments import EngineNetwork, Networking
+from fleet.network.port import NetworkError
 
-from . import engine_networks
+from ..network.programs import run_program
+from . import engine_networks, routes
 from .engine import ADDRESS, CHANGE_S_MAX, ContainerState, Refused
+from .engine_log import write_note
 from .engine_networks import NotCreated, StandIns
 from .record import CLUSTER, POD, SEAL, UNIT, ContainerContext
 from .seal import UnitSeal
@@ -88,6 +92,9 @@ class Connector:
         elif wanted.joined:
             name = options["NetworkMode"] = await self._provide(wanted.joined[0])
             body["NetworkingConfig"] = {"EndpointsConfig": {name: {"Aliases": [*wanted.joined[0].aliases]}}}
+        if wanted.resolver:
+            addresses = await self._call(_machine_addresses)
+            options["PortBindings"] = connection.beside_resolver(options["PortBindings"], addresses - {wanted.resolver})
         taken = [mount["Target"] for mount in options["Mounts"]] + [b.split(":")[1] for b in options.get("Binds", ())]
         if resolv_conf and _RESOLV_CONF not in taken:
             options["Mounts"] = [*options["Mounts"], mounts.bind(resolv_conf, _RESOLV_CONF, ["ro"])]
@@ -111,6 +118,12 @@ class Connector:
         for network in self._wanted.joined[1:]:
             name = await self._provide(network)
             await self._call(partial(engine_networks.connect, self._engine, container, name, network.aliases))
+
+    async def add_routes(self, container: ContainerState) -> None:
+        """Give a container that has started the routes that it wants; a failure is noted in its log."""
+        if self._wanted.routes and container.running:
+            if warning := await self._call(partial(routes.add_routes, container, self._wanted)):
+                await self._call(partial(write_note, self._context.folder(self._unit), warning))
 
     async def _provide(self, network: EngineNetwork) -> str:
         if network.stands_in:
@@ -145,6 +158,15 @@ class Connector:
         path.write_text(self._wanted.resolv_conf)
         path.chmod(0o644)
         return str(path)
+
+
+def _machine_addresses() -> set[str]:
+    """All addresses of this machine's interfaces; raises ``OSError``."""
+    try:
+        links = json.loads(run_program(("ip", "-json", "address", "show")))
+    except NetworkError as error:
+        raise OSError(f"the addresses for port 53 cannot be listed: {error}") from None
+    return {entry["local"] for link in links for entry in link.get("addr_info", ()) if "local" in entry}
 
 
 def _links_to_usr() -> bytes:

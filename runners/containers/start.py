@@ -82,7 +82,9 @@ class ContainerStart:
         async with self._context.calls.lock(self._unit):
             while True:
                 try:
-                    return await self._attempt()
+                    started = await self._attempt()
+                    await self._connector.add_routes(started)
+                    return started
                 except EngineUnavailable as error:  # a container that it created anyway is found by its labels
                     self._report(EngineSilent(str(error)))
                 await back_off.pause()

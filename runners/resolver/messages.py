@@ -70,6 +70,9 @@ class Query:
             response.answer += [dns.rrset.from_text_list(name, 0, IN, kind, records)] if records else []
             for address, host in {target.address: host for target, host in targets.items() if target.address}.items():
                 response.additional.append(dns.rrset.from_text(host, 0, IN, _type_of(address), address))
+        elif kind == RdataType.PTR:
+            if found.pointer and (pointer := _host(Target(found.pointer, 0, ""))) is not None:
+                response.answer.append(dns.rrset.from_text(name, 0, IN, kind, pointer.to_text()))
         else:
             kind = RdataType.A if kind == RdataType.ANY else kind
             addresses = [address for address in found.addresses if _type_of(address) == kind]

@@ -146,6 +146,25 @@ def test_names_without_records() -> None:
         assert look_up(TABLE, Client(), name) == Absent()
 
 
+def test_the_first_search_domain_has_only_the_names_of_the_own_networks() -> None:
+    for name in ("db", "n.1", "tasks.db"):
+        assert look_up(TABLE, SHOP, f"{name}._argosy.internal") == look_up(TABLE, SHOP, name)
+    for name in ("local", "wiki"):
+        assert look_up(TABLE, SHOP, f"{name}._argosy.internal") == Absent()
+    assert look_up(TABLE, Client(("blog",)), "db._argosy.internal") == Unknown()
+
+
+@pytest.mark.parametrize("address", ["10.160.0.2", "10.128.1.2"])
+def test_only_neighbours_get_the_name_of_an_address_and_it_leads_back(address: str) -> None:
+    services = {"db.shop": Service("10.160.0.2", (Instance("m1", "10.128.1.2", has_own_address=True),))}
+    scope = Scope(ranges=("10.128.0.0/11", "10.160.0.0/16"))
+    table = Table(scope, services, {"shop": NetworkNames({"db": ("db.shop",)})})
+    reverse = ".".join(reversed(address.split("."))) + ".in-addr.arpa"
+    for client in (SHOP, replace(SHOP, is_sealed=True)):
+        assert look_up(table, client, look_up(table, client, reverse).pointer).addresses == (address,)
+    assert look_up(table, Client(), reverse) == Absent()
+
+
 def test_srv_records_leave_out_withdrawn_instances() -> None:
     for name in ("db", "_http._tcp.db.internal", "_80._tcp.db.internal"):
         found = look_up(TABLE, SHOP, name)

@@ -14,7 +14,7 @@ from fleet.volumes import partitions
 
 from ...pace import Pace
 from ..call import Call
-from ..troubles import shared_names
+from ..troubles import shared_names, tunnels
 from ..troubles.survival import Survival
 from .app_drafts import Draft
 from .app_maintenance import about_routes
@@ -91,6 +91,7 @@ async def plan_of(
         stopped = ", ".join(draft.maintenance.stops[:10]) or "no service, because none depends on a job that runs"
         notes.append(f"note: after the pulls, the release opens a maintenance window, and stops {stopped}")
         warnings += about_routes(draft.name, draft.new.by_name())
+    notes += await tunnels.notes(call, files.services.values())
     runs_job, snapshots = draft.runs_job and not is_rollback, tuple[str, ...]()
     if draft.room is not None and not no_snapshot and (runs_job or not fleet.lacking(UNDOES_RESTORES)):
         snapshots = data.precautions.snapshots(draft.room.ledger, runs_job)

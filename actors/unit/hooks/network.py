@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from fleet.causes import Cause
 from fleet.container import connection
 from fleet.container.arguments import ContainerRun
@@ -58,6 +60,8 @@ class NetworkHook(Hook):
         if spec.container is not None and spec.container.pod:
             return connection.in_pod(run, spec)
         conf = ports.names.resolv_conf() if ports.names is not None else None
+        if ports.network is not None and ports.network.state.is_ready and connection.publishes_dns(run):
+            run = replace(run, networking=replace(run.networking, resolver=ports.network.state.bridge_address))
         if not self._address or ports.network is None or (state := ports.network.state).config is None:
             if self._address:
                 raise ValueError("the private network was removed during its start")
@@ -66,7 +70,9 @@ class NetworkHook(Hook):
         if run.networking.is_sealed:  # the machine's search domains would only add refused names
             conf = ResolvConf((state.bridge_address,), (DOMAIN,), conf.options)
         run = connection.on_bridge(run, spec, self._address, state.config.container_range, conf)
-        return connection.behind_seal(run, state.config.service_range) if run.networking.is_sealed else run
+        if run.networking.is_sealed:
+            return connection.behind_seal(run, state.config.service_range)
+        return connection.with_routes(run, spec, state.config)
 
     def clean_up(self, spec: UnitSpec, is_restarting: bool) -> None:
         if not is_restarting and (actor := self.context.system.find(ATTACHMENTS)) is not None:

@@ -12,6 +12,7 @@ from fleet.container import connection, pods
 from fleet.container.arguments import EngineNetwork
 from fleet.container.section import ContainerSpec, PrivateNetwork
 from fleet.network import attachments
+from fleet.network.records import Mode, NetworkConfig
 from fleet.network.resolv_conf import ResolvConf
 from fleet.unitfile import dialect, parser, readings
 from fleet.unitfile.spec import UnitSpec
@@ -138,7 +139,29 @@ def test_on_the_bridge_the_engine_learns_no_names() -> None:
         "argosy": {"IPAMConfig": {"IPv4Address": "10.128.1.2"}, "MacAddress": "02:42:0a:80:01:02"}
     }
     assert run.create["HostConfig"]["ExtraHosts"] == ["web:192.0.2.9", "db:10.128.1.2", "web.internal:10.128.1.2"]
-    assert run.networking.resolv_conf == "nameserver 10.128.1.1\nsearch example.test internal\n"
+    assert run.networking.resolv_conf == "nameserver 10.128.1.1\nsearch _argosy.internal example.test internal\n"
+
+
+@pytest.mark.parametrize(
+    ("line", "has_routes"), [("AddCapability=NET_ADMIN", True), ("Privileged=yes", True), ("AddCapability=KILL", False)]
+)
+def test_a_container_that_can_make_a_tunnel_gets_routes_past_it(line: str, has_routes: bool) -> None:
+    unit, ranges = spec("Network=front.network", line), ("10.128.0.0/11", "10.160.0.0/16")
+    run = connection.with_routes(start(unit), unit, NetworkConfig(Mode.WIREGUARD, *ranges))
+    assert run.networking.routes == (ranges if has_routes else ())
+
+
+def test_only_port_53_on_all_addresses_makes_room_for_the_resolver() -> None:
+    ports = ("53:53/udp", "0.0.0.0:53:5353", "192.0.2.1:53:54", "5353:55")
+    run = start(spec(*(f"PublishPort={port}" for port in ports)))
+    assert connection.publishes_dns(run) and not connection.publishes_dns(start(spec("PublishPort=5353:53")))
+    found = connection.beside_resolver(run.create["HostConfig"]["PortBindings"], {"192.0.2.1", "127.0.0.1", "::1"})
+    assert {port: [binding["HostIp"] for binding in bindings] for port, bindings in found.items()} == {
+        "53/udp": ["127.0.0.1", "192.0.2.1", "::"],
+        "5353/tcp": ["127.0.0.1", "192.0.2.1"],
+        "54/tcp": ["192.0.2.1"],
+        "55/tcp": [""],
+    }
 
 
 def test_networks_of_the_engine() -> None:

@@ -2,32 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
 
-from .... import docker_compose
 from ....sim.seeds import few_of
 from ....waiting import Timeout, wait_until
-from ...network.site import ENGINE, Site, missing, running_site
-from ..project import RELEASE_S, Project
+from ...network.site import Site
+from ..project import Project
 from .author import Author
 from .verdict import Difference, differences, is_named
-from .views import Containers
+from .views import Containers, compose_on
 
-_MISSING = missing()
-pytestmark = [pytest.mark.thorough, pytest.mark.timeout(1800), pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
-
-
-@pytest.fixture(scope="module")
-def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    """Argosy has one machine, and Compose has the engine of the client."""
-    docker_compose.program()
-    with running_site(tmp_path_factory.mktemp("differential"), 1, 0) as made:
-        made.client.start_engine(ENGINE)
-        yield made
+pytestmark = [pytest.mark.thorough, pytest.mark.timeout(1800)]
 
 
 class Twins:
@@ -69,8 +57,7 @@ class Twins:
         self._project.run(0, "remove", "--volumes")
 
     def _compose(self, *words: str) -> None:
-        program = ("env", "DOCKER_HOST=unix:///run/docker.sock", str(docker_compose.program()))
-        self._site.client.ok(*program, "--project-directory", str(self._folder), *words, seconds=RELEASE_S)
+        compose_on(self._site.client, self._folder, *words)
 
 
 @pytest.mark.parametrize("seed", few_of(range(11), 0))

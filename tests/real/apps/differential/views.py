@@ -6,8 +6,11 @@ import re
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from pathlib import Path
 
+from .... import docker_compose
 from ...network.machine import Machine
+from ..project import RELEASE_S
 
 #: By instance, such as ``web@1``, and by aspect, such as ``file /m/motd``.
 View = dict[str, dict[str, str]]
@@ -66,12 +69,15 @@ class Containers:
         with ThreadPoolExecutor() as threads:  # a name that does not exist may take seconds
             return dict(zip(running, threads.map(look, running), strict=True))
 
+    def id_of(self, instance: str) -> str:
+        return self._running()[instance][0]
+
     def _running(self) -> dict[str, tuple[str, str]]:
         """The id and the start time of each instance."""
         found = {}
         with closing(self._machine.engine()) as client:
             for one in client.containers():
-                name = one["Labels"].get("argosy.unit") or one["Names"][0]
+                name = one["Labels"].get("argosy.unit") or _usual_name(one["Labels"])
                 if match := re.fullmatch(rf"/?{self._project}-(\D+?)(?:[@-](\d))?(?:\.service)?", name):
                     start = client.inspect_container(one)["State"]["StartedAt"]
                     found[f"{plain(match[1])}@{match[2] or 1}"] = (one["Id"], start)
@@ -84,3 +90,14 @@ class Containers:
 def plain(text: str) -> str:
     """A text in which a service and its unit are spelled alike."""
     return text.lower().replace("_", "-")
+
+
+def compose_on(machine: Machine, folder: Path, *words: str) -> None:
+    """Run Compose for a project, with the engine of a machine."""
+    program = ("env", "DOCKER_HOST=unix:///run/docker.sock", str(docker_compose.program()))
+    machine.ok(*program, "--project-directory", str(folder), *words, seconds=RELEASE_S)
+
+
+def _usual_name(labels: dict[str, str]) -> str:
+    """What Compose calls a container that has no ``container_name``."""
+    return "-".join(labels.get(f"com.docker.compose.{key}", "") for key in ("project", "service", "container-number"))

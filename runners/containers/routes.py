@@ -1,0 +1,33 @@
+"""Gives a container its own routes to the private network, which a VPN client's wider routes do not override."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+
+from fleet.container.arguments import Networking
+from fleet.network.port import NetworkError
+from fleet.network.ranges import bridge_address
+
+from ..network.programs import run_program
+from .channels import enter_network
+from .engine import ContainerState
+
+
+def add_routes(container: ContainerState, wanted: Networking) -> str:
+    """Add the routes to a running container; returns a warning if that fails.  It blocks."""
+    gateway = bridge_address(wanted.address)
+    script = "".join(f"route replace {addresses} via {gateway}\n" for addresses in wanted.routes)
+
+    def add() -> None:
+        if not enter_network(container.pid, container.id):
+            raise NetworkError("its network namespace cannot be entered")
+        run_program(("ip", "-batch", "-"), script)
+
+    try:
+        with ThreadPoolExecutor(1, "argosy-routes") as thread:  # the thread stays in the namespace, and so must end
+            thread.submit(add).result()
+    except (FileNotFoundError, ProcessLookupError):
+        return ""  # the container has ended already
+    except (OSError, NetworkError) as error:
+        return f"it has no routes of its own to {' and '.join(wanted.routes)}: {error}"
+    return ""

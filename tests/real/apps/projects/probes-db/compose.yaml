@@ -1,0 +1,5 @@
+services:
+  pg:
+    image: argosy.test/glibc:1
+    restart: always
+    command: probe serve 5432 pg
