@@ -30,14 +30,20 @@ class Story:
     def __init__(self, site: Site, acme: Pebble) -> None:
         self.site, self.acme = site, acme
         self.project = Project(site, self.name)
+        self.projects = [self.project]  # in the order in which they start
         self.acknowledged: list[str] = []
         self.authority = site.folder / "issuer.pem"  # of the certificates that visitors trust
         self.authority.write_text(acme.root())
 
-    def compose(self, *words: str) -> str:
-        variables = (f"{name}={value}" for name, value in self.project.variables.items())
-        program = (str(docker_compose.program()), "--project-directory", str(self.project.folder))
-        return self.site[1].ok("env", *variables, *program, *words, seconds=RELEASE_S)
+    def compose(self, *words: str) -> None:
+        for project in self.projects:
+            variables = (f"{name}={value}" for name, value in project.variables.items())
+            program = (str(docker_compose.program()), "--project-directory", str(project.folder))
+            self.site[1].ok("env", *variables, *program, *words, seconds=RELEASE_S)
+
+    def machine(self) -> str:
+        """The one that runs :attr:`service`."""
+        return self.projects[0].machines()[self.service]
 
     def move(self) -> None:
         """Take the stopped project over, by options and commands alone."""
@@ -111,4 +117,18 @@ class PostgresUnderOpt(Story):
         assert (self.site[1].disk / "opt/stock/postgres/PG_VERSION").read_text() == "15\n"
 
 
-STORIES: tuple[type[Story], ...] = (PublishedPort, OwnCaddy, PostgresUnderOpt)
+class SharedDatabase(Story):
+    name, url, service = "orders", "http://orders.test:8082/cgi-bin/notes", "redis"
+    images = (stock_images.REDIS,)
+
+    def __init__(self, site: Site, acme: Pebble) -> None:
+        super().__init__(site, acme)
+        self.projects.insert(0, Project(site, "shared-db"))
+
+    def move(self) -> None:
+        assert "deploy that project first" in self.project.run(1, "plan")
+        assert "is copied into shared-db.data" in self.projects[0].deploy()
+        assert "is a network of the application shared-db" in self.project.deploy("--route", "web=tcp:8082")
+
+
+STORIES: tuple[type[Story], ...] = (PublishedPort, OwnCaddy, PostgresUnderOpt, SharedDatabase)

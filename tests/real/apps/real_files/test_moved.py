@@ -20,8 +20,13 @@ def test_a_project_has_its_data_at_its_url_and_is_said_to_survive(stories, name)
     story = stories[name]
     story.check()
     story.write()
-    assert "nothing to change" in story.project.deploy(), "later deployments need no option"
-    wait_until("the verdict", lambda: story.project.status()["survival"]["answer"] == "yes", look_s=2.0)
+    for project in story.projects:
+        assert "nothing to change" in project.deploy(), "later deployments need no option"
+    wait_until(
+        "the verdict",
+        lambda: all(project.status()["survival"]["answer"] == "yes" for project in story.projects),
+        look_s=2.0,
+    )
 
 
 @pytest.mark.thorough
@@ -57,7 +62,7 @@ def test_each_project_keeps_its_writes_and_its_url_through_a_power_cut(site, sto
         await_storage(site)
         for story in stories.values():
             story.write()
-        machines = {story.name: story.project.machines()[story.service] for story in waiting}
+        machines = {story.name: story.machine() for story in waiting}
         lost = machines[waiting[0].name]
         site.cut_power(number := int(lost.removeprefix("h")))
         for story in stories.values():
