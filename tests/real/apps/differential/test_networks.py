@@ -90,13 +90,13 @@ PROBES = {
     "dns_search, musl": Probe("musl", "address wiki", NO, WILDCARD, "`dns_search`"),
     # reverse look-ups
     "reverse of a service": Probe("web", "get $(reverse $(address named))", "named"),
-    "reverse of a container": Probe("web", "same $(address $(reverse $(own))) $(own)", "yes"),
-    "reverse name": Probe("web", "reverse $(own) | has ^probes-web-1.probes", "yes", NO, "reverse look-up"),
+    "reverse of a container": Probe("tunneled", "same $(address $(reverse $(own))) $(own)", "yes"),
+    "reverse name": Probe("tunneled", "reverse $(own) | has ^probes-tunneled-1", "yes", NO, "reverse look-up"),
     # routes
-    "client's address": Probe("web", "same $(seen named) $(own)", "yes"),
+    "client's address": Probe("tunneled", "same $(seen named) $(own)", "yes"),
     "address of a service": Probe("web", "same $(address named) $(address box)", "yes"),
     "own address, as siblings resolve it": Probe(
-        "web", "nslookup -type=a web | has $(own)$", "yes", NO, "virtual address"
+        "web", "nslookup -type=a tunneled | has $(own)$", "yes", NO, "virtual address"
     ),
     "interfaces": Probe("named", "ls /sys/class/net | grep -c ^eth", "2", "1", "one interface"),
     "MTU": Probe("web", "cat /sys/class/net/eth0/mtu", "1500", "1420", "MTU"),
