@@ -96,7 +96,7 @@ PROBES = {
     "client's address": Probe("tunneled", "same $(seen named) $(own)", "yes"),
     "address of a service": Probe("web", "same $(address named) $(address box)", "yes"),
     "own address, as siblings resolve it": Probe(
-        "web", "nslookup -type=a tunneled | has $(own)$", "yes", NO, "virtual address"
+        "tunneled", "nslookup -type=a tunneled | has $(own)$", "yes", NO, "virtual address"
     ),
     "interfaces": Probe("named", "ls /sys/class/net | grep -c ^eth", "2", "1", "one interface"),
     "MTU": Probe("web", "cat /sys/class/net/eth0/mtu", "1500", "1420", "MTU"),
