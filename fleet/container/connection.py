@@ -25,6 +25,8 @@ def on_bridge(run: ContainerRun, spec: UnitSpec, address: str, container_range: 
     options["NetworkMode"] = ENGINE_NETWORK
     given = options.get("ExtraHosts", [])
     taken = {line.partition(":")[0].lower() for line in given}
+    if run.create.get("Domainname"):  # a line of ours would hide the engine's, which has the full name
+        taken.add(run.create.get("Hostname", "").lower())
     options["ExtraHosts"] = given + [f"{name}:{address}" for name in _own_names(spec) if name not in taken]
     servers, search, settings = (tuple(options.pop(key, ())) for key in ("Dns", "DnsSearch", "DnsOptions"))
     if set(search) - {"."} and _container(spec).private_networks:  # a wildcard there must not hide a service

@@ -151,6 +151,13 @@ def test_a_container_that_can_make_a_tunnel_gets_routes_past_it(line: str, has_r
     assert run.networking.routes == (ranges if has_routes else ())
 
 
+def test_a_host_name_with_a_domain_is_left_to_the_engines_line_in_the_hosts_file() -> None:
+    unit = spec("Network=front.network", "HostName=box", "DomainName=corp.test")
+    run = connection.on_bridge(start(unit), unit, "10.128.1.2", "10.128.0.0/11", ResolvConf(("10.128.1.1",)))
+    names = [line.partition(":")[0] for line in run.create["HostConfig"]["ExtraHosts"]]
+    assert names == ["systemd-web", "web", "web.internal"]
+
+
 def test_only_port_53_on_all_addresses_makes_room_for_the_resolver() -> None:
     ports = ("53:53/udp", "0.0.0.0:53:5353", "192.0.2.1:53:54", "5353:55")
     run = start(spec(*(f"PublishPort={port}" for port in ports)))
