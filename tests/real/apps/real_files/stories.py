@@ -127,7 +127,8 @@ class SharedDatabase(Story):
 
     def move(self) -> None:
         assert "deploy that project first" in self.project.run(1, "plan")
-        assert "is copied into shared-db.data" in self.projects[0].deploy()
+        output = self.projects[0].deploy()
+        assert "on h1 into shared-db.data" in output, output
         assert "is a network of the application shared-db" in self.project.deploy("--route", "web=tcp:8082")
 
 
