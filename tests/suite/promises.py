@@ -54,6 +54,12 @@ GUARANTEES = {
         "sim/storage/test_way_back.py::test_one_command_undoes_a_release_that_migrates_and_fails_and_another_undoes_that"
     ),
     "a release is rehearsed on a copy of the data": f"{_PROJECTS}a_rehearsal_changes_a_copy_of_the_data_and_then_deploys",
+    "a name leads to the application's own service": (
+        "real/apps/test_apart.py::test_each_application_reaches_its_own_database_in_a_shared_network"
+    ),
+    "a restart opens no seal": (
+        "real/apps/test_apart.py::test_restarting_docker_opens_no_seal_while_the_host_is_stopped"
+    ),
     "a backup restores a volume": "real/units/test_volumes.py::test_a_volume_is_backed_up_and_restored",
     "secrets are encrypted on disk": "real/security/test_secrets.py::test_no_file_of_a_machine_holds_a_secret_in_plain_text",
     "etcd can keep the log": "real/external_store/test_external_store.py::test_units_outlive_a_loss_of_etcd",
