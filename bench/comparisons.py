@@ -88,7 +88,7 @@ def updates(lab: Lab) -> list[Row]:
     if reason := missing():
         raise MissingError(reason)
     pairs = _PAIRS[: _QUICK if lab.effort.deployments == 1 else None]
-    with site_with_registry(Path(tempfile.mkdtemp(dir=lab.folder))) as (site, registry):
+    with site_with_registry(Path(tempfile.mkdtemp(dir=lab.folder)), has_ingress=True) as (site, registry):
 
         def try_pair(number: int) -> list[str]:
             app = WebApp(site, registry, f"web{number}", has_data="/data" in pairs[number][0].page)

@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.timeout(1200), pytest.mark.skipif(bool(missing()), rea
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    with site_with_registry(tmp_path_factory.mktemp("unchecked")) as made:
+    with site_with_registry(tmp_path_factory.mktemp("unchecked"), has_ingress=True) as made:
         yield made
 
 

@@ -74,9 +74,11 @@ class WebApp:
 
 
 @contextmanager
-def site_with_registry(folder: Path) -> Iterator[tuple[Site, Registry]]:
+def site_with_registry(folder: Path, has_ingress: bool = False) -> Iterator[tuple[Site, Registry]]:
     """A cluster of one machine, with a registry on that machine's loopback address."""
     with site_with(folder, agents=0) as site:
+        if has_ingress:
+            site.ok("--timeout", "150", "ingress", "enable")
         with in_network(site[1].process):
             registry = Registry()
         with registry:
