@@ -43,6 +43,7 @@ FILES = {
     "blog/db.service": _SERVICE.format(1) + "[X-Argosy]\nUpdate=monitor 0s\n",
     "next/blog/db.service": _SERVICE.format(2) + "[X-Argosy]\nUpdate=monitor 0s\n",
     "box/db.container": "[Container]\nImage=x:1\nPull=never\nNetwork=none\n[X-Argosy]\nUpdate=monitor 0s\n",
+    "site/web.service": _SERVICE.format(1) + "[X-Argosy]\nRoute=site.test\nUpdate=monitor 0s\n",
     "app/job.service": _SERVICE.format(1),
     "unplaced.service": _SERVICE.format(1) + "[X-Fleet]\nMachineMetadata=zone=none\n",
     "invalid.service": "[Service]\nExecStrat=/bin/serve\n",
@@ -150,6 +151,7 @@ image list
 image prune
 cluster status
 cluster voters
+cluster stall-grace 60
 cluster history
 cluster format
 cluster token
@@ -167,6 +169,11 @@ top --once
 ingress enable
 unit submit shop.service
 unit start shop
+app deploy site
+app routes site
+app maintenance set site --retry-after 60
+app maintenance on site
+app maintenance off site
 ingress list
 ingress logs
 certificate authority
@@ -198,6 +205,9 @@ NOT_RUN = {
     "cluster move-store": "needs etcd",
     "cluster recover": "needs a stopped host",
     "cluster upgrade": "needs a machine with sshd",
+    "ingress dns enable": "needs a DNS provider",
+    "ingress test": "needs a floating address and a site to fetch",
+    "machine end-grace": "needs a stalled machine",
     "machine add": "needs a machine with sshd",
     "os build": "needs Debian packages and some minutes",
     "os install": "needs a disk",
