@@ -22,6 +22,8 @@ def identity() -> tls.Identity:
 class Voter:
     """A client of a host that knows the voters."""
 
+    distance_s = 0.0
+
     def __init__(self, leader: str, *voters: str) -> None:
         self.status = {"leader": leader, "voters": voters, "info": {v: (v, f"{v}:7001", "") for v in voters}}
 

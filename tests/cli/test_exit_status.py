@@ -20,6 +20,7 @@ class FakeClient:
     """A fake client: answers with a value, or raises."""
 
     answers: dict[str, Any] = {}
+    distance_s = 0.0
     asked: list[tuple[str, dict[str, Any]]] = []
 
     def __init__(self, endpoints: list[str], credentials: Any, is_ready: Any, tunnels: Any = None) -> None:

@@ -114,6 +114,8 @@ def test_a_host_that_was_off_for_ten_months_finds_its_cluster(tmp_path: Path) ->
 class _Voter:
     """Stands in for the command line's client."""
 
+    distance_s = 0.0
+
     def __init__(self, cluster: Years) -> None:
         self.cluster = cluster
 

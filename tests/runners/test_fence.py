@@ -163,7 +163,7 @@ def test_a_slow_engine_is_awaited_while_the_storage_is_watched(
 
     monkeypatch.setattr(container_guard.UnixConnection, "connect", connect)
     guard.running = {"db": FirstProcess(os.getpid(), start_time(os.getpid()), signal.SIGTERM)}
-    guard._watches = {"db": SimpleNamespace(must_end=answer_late)}
+    guard._watches = {"db": SimpleNamespace(must_end=answer_late, verdict=SimpleNamespace(refuses=False))}
     guard._stage = Stage.KILL
     with ours, engine:
         assert guard._request("GET", "/containers/json") == []

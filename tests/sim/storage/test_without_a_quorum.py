@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from actors.replica.messages import TransferLeadership
 from actors.stored_units import new_record
 from fleet.cluster.leases import LEASE_S
 from fleet.ingress.records import RouteRecord
@@ -162,8 +163,9 @@ def test_a_database_that_is_cut_off_refuses_traffic_and_ends_when_it_learns_of_i
 def test_only_an_exclusive_database_lets_an_election_prolong_its_lease(site: Site, more: str, is_early: bool) -> None:
     home = site.deploy(text(BLOCK + more))
     if site.fleet.leader().name != home:
-        site.fleet.do("cluster.transfer", to=home)
+        site.fleet.leader().host.raft.tell(TransferLeadership(home))
     site.world.run(2)
+    assert site.fleet.leader().name == home
     other = next(one for one in site.fleet.machines if one.name != home)
     site.cut_off(home)
     site.world.run(LEASE_S + 0.4)

@@ -252,7 +252,7 @@ def test_a_file_cannot_be_replaced_during_its_rollout(stage: Stage) -> None:
     plan = stage.fleet.do("unit.plan", files=[file("3")])
     stage.fleet.do("unit.update", files=[file("2")])
     stage.wait(lambda: version(stage, "api@1") == "2")
-    assert "unit update takes the new file" in stage.refusal("unit.submit", files=[file("4")], replace=True)
+    assert "'argosy unit update' gives it another file" in stage.refusal("unit.submit", files=[file("4")], replace=True)
     assert "changed since plan" in stage.refusal("unit.apply", files=[file("3")], plan=plan["token"])
     until(stage, "done")
     assert {version(stage, name) for name in ("api@", "api@1", "api@2", "api@3")} == {"2"}
