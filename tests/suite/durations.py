@@ -1,11 +1,12 @@
 """The measured durations of the tests; ``python -m tests.suite.durations RECORD...`` updates them.
 
-CPU times are those of the reference processor (`cpu.py`).  A slow test has a row of its own.  The quick tests and the
-shared fixtures have one row for each target: a row for each file of real tests, and for each folder of the others.
+CPU times are converted to those of the processor that the table was begun on.  A slow test has a row of its own.  The
+quick tests and the shared fixtures have one row for each target: for each real test file, and each other folder.
 """
 
 from __future__ import annotations
 
+import statistics
 import sys
 from collections import Counter
 from pathlib import Path, PurePath
@@ -18,6 +19,8 @@ TABLE = Path(__file__).with_suffix(".tsv")
 #: A test that stays below this wall time and `LISTED_CPU_S` has no row of its own.
 LISTED_WALL_S = 10.0
 LISTED_CPU_S = REAL_CPU_S
+#: The number of known tests that records must contain to tell the speed of their processor.
+_COMPARED_MIN = 20
 
 
 class Duration(NamedTuple):
@@ -47,12 +50,13 @@ def update(records: list[Path], table: Path = TABLE) -> None:
     known = read(table)
     found = {record: results.read(record) for record in records}
     whole = {path.stem: ran for path, ran in found.items() if path.stem in tuple(Target) and results.COMPLETE in ran}
+    slowness = _slowness([result for ran in found.values() for result in ran.values()], known)
     for target, ran in whole.items():
         known = {test: duration for test, duration in known.items() if duration.target != target or test in ran}
     for ran in found.values():
         tests = [result for result in ran.values() if result.test != results.COMPLETE]
-        known |= {result.test: _own(result) for result in tests if result.outcome == "passed"}
-        known = _rests([result for result in tests if result.outcome in ("passed", "skipped")]) | known
+        known |= {result.test: _own(result, slowness) for result in tests if result.outcome == "passed"}
+        known = _rests([result for result in tests if result.outcome in ("passed", "skipped")], slowness) | known
     rows = (
         f"{duration.wall_s:.0f}\t{duration.cpu_s:.1f}\t{duration.target}\t{test}\n"
         for test, duration in sorted(known.items())
@@ -62,9 +66,20 @@ def update(records: list[Path], table: Path = TABLE) -> None:
     table.write_text("".join(["wall_s\tcpu_s\ttarget\ttest\n", *rows]))
 
 
-def _own(result: results.Result) -> Duration:
+def _slowness(tests: list[results.Result], known: dict[str, Duration]) -> float:
+    """Return the factor by which known tests were slower than in the table.  Real tests vary too much to count."""
+    ratios = [
+        (result.cpu_s - result.shared_cpu_s) / known[result.test].cpu_s
+        for result in tests
+        if result.outcome == "passed" and not result.test.startswith(REAL)
+        if known.get(result.test, Duration()).cpu_s >= LISTED_CPU_S
+    ]
+    return statistics.median(ratios) if len(ratios) >= _COMPARED_MIN else 1.0
+
+
+def _own(result: results.Result, slowness: float) -> Duration:
     """Return a test's own cost.  A new test first runs in `make test`, and that cost may then move it."""
-    cpu_s = round((result.cpu_s - result.shared_cpu_s) / result.slowness, 1)
+    cpu_s = round((result.cpu_s - result.shared_cpu_s) / slowness, 1)
     target = target_of(result.test, cpu_s, is_marked_thorough=result.target is Target.THOROUGH)
     return Duration(result.wall_s, cpu_s, target)
 
@@ -73,14 +88,14 @@ def _is_listed(duration: Duration) -> bool:
     return duration.wall_s >= LISTED_WALL_S or duration.cpu_s >= LISTED_CPU_S
 
 
-def _rests(tests: list[results.Result]) -> dict[str, Duration]:
+def _rests(tests: list[results.Result], slowness: float) -> dict[str, Duration]:
     """Add up the CPU time that is in no test's row."""
     sums: Counter[tuple[str, Target]] = Counter()
     for result in tests:
         file = result.test.partition("::")[0]
         place = file if file.startswith(REAL) else f"{PurePath(file).parent}/"
-        cpu_s = result.shared_cpu_s if _is_listed(_own(result)) else result.cpu_s
-        sums[place, result.target] += cpu_s / result.slowness
+        cpu_s = result.shared_cpu_s if _is_listed(_own(result, slowness)) else result.cpu_s
+        sums[place, result.target] += cpu_s / slowness
     return {place + rest_of(target): Duration(0.0, cpu_s, target) for (place, target), cpu_s in sums.items()}
 
 

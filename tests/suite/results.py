@@ -14,7 +14,7 @@ import pytest
 from transport.client import ClientTimeout
 
 from ..waiting import Timeout
-from .cpu import CpuClock, Speedometer
+from .cpu import CpuClock
 from .targets import Target
 
 #: The name in the last line of a run that has reached all of its tests.
@@ -34,8 +34,6 @@ class Result(msgspec.Struct, omit_defaults=True):
     failure: str = ""
     #: What was tested, as ``git describe`` names it.
     commit: str = ""
-    #: How much slower than the reference processor this one was at the time.
-    slowness: float = 1.0
     #: The make target that the test belongs to, whichever command ran it.
     target: Target = Target.QUICK
 
@@ -100,7 +98,6 @@ class Meter:
     def __init__(self, passed: set[str]) -> None:
         self._passed = passed
         self._clock = CpuClock()
-        self._speedometer = Speedometer()
         self._began = self._shared_s = 0.0
 
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
@@ -125,7 +122,6 @@ class Meter:
     ) -> Generator[None, Any, pytest.TestReport]:
         report = yield
         report.cpu_s = round(self._clock.seconds() - self._began, 3), round(self._shared_s, 3)
-        report.slowness = round(self._speedometer.slowness(), 2)
         report.target = _target(item).value
         report.is_timeout = call.excinfo is not None and is_timeout(call.excinfo.value)
         return report
@@ -158,7 +154,6 @@ class Recorder:
         result.outcome = max(result.outcome, outcome, key=_OUTCOMES.index)
         result.wall_s = round(result.wall_s + report.duration, 3)
         result.cpu_s, result.shared_cpu_s = getattr(report, "cpu_s", (0.0, 0.0))  # a crashed worker reports none
-        result.slowness = getattr(report, "slowness", 1.0)
         result.target = Target(getattr(report, "target", Target.QUICK))
         if report.failed:
             text = "\n".join([report.longreprtext, *map("\n".join, report.sections), ""])

@@ -20,7 +20,7 @@ MERGED = [
     *(Result(f"tests/test_again.py::quick[{n}]", "passed", 0.1, 0.1) for n in range(30)),
 ]
 THOROUGH = [Result("tests/test_again.py::slow", "passed", 100, 100, shared_cpu_s=10, target=Target.THOROUGH)]
-SLOW = [Result("tests/test_again.py::cheap", "passed", 2, 2, slowness=4, target=Target.SLOW)]
+SLOW = [Result("tests/test_again.py::cheap", "passed", 2, 0.5, target=Target.SLOW)]
 END = Result(COMPLETE, "passed")
 
 
@@ -64,3 +64,11 @@ def test_a_test_that_is_gone_counts_until_its_target_has_run_without_it(tmp_path
     after(tmp_path, {"test-area": THOROUGH})
     assert after(tmp_path, {"test": [*MERGED, END]})["make test-all"] == 23 + 100
     assert after(tmp_path, {"test": [*MERGED, END], "test-thorough": [END]})["make test-all"] == 23
+
+
+def test_a_slower_processor_changes_no_duration(tmp_path: Path) -> None:
+    def record(cpu_s: float) -> list[Result]:
+        return [*(Result(f"tests/test_again.py::known[{n}]", "passed", 1, cpu_s) for n in range(20)), END]
+
+    assert after(tmp_path, {"test": record(0.4)})["make test"] == pytest.approx(8)
+    assert after(tmp_path, {"test": record(1.2)})["make test"] == pytest.approx(8)

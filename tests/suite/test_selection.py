@@ -60,7 +60,6 @@ def test_a_test_is_slow_by_its_own_cpu_time_in_a_run_that_it_passed(tmp_path: Pa
         Result("tests/test_again.py::computes", "passed", 9, 9),
         Result("tests/test_again.py::waits", "passed", 60, 0.2),
         Result("tests/test_again.py::starts_the_cluster", "passed", 9, 9, shared_cpu_s=8.8),
-        Result("tests/test_again.py::has_a_slow_processor", "passed", 2, 1.6, slowness=4),
         Result("tests/test_again.py::hangs", "timeout", 150, 9),
         Result("tests/test_tidy.py::reads_all_files", "passed", 9, 9),
     ]
