@@ -22,6 +22,7 @@ from fleet.recovery import Notes
 from fleet.scheduling.host_ports import tcp_targets
 from fleet.service import Service
 from fleet.service_types import Action, Exit, Run
+from fleet.sessions import Execute
 from fleet.unitfile import execution
 from fleet.unitfile.environment import Reader, read_legacy
 from fleet.unitfile.spec import ExecCommand, UnitSpec
@@ -142,7 +143,7 @@ class ContainerDriver(Driver):
 
     def command(self, service: Service, action: Run, context: CommandContext) -> Process | Inside | ContainerRun:
         if action.command.hook:
-            return Inside((), {}, hook=action.command.hook)
+            return Inside((), {}, Execute(is_privileged=self._container.has_privileged_hook), hook=action.command.hook)
         is_inside = action.step.startswith("reload.") and bool(self._container.reload_cmd)
         if not is_inside and not action.step.startswith("start."):
             return self._on_machine(service, action, context)

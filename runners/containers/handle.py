@@ -528,7 +528,8 @@ class ContainerHandle(Handle):
             return
         if command.hook:
             hook = hooks.read(current.labels[command.hook])
-            options = Execute(user=hook.user, workdir=hook.working_dir, is_privileged=hook.privileged)
+            is_privileged = hook.privileged and command.options.is_privileged  # the label may be the image's
+            options = Execute(user=hook.user, workdir=hook.working_dir, is_privileged=is_privileged)
             command = Inside(hook.command, hook.environment, options)
         argv, environment = list(command.argv), {**command.environment, **self._context.variables}
         self._report(Started(step, False, 0, current.id))
