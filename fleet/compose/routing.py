@@ -10,6 +10,7 @@ from ..apps.choices import Choice, Kind
 from ..container.database_ports import exposed_database
 from ..ingress import routes
 from ..ingress.route_options import PROXY
+from ..network.resolv_conf import DNS_PORT
 from ..scheduling.host_ports import is_unbound
 from . import pods
 from .context import Context, Unit
@@ -107,6 +108,8 @@ class _Router:
         text = f"port {routes.tcp_port(name)} of every ingress machine leads to port {port}"
         self._unit.text.note(_ORIGIN, f"{text}; later deployments keep this route")
         self._explain_address()
+        if routes.tcp_port(name) == DNS_PORT:
+            self._unit.text.warn(_ORIGIN, f"{name} collides with Argosy's resolver; publish the port without a route")
         if (database := exposed_database("", port)) and not self._route.options.allow:
             self._unit.text.warn(_ORIGIN, f"{name} opens {database} to the network; ',allow=RANGE' restricts it")
         return self._publications(port)
@@ -281,7 +284,7 @@ def _offer(unit: Unit) -> None:
         if is_traefik(service):
             offer = f"with '--adopt-routes --omit {unit.name}', the ingress replaces Traefik"
         unit.text.note("ports", offer)
-    if others := [number for number in numbers if number not in (0, HTTP, HTTPS)]:
+    if others := [number for number in numbers if number not in (0, DNS_PORT, HTTP, HTTPS)]:
         options = " ".join(f"--route {unit.name}=tcp:{number}" for number in others[:_SHOWN_MAX])
         unit.text.note(
             "ports",

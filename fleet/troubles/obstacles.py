@@ -14,6 +14,7 @@ from ..container.devices import lack
 from ..container.mounts import PATH_VOLUME
 from ..container.powers import machine_paths
 from ..container.section import ContainerSpec
+from ..network.resolv_conf import DNS_PORT
 from ..scheduling.host_ports import HostPort, fixed_ports, is_unbound, tcp_targets
 from ..scheduling.placement import Candidate
 from ..unitfile.spec import UnitSpec
@@ -131,9 +132,10 @@ def _published_ports(spec: UnitSpec, container: ContainerSpec, unit: str, servic
     targets = tcp_targets(container, dict(spec.ports))
     routed = {route.port or str(next(iter(targets.values()), "")) for route in spec.routes}
     for port in ports:
-        if port.protocol != "tcp":
+        if port.protocol != "tcp" or (port.number == DNS_PORT and is_unbound(port.address)):
             reason = f"port {port} of {service} changes its address in a failover"
-            remedy = "The ingress forwards only TCP; run the service on every machine with 'deploy: {mode: global}'"
+            limit = "Argosy's resolver has that port" if port.protocol == "tcp" else "The ingress forwards only TCP"
+            remedy = f"{limit}; run the service on every machine with 'deploy: {{mode: global}}'"
             yield Obstacle(ObstacleKind.PUBLISHED_PORT, unit, reason, remedy)
         elif is_unbound(port.address):
             yield _open_port(spec, port, unit, service, str(targets[port.number]) in routed)

@@ -41,6 +41,12 @@ def test_obstacles_are_certain_only_if_argosy_can_tell(lines, expected):
     assert [(obstacle.kind, obstacle.is_certain) for obstacle in of_container(container(lines))] == expected
 
 
+def test_the_remedy_for_the_resolvers_port_is_no_route():
+    dns, other = of_container(container("PublishPort=53:53\nPublishPort=5353:54"))
+    assert dns.is_certain and not dns.fix and "mode: global" in dns.remedy
+    assert other.fix.endswith("--route web=tcp:5353")
+
+
 @pytest.mark.parametrize(
     ("available", "architecture", "is_refused"),
     [

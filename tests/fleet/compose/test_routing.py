@@ -115,6 +115,13 @@ def test_without_an_option_ports_stay_and_only_unbound_ones_are_offered():
     assert "with '--route web=HOST', the ingress passes its TLS through" in notes(found)
 
 
+def test_the_resolvers_port_is_not_offered_as_a_route():
+    service = {"ports": ports("53:53", "8080:80")}
+    said = notes(project({"web": service}))
+    assert "'--route web=tcp:8080' makes 8080 answer" in said and "tcp:53" not in said
+    assert "tcp:53 collides with Argosy's resolver" in notes(chosen({"web": service}, "web=tcp:53"))
+
+
 def test_a_route_in_the_file_keeps_its_port_and_names_the_doubt():
     git = {"ports": ports("2222:22", "3000:3000", "9000:9000"), "x-argosy": {"route": "git.test"}}
     assert "git.test leads to 22, the first of the ports 22, 3000, 9000" in notes(project({"web": git}))
