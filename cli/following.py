@@ -79,7 +79,7 @@ class Follower(ABC, Generic[T]):
     def advice(self) -> Advice:
         """Return the commands that apply to the operation as it was last seen."""
 
-    def ask(self) -> T:
+    def read_state(self) -> T:
         """Send the question once, and raise the error if there is no answer."""
         return self.session.try_fetch(self.question(), _ANSWER_S)
 
@@ -107,7 +107,7 @@ class Follower(ABC, Generic[T]):
         while True:
             try:
                 if answer is None:
-                    answer = self.ask()
+                    answer = self.read_state()
                 pulse = self.observe(answer)
             except (RemoteError, ClientTimeout, UnreachableError) as error:
                 self._tolerate(error, min(self.deadline, last_active + self.patience_s))

@@ -57,7 +57,7 @@ class _CheckFollower(Follower[DataCheck]):
     def question(self) -> Query[DataCheck]:
         return app_verbs.CHECK_DATA.query_of(self._release)
 
-    def ask(self) -> DataCheck:
+    def read_state(self) -> DataCheck:
         try:
             return self.session.try_fetch(self.question(), _ANSWER_S)
         except RemoteError as error:
