@@ -527,7 +527,11 @@ class ContainerHandle(Handle):
             self._report(Failed(step, False, "its container was started without this hook"))
             return
         if command.hook:
-            hook = hooks.read(current.labels[command.hook])
+            try:
+                hook = hooks.read(current.labels[command.hook])
+            except ValueError as error:
+                self._report(Failed(step, False, f"the label {command.hook} of its container is no hook: {error}"))
+                return
             is_privileged = hook.privileged and command.options.is_privileged  # the label may be the image's
             options = Execute(user=hook.user, workdir=hook.working_dir, is_privileged=is_privileged)
             command = Inside(hook.command, hook.environment, options)

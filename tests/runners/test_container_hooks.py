@@ -11,6 +11,7 @@ import pytest
 from actors.unit.drivers import driver_of
 from fleet.service_types import Run
 from fleet.unitfile import dialect, parser
+from fleet.workloads import Failed
 from runners.containers.handle import ContainerHandle
 
 
@@ -29,3 +30,17 @@ def test_a_label_makes_a_hook_privileged_only_if_the_unit_file_allows_it(is_gran
 
     _, argv, *_, options = handle._engine.run_inside.call_args.args
     assert (argv, options.is_privileged) == (["flush"], is_granted)
+
+
+def test_a_label_that_is_no_hook_fails_the_step():
+    text = '[Container]\nImage=a:1\nPreStop={"command": ["flush"]}\n'
+    spec = parser.load("web.service", dialect.marked(text))[0]
+    command = driver_of(spec).command(Mock(), Run("stop.0", spec.exec_stop[0]), Mock())
+    handle = Mock()
+    handle._current.labels = {command.hook: "flush"}
+
+    asyncio.run(ContainerHandle._run_inside(handle, "stop.0", command))
+
+    (report,) = handle._report.call_args.args
+    assert isinstance(report, Failed)
+    assert not handle._engine.run_inside.called
