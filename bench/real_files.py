@@ -27,6 +27,7 @@ from fleet.apps.project import Project, ProjectError
 from fleet.compose import folders, source
 from fleet.container.database_ports import exposed_database
 from fleet.ingress import routes
+from fleet.network.resolv_conf import DNS_PORT
 from fleet.scheduling.host_ports import is_unbound
 from fleet.storage import choices
 from fleet.troubles import obstacles
@@ -108,7 +109,9 @@ def _routes(spec: UnitSpec) -> Iterator[str]:
         if first is not None:
             yield f"{service}={host},port={first.port}"
         others = [port for port in ports if first is None or port.port != first.port]
-    yield from (f"{service}=tcp:{port.host},port={port.port}" for port in others if port.host.isdigit())
+    for port in others:
+        if port.host.isdigit() and int(port.host) != DNS_PORT:
+            yield f"{service}=tcp:{port.host},port={port.port}"
 
 
 def _data_paths(specs: list[UnitSpec]) -> list[str]:
