@@ -62,12 +62,13 @@ def keep(spec: UnitSpec, declared: Iterable[str], why_unknown: str = "") -> tupl
 
 
 def _loses_database(spec: UnitSpec) -> bool:
-    """Its data directory can be configured in many ways, so any writable mount counts as that."""
+    """Return whether a database has no mount for its data, which it can be configured to keep almost anywhere."""
     container = spec.container
     assert container is not None
     writable = [use.target for use in mounts(spec) if use.writes]
     writable += [*container.tmpfs, *container.anonymous_volumes]
-    return of_images.needs_volume(container.image, container.exec) and all(map(of_images.is_scratch, writable))
+    keeps_data = any(map(of_images.may_hold_database, writable))
+    return of_images.needs_volume(container.image, container.exec) and not keeps_data
 
 
 def _fate(spec: UnitSpec, waits: bool) -> str:

@@ -33,6 +33,13 @@ _DATABASE_PATH = re.compile(
 )
 #: Volumes of databases without their data; MongoDB uses the first only in the configuration servers of shards.
 _INCIDENTAL = re.compile(r"/data/configdb|/logs|/var/log(/.*)?|/docker-entrypoint-\w+\.d")
+#: Where a server's configuration is mounted, often without ``:ro``.
+_CONFIGURATION = re.compile(r"(/usr/local)?/etc(/.*)?|.*\.(conf|cnf|acl)")
+
+
+def may_hold_database(path: str) -> bool:
+    """Return whether a writable mount at this path could be the data directory of a database."""
+    return not any(pattern.fullmatch(path) for pattern in (_SCRATCH, _INCIDENTAL, _CONFIGURATION))
 
 
 def is_scratch(path: str) -> bool:

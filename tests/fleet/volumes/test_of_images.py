@@ -78,6 +78,7 @@ def test_a_compose_file_can_name_an_old_copy() -> None:
     [
         ("redis:8", [], "", True),
         ("argosy.localhost/shop/local/valkey/8@sha256:" + "a" * 64, [], "Tmpfs=/tmp", True),
+        ("redis:8", [], "Volume=/opt/redis.conf:/usr/local/etc/redis/redis.conf", True),
         ("redis:7", ["/data"], "", False),
         ("redis:8", [], "Volume=shop.queue:/var/lib/redis", False),
         ("redis:8", [], 'Exec=redis-server --save "" --appendonly no', False),
