@@ -118,7 +118,7 @@ class PostgresUnderOpt(Story):
 
 
 class SharedDatabase(Story):
-    name, url, service = "orders", "http://orders.test:8082/cgi-bin/notes", "redis"
+    name, url, service = "board", "http://board.test:8082/cgi-bin/notes", "redis"
     images = (stock_images.REDIS,)
 
     def __init__(self, site: Site, acme: Pebble) -> None:
