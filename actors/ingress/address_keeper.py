@@ -54,7 +54,7 @@ _ACTION_S = 120.0
 #: The longest pause after a failure, and the pause after credentials were rejected, in seconds.
 _RETRY_S_MAX = 15.0
 _DENIED_S = 60.0
-#: Seconds until the servers are listed again, and the same if a machine has not answered.
+#: Seconds until the servers are listed again, and the same if a machine has not answered or has a problem.
 _SURVEY_S = 600.0
 _SURVEY_RETRY_S = 30.0
 #: Seconds for which a machine is passed over once several moves to it have failed.
@@ -100,6 +100,7 @@ class AddressKeeper(SteeringActor):
         self._plan: _Plan | None = None
         self._action = ("", 0.0)  # the move that is in progress, and until when it is awaited
         self._avoided: dict[str, float] = {}
+        self._reasons: dict[str, str] = {}  # why machines cannot hold the address, in their own words
         self._survey_at = -math.inf
 
     def on_lead(self) -> None:
@@ -134,9 +135,11 @@ class AddressKeeper(SteeringActor):
         names = {machine: candidate.name for machine, candidate in candidates.items()}
         if self._plan is None or self._plan.names != names:
             self._plan = _Plan(election, self._holder.chosen, names, self.now())
-            if names.keys() - self._holder.servers.keys():
+            if not all(map(self._holder.servers.get, names)):
                 self._survey_at = -math.inf
             self.start_task(self._carry_out(self._plan))
+        if not all(map(self._is_member, self._holder.servers)):  # the server of a removed machine is foreign
+            self._survey_at = -math.inf
         return Round(again_s=1.0 if TOUR in items else math.inf)
 
     def _follow_tour(self, item: Item | None) -> tuple[str, list[Operation]]:
@@ -200,7 +203,7 @@ class AddressKeeper(SteeringActor):
 
     def _succeed(self, plan: _Plan) -> None:
         plan.failures = plan.refusals = 0
-        self._note(plan, problem=rules.lack_of_servers(self._holder, plan.names))
+        self._note(plan, problem=rules.lack_of_servers(self._holder, plan.names, self._reasons))
 
     async def _confirm(self, plan: _Plan) -> None:
         """Raise unless a quorum confirms that the plan is still the cluster's."""
@@ -265,7 +268,9 @@ class AddressKeeper(SteeringActor):
                 servers[machine] = machine if account is None else rules.server_of(inspection.addresses, listed, found)
         self._note(plan, servers=servers)
         plan.has_surveyed = True
-        self._survey_at = self.now() + (_SURVEY_S if len(inspections) == len(plan.names) else _SURVEY_RETRY_S)
+        self._reasons = {machine: own.problem for machine, own in inspections.items() if own.problem}
+        is_complete = len(inspections) == len(plan.names) and not self._reasons
+        self._survey_at = self.now() + (_SURVEY_S if is_complete else _SURVEY_RETRY_S)
 
     async def _step_by_command(self, plan: _Plan) -> float:
         """A command's effect cannot be read, so it is repeated once that of any former holder must have ended."""
@@ -277,8 +282,7 @@ class AddressKeeper(SteeringActor):
             self._note(plan, arrived=plan.chosen)
         if self.now() >= self._survey_at:
             await self._survey(plan, None)
-        if plan.chosen:
-            self._succeed(plan)
+        self._succeed(plan)
         return _ALERT_S
 
     async def _run_command(self, plan: _Plan) -> None:

@@ -17,6 +17,7 @@ from fleet.records import MACHINES, ORDERS, SECRETS, MachineRecord, Orders, key_
 from fleet.steering.election import Candidate
 from fleet.steering.ports import Obstacle, Providers, SteeringError
 from fleet.steering.records import Election
+from fleet.version import STEERS_VISITORS, is_older
 from kernel.actor import Ref
 from transport.router import Router
 
@@ -34,6 +35,8 @@ READ_S = 6.0
 _SECRET_S = 15.0
 #: The most addresses of one machine that are considered.
 _ADDRESSES_MAX = 16
+#: The most characters of a machine's problem that are kept.
+_PROBLEM_CHARS_MAX = 300
 #: Consecutive failures after which one that may pass by itself is reported.
 FAILURES_REPORTED = 3
 
@@ -53,7 +56,7 @@ def candidates_of(
         orders = Orders.load(stored.value) if stored is not None else Orders()
         metadata = orders.merged(record.metadata)
         is_leaving = orders.drain is not None or record.shuts_down or not is_selected(config, metadata)
-        found[machine] = Candidate(record.name, is_leaving, metadata)
+        found[machine] = Candidate(record.name, is_leaving or is_older(record.argosy, STEERS_VISITORS), metadata)
         if len(found) == PEERS_MAX:
             break
     return found
@@ -87,7 +90,7 @@ async def inspect_all(
         with suppress(ValueError):  # an error instead of an answer, or nonsense from an agent
             inspection = msgspec.convert(answer, Inspection)
             addresses = [str(ip_address(address)) for address in inspection.addresses[:_ADDRESSES_MAX]]
-            found[machine] = Inspection(addresses, inspection.problem)
+            found[machine] = Inspection(addresses, inspection.problem[:_PROBLEM_CHARS_MAX])
     return found
 
 

@@ -14,7 +14,7 @@ class Candidate(NamedTuple):
     """A machine that has a lease, and whose HAProxy is running."""
 
     name: str
-    is_leaving: bool  # it is being drained or shut down, or is no longer selected for the ingress
+    is_leaving: bool  # it is being drained or shut down, is no longer selected for the ingress, or was downgraded
     metadata: Mapping[str, str]
 
 
@@ -37,14 +37,18 @@ def choose(holder: Holder, able: Mapping[str, Candidate], avoided: Collection[st
 def server_of(addresses: Sequence[str], servers: Sequence[Server], assignments: Sequence[Assignment]) -> str:
     """The server that has a machine's addresses and can get the floating ones; empty unless there is exactly one.
 
-    Two private networks of one account may use the same range, so a public address outweighs private ones.
+    Private ranges are used again in other networks, and both clouds put a server's public address on its interface.
+    So a private address identifies only a server that has no public one.
     """
     own = [ip_address(address) for address in addresses]
 
     def weight(server: Server) -> tuple[int, int]:
         networks = [ip_network(network, strict=False) for network in server.networks]
         shared = [str(address) for address in own if any(address in network for network in networks)]
-        return sum(map(is_public, shared)), len(shared)
+        public = sum(map(is_public, shared))
+        if not public and any(is_public(str(network.network_address)) for network in networks):
+            return 0, 0
+        return public, len(shared)
 
     weights = {server: weight(server) for server in servers}
     best = max(weights.values(), default=(0, 0))
@@ -93,12 +97,18 @@ def servers_with(assignments: Sequence[Assignment]) -> tuple[str, ...]:
     return tuple(sorted({assignment.server for assignment in assignments if assignment.server}))
 
 
-def lack_of_servers(holder: Holder, names: Mapping[str, str]) -> str:
-    """Why the address could not fail over among these machines, whose names are given by id; empty if it could."""
-    unable = sorted(name for machine, name in names.items() if holder.servers.get(machine) == "")
+def lack_of_servers(holder: Holder, names: Mapping[str, str], reasons: Mapping[str, str] | None = None) -> str:
+    """Why the address could not fail over among these machines, whose names are given by id; empty if it could.
+
+    ``reasons`` has the problems that machines have reported themselves.
+    """
+    unable = {name: machine for machine, name in names.items() if holder.servers.get(machine) == ""}
     if not unable or len(names) - len(unable) >= 2:
         return ""
+    for name, machine in sorted(unable.items()):
+        if reasons and machine in reasons:
+            return f"{name} cannot hold the floating address: {reasons[machine]}"
     return (
-        f"{', '.join(unable)} cannot hold the floating address: no single server in the token's project and in the "
-        "address's region has the same IP address"
+        f"{', '.join(sorted(unable))} cannot hold the floating address: no single server in the token's project "
+        "and in the address's region has the same IP address"
     )

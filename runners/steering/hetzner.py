@@ -34,6 +34,8 @@ class Hetzner(Cloud):
         )
         # The library would repeat a request for half a minute, when this host may no longer be the leader.
         self._client._client._retry_max_retries = 0
+        # Otherwise requests would send a password from root's ~/.netrc instead of the token.
+        self._client._client._session.auth = lambda request: request
 
     def assignments(self) -> list[Assignment]:
         with self._requests():

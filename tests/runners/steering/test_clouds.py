@@ -50,7 +50,7 @@ def client(request):
 def test_servers_are_found_on_every_page_and_a_move_takes_until_its_action_ends(client):
     (found,) = client("assignments")
     assert (found.address, found.server) == (ADDRESS, "1")
-    assert server_of(["10.0.0.210"], client("servers"), [found]) == "210"
+    assert server_of(["10.0.0.210", "203.0.113.210"], client("servers"), [found]) == "210"
     action = client("assign", found, "210")
     assert not client("has_finished", action)
     assert client.failure("assign", found, "2") is not Obstacle.DENIED
@@ -93,3 +93,17 @@ def test_a_private_address_that_two_networks_share_identifies_no_server():
     assert server_of(["10.0.0.2"], servers, found) == ""
     assert server_of(["10.0.0.2", "203.0.113.2"], servers, found) == "2"
     assert server_of(["203.0.113.2"], servers, [Assignment("1", ADDRESS, "us", "")]) == ""
+
+
+def test_a_machine_elsewhere_is_not_taken_for_the_server_that_has_its_private_address():
+    found = [Assignment("1", ADDRESS, "eu", "")]
+    stranger = [Server("1", "eu", ("203.0.113.1", "2001:db8:1::/64", "10.0.0.2"))]
+    assert server_of(["10.0.0.2", "192.0.2.7"], stranger, found) == ""
+    assert server_of(["10.0.0.2"], stranger, found) == ""
+    assert server_of(["10.0.0.2"], [*stranger, Server("2", "eu", ("10.0.0.2",))], found) == "2"
+
+
+def test_the_passwords_in_a_netrc_file_do_not_replace_the_token(client, tmp_path, monkeypatch):
+    (tmp_path / "netrc").write_text("default login root password private\n")
+    monkeypatch.setenv("NETRC", str(tmp_path / "netrc"))
+    assert client("assignments")[0].server == "1"

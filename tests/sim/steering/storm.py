@@ -23,6 +23,7 @@ from brain.store import StoreError
 from fleet.ingress.records import CONFIG, SERVING, IngressConfig
 from fleet.records import MACHINES, SECRETS, MachineRecord, key_of
 from fleet.steering.records import ELECTION, HOLDER, TOKEN_SECRET, Election, Holder, Provider
+from fleet.version import VERSION
 from kernel.actor import handles
 from kernel.sim import Faults, SimDispatcher, SimMachine, World
 from kernel.system import System
@@ -114,7 +115,8 @@ class Storm:
     def _found(self) -> None:
         for machine in self.machines:
             machine.start()
-        records = {key_of(MACHINES, name): MachineRecord(name, f"{name}:7001", "", {}, "").dump() for name in NAMES}
+        members = [MachineRecord(name, f"{name}:7001", "", {}, "", argosy=VERSION) for name in NAMES]
+        records = {key_of(MACHINES, member.name): member.dump() for member in members}
         records[CONFIG] = IngressConfig().dump()
         records[key_of(SECRETS, TOKEN_SECRET)] = b"encrypted"
         records[ELECTION] = Election(Provider.HETZNER, "cluster", (ADDRESS,)).dump()

@@ -5,19 +5,22 @@ from __future__ import annotations
 import logging
 
 import pytest
+from msgspec.structs import replace
 
 from actors.agent import rights
 from actors.host_actors import Environment
+from actors.ingress import address_keeper
+from actors.local.identity import Identity
 from actors.machine import ShutDown
 from fleet.ingress.floating import FLOATING
 from fleet.records import SECRETS
-from fleet.steering.ports import Server
+from fleet.steering.ports import Obstacle, Server, SteeringError
 from fleet.steering.records import STEERING, TOKEN_SECRET, TOUR
 from kernel.errors import ArgosyError, BadRequest, Failed
 from kernel.sim import Faults, World
 
 from .. import fleet as simulated
-from .cloud import ADDRESS, TOKEN, Rented
+from .cloud import ADDRESS, TOKEN, Rented, SimProviders
 
 
 @pytest.fixture
@@ -232,3 +235,44 @@ def test_the_cluster_ends_a_test_whose_client_is_gone(pair):
     assert not pair.stored(TOUR)
     with pytest.raises(Failed, match="has ended the test"):
         pair.ask("ingress.test.step", id="first", machine="m1")
+
+
+def test_the_server_of_a_removed_machine_is_foreign_at_once(pair):
+    pair.enable()
+    pair.machine("a1").crash()
+    pair.wait(lambda: pair.cloud.holder == "m1")
+    pair.ask("machine.remove", machine="a1")
+    pair.world.run(10)
+    pair.cloud.holder = "a1"  # the server has a new purpose
+    pair.world.run(15)
+    assert pair.cloud.holder == "a1" and "--floating-take-over" in pair.troubles()["address"]["reason"]
+
+
+@pytest.mark.parametrize("provider", ["hetzner", "command"])
+def test_a_machine_that_could_not_hold_the_address_says_why_and_is_soon_asked_again(pair, monkeypatch, provider):
+    def fail(self, election, done):
+        done(None, SteeringError(Obstacle.INVALID, "ip has timed out"))
+
+    monkeypatch.setattr(address_keeper, "_SURVEY_S", 1.0)
+    if provider == "command":
+        pair.ask("ingress.enable", floating_provider="command", floating_command="move")
+    else:
+        pair.enable()
+    with monkeypatch.context() as broken:
+        broken.setattr(SimProviders, "inspect", fail)
+        monkeypatch.setattr(address_keeper, "_SURVEY_S", 600.0)
+        pair.world.run(12)
+        assert "a1 cannot hold the floating address: ip has timed out" in pair.troubles()["address"]["reason"]
+    pair.world.run(35)
+    assert not pair.troubles()
+
+
+def test_the_address_leaves_a_machine_whose_update_was_rolled_back(pair, monkeypatch):
+    """Version 0.5.0 does not put the address on its interface."""
+    pair.enable()
+    record = Identity.record
+    monkeypatch.setattr(Identity, "record", lambda *arguments: replace(record(*arguments), argosy="0.5.0"))
+    pair.machine("a1").crash()
+    pair.machine("a1").start()
+    pair.world.run(20)
+    assert pair.where("argosy-ingress") == "a1m1" and pair.cloud.holder == "m1"
