@@ -27,7 +27,7 @@ from ..arguments import Arguments, MachineArguments
 from ..call import Call
 from ..conditions import MachineCondition, conditions
 from ..fleet_mirror import FleetMirror
-from ..verbs.machine import MetadataArguments, RemoveArguments
+from ..verbs.machine import REMOVE, MetadataArguments, RemoveArguments
 from .admission import admit_and_commit
 from .snapshots import take_part
 from .storage import check_removal
@@ -36,6 +36,8 @@ from .storage import check_removal
 METADATA_MAX, METADATA_VALUE_MAX = 100, 256
 #: Seconds for which a removal is recorded; the machine's certificate expires within that time.
 REMOVED_S = (CERTIFICATE_DAYS + 1) * 86400
+#: Seconds that another voter has to remove this one.
+_REMOVE_S = 30.0
 
 
 class MachineRow(Struct):
@@ -199,6 +201,13 @@ async def show(call: Call, args: MachineArguments) -> MachineDetails:
     return details
 
 
+async def _other_voter(call: Call) -> str:
+    """Another voter that works, preferably the leader; empty if there is none."""
+    fleet, status = call.fleet, await call.status()
+    others = [voter for voter in sorted(status.voters) if voter != fleet.here and fleet.is_alive(voter)]
+    return min(others, key=lambda voter: (voter != status.leader, fleet.is_stalled(voter)), default="")
+
+
 async def remove(call: Call, args: RemoveArguments) -> bool:
     """Remove a lost machine from the cluster permanently."""
     fleet = call.fleet
@@ -208,6 +217,9 @@ async def remove(call: Call, args: RemoveArguments) -> bool:
         raise BadRequest(f"{name} is alive: stop its host first, or use --force for a compromised machine")
     if not args.force:
         await check_removal(call, machine)
+    if machine == fleet.here and (voter := await _other_voter(call)):
+        # This host could write nothing after the first step, which takes it out of the store's members.
+        return bool(await call.on(voter, REMOVE(machine=machine, force=args.force), _REMOVE_S))
     lease = int(call.host.ports.rng.token()[:15], 16) + 1
     if fleet.machines()[machine].role != "agent":
         await call.ask(call.actor.raft_ref, ChangeConfig("remove", machine))

@@ -14,7 +14,7 @@ from actors.replica.messages import ChangeConfig, Propose
 from brain import commands
 from cli.commands.machine import machine_remove
 from cli.session import ClientSession
-from fleet.records import AGENTS, key_of
+from fleet.records import AGENTS, MACHINES, REMOVED, key_of
 from kernel.sim import Faults, World
 
 from ..fleet import FleetMachine
@@ -52,6 +52,16 @@ def test_a_machine_that_is_removed_while_it_runs_stops_its_units(stage: Stage, r
     words = last_words(stage, machine)
     assert machine.name not in stage.where("web")
     assert "its units are stopped" in words
+
+
+@pytest.mark.parametrize("role", ["follower", "leader"])
+def test_a_voter_that_is_sent_its_own_removal_is_removed_completely(stage: Stage, role: str) -> None:
+    machine = chosen(stage, role)
+    answer = machine.host.control.ask(Command("machine.remove", {"machine": machine.name, "force": True}), block=False)
+    assert "its units are stopped" in last_words(stage, machine)
+    live = stage.fleet.leader().host.raft.view.store.live
+    assert key_of(REMOVED, machine.name) in live and key_of(MACHINES, machine.name) not in live
+    assert answer.done and answer.error is None
 
 
 @pytest.mark.parametrize("role", ["agent", "follower"])
