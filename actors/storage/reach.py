@@ -25,7 +25,7 @@ REACH_S = 2.0
 #: Seconds without an answer after which it has a doubt, and after which it tries a new connection for as long again.
 _DOUBT_S = 5.0
 _RECONNECT_AFTER_S = 14.0
-#: Seconds between two probes while there is a doubt.
+#: Seconds between two writes of a witness, and for the last probe before a verdict.
 _STEP_S = 1.0
 #: A witness testifies after so many seconds in which no write has taken longer than this.
 _STEADY_S = 4.0
@@ -64,9 +64,12 @@ class Reach:
             await link.store.write([commands.delete(doubts.host_doubt(link.machine))])
 
     async def _is_alone(self, revision: int, began: float) -> bool:
-        """After an outage of the network, TCP may take long to resume an old connection, so a new one decides."""
+        """Every probe gets as much time as the first, or a storage that answers slowly would count as silent.
+
+        After an outage of the network, TCP may take long to resume an old connection, so a new one decides.
+        """
         link = self._link
-        while not await self._is_answered(_STEP_S):
+        while not await self._is_answered(_DOUBT_S):
             if await link.store.get(doubts.host_doubt(link.machine)) is None:  # it has ended with the lease
                 return False
             if link.actor.now() - began >= _RECONNECT_AFTER_S and await self._has_witness(revision):
