@@ -15,6 +15,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from fleet import withdrawal, workloads
+from fleet.apps import image_volumes
 from fleet.causes import Cause
 from fleet.figures.port import Target
 from fleet.records import StateRecord
@@ -172,13 +173,24 @@ class UnitManager(Actor):
             return True
         return self._spec.on_partition != "keep" and not self.placement.keeps_running
 
+    @property
+    def _keeps_volumes(self) -> bool:
+        """Whether the volumes of the unit's image are handed from one container to the next, even without names."""
+        return self._spec is not None and bool(self._spec.application) and self._spec.type != "oneshot"
+
+    def _note_unnamed_volumes(self) -> None:
+        """The scheduler must know of such data, which is not in the unit's file."""
+        spec, containers = self._spec, self._ports.containers
+        if spec is not None and spec.container is not None and containers is not None and self._keeps_volumes:
+            self._status.has_unnamed_volumes = bool(image_volumes.unmounted(spec, containers.image_volumes(self.unit)))
+
     def _connect(self) -> None:
         if self.workload.link is Link.UNOPENED:
             self.workload.link = Link.OPENING
         runner = self._runner
         if runner is not None:
             self.workload.open(runner, self._obeys_lease, self.in_turn(self._on_event))
-            if self._spec is not None and self._spec.application and self._spec.type != "oneshot":
+            if self._keeps_volumes:
                 self.workload.handle.keep_volumes()
         elif self.placement is None:
             self._owner.offer(Gone(self.unit))
@@ -517,6 +529,8 @@ class UnitManager(Actor):
             event = driver_of(self._spec).translate(event)
         if isinstance(event, workloads.Started) and event.step.startswith("start."):
             self._is_start_asked = False
+        if isinstance(event, workloads.Hello | workloads.Lost) or (isinstance(event, workloads.Started) and event.main):
+            self._note_unnamed_volumes()
         match event:
             case workloads.Hello():
                 self._on_hello(event)

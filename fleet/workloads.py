@@ -448,6 +448,10 @@ class Containers(Runner, Protocol):
         """Let the container guard report to these transport addresses.  Repeating them costs nothing."""
         return
 
+    def image_volumes(self, unit: str) -> Sequence[str]:
+        """The volumes that the last container of a unit has declared, if they are kept.  It needs no engine."""
+        return ()
+
     def release(self, unit: str, done: Callable[[bool], None], kills: bool = False) -> None:
         """Close a unit's handle without the engine, if nothing of it runs and a returning engine cannot start it.
 

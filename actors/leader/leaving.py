@@ -46,7 +46,7 @@ def _awaits_storage(turn: Pass, spec: UnitSpec, machine: str) -> bool:
     """Whether LostAfter= or the brake keeps a unit on a machine that only the storage makes unfit for it."""
     state = turn.view.placements
     known = state.machines[machine]
-    if not impairments.lacks_storage(known) or known.draining or not turn.losses.holds(machine, spec.lost_after):
+    if known.draining or not turn.losses.holds(machine, impairments.lacks_storage, spec.lost_after):
         return False
     return not placement.refusal(spec, dataclasses.replace(known, cannot_mount=""), state)
 

@@ -9,6 +9,7 @@ from collections.abc import Set as AbstractSet
 from fleet.cluster.leases import LEASE_S
 from fleet.records import MACHINES, MachineRecord
 from fleet.scheduling import placement
+from fleet.scheduling.impairments import Impairment, lacks_engine, lacks_storage
 
 from .view import View
 
@@ -24,7 +25,7 @@ class Losses:
     def __init__(self) -> None:
         self.braking = False
         self._since: dict[str, float] = {}  # by machine, monotonic; -inf: before this host led
-        self._impaired_since: dict[str, float] = {}  # by live machine without its engine or the storage
+        self._impaired_since: dict[tuple[str, Impairment], float] = {}  # by live machine, and by what it lacks
         self._has_polled = False
         self._together: set[str] = set()  # the losses that engaged the brake
         self._of_outages: set[str] = set()  # those of them that are still lost, also after its release
@@ -39,7 +40,12 @@ class Losses:
         for machine in lost - self._since.keys():
             is_old = not self._has_polled and not view.has_place(machine)  # another leader moved its units
             self._since[machine] = -math.inf if is_old else now
-        self._impaired_since = {machine: self._impaired_since.get(machine, now) for machine in view.impaired}
+        self._impaired_since = {
+            (machine, lacks): self._impaired_since.get((machine, lacks), now)
+            for machine in view.impaired
+            for lacks in (lacks_engine, lacks_storage)
+            if lacks(view.placements.machines[machine])
+        }
         self._has_polled = True
 
     @property
@@ -75,9 +81,9 @@ class Losses:
         """Whether units wait for lost machines to return, or to be given up."""
         return self.braking or any(view.has_place(machine) for machine in self._since)
 
-    def holds(self, machine: str, patience_s: float) -> bool:
-        """Whether a machine is impaired, and the brake or a patience such as LostAfter= still keeps units on it."""
-        since = self._impaired_since.get(machine)
+    def holds(self, machine: str, impairment: Impairment, patience_s: float) -> bool:
+        """Whether a machine has an impairment, and the brake or a patience such as LostAfter= keeps units on it."""
+        since = self._impaired_since.get((machine, impairment))
         return since is not None and (self.braking or self._now - since < patience_s)
 
     def age(self, machine: str) -> float:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from brain import commands
+from fleet.cluster.grace import PAST_STALLS, PastStalls
 from fleet.ingress.floating import INGRESS_UNITS
 from fleet.records import DONE, PlaceRecord, key_of
 from fleet.scheduling import placement
@@ -144,7 +145,21 @@ def _must_wait(turn: Pass, unit: str, spec: UnitSpec, places: list[str]) -> str:
         left = spec.lost_after - min(turn.losses.age(machine) for machine in known)
         if left > 0:
             return f"the machine is lost; LostAfter= gives it {left:.0f} s more"
+    left = max((_seconds_for_unnamed_volumes(turn, spec, machine) for machine in known), default=0.0)
+    if left > 0:
+        return f"the machine is lost; it has a volume of its image, for which the unit waits {left:.0f} s more"
     return "the unit is still ending elsewhere" if turn.view.holders.get(unit) else ""
+
+
+def _seconds_for_unnamed_volumes(turn: Pass, spec: UnitSpec, machine: str) -> float:
+    """A grace period that has ended early must not make a unit, or a container of a pod, start empty sooner."""
+    item = turn.view.kept(PAST_STALLS, machine)
+    if item is None:
+        return 0.0
+    past = PastStalls.load(item.value)
+    if not any(user.name.full in past.units for user in (spec, *turn.view.placements.in_pod(spec))):
+        return 0.0
+    return spec.lost_after + past.early_ms / 1000 - turn.losses.age(machine)
 
 
 def _make_room(turn: Pass, unit: str, spec: UnitSpec) -> None:

@@ -11,6 +11,7 @@ from brain import commands
 from brain.commands import Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from fleet.records import ALIVE, LAST_VOLUME_OPERATION, VOLUMES, key_of
+from fleet.scheduling.impairments import lacks_storage
 from fleet.storage import homes
 from fleet.storage.homes import Group
 from fleet.storage.volumes import REPLICATED
@@ -76,13 +77,18 @@ def move_volumes(turn: Pass) -> None:
     for volume in due:
         if volume in seen:
             continue
-        group = homes.group_of(volume, state, partial(_users, view))
+        group = group_of(view, volume)
         seen.update(group.homes)
         if group.homes and _may_move(turn, group) and (target := homes.choose(group, state)):
             is_running = any(spec.name.full in state.where for spec in group.units)
             _move(turn, group, target)
             if is_running:  # MaxUnavailable= must count these units first
                 return
+
+
+def group_of(view: View, volume: str) -> Group:
+    """The block volumes and the units that move together with a volume."""
+    return homes.group_of(volume, view.placements, partial(_users, view))
 
 
 def _users(view: View, volume: str) -> list[str]:
@@ -103,7 +109,7 @@ def _may_move(turn: Pass, group: Group) -> bool:
         elif home in view.draining:
             if any(too_many_down(view, unit) for unit in units):
                 return False
-        elif turn.losses.holds(home, patience):
+        elif turn.losses.holds(home, lacks_storage, patience):
             return False
     is_stored = all(view.kept(VOLUMES, f"{home}/{volume}") is not None for volume, home in group.homes.items())
     return is_stored and not homes.is_busy(group, view.placements)

@@ -155,6 +155,7 @@ class UnitStates:
         answer.  It is refused as soon as the supervisor claims or reports again: it would replace a newer state.
         """
         unit, key = placement.unit, self._key(placement.unit)
+        last = self.of(unit)
         state = StateRecord(
             unit=unit,
             load_state="loaded",
@@ -171,6 +172,7 @@ class UnitStates:
             since=round(now, 3),
             token_hash=token_hash,
             writes=placement.writes,
+            has_unnamed_volumes=last is not None and last.has_unnamed_volumes,
         )
         self._last_claims[unit] = state
         value, pause, place = state.dump(), WRITE_DELAY_S, self._places + unit.encode()

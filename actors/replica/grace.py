@@ -16,7 +16,7 @@ from brain.commands import Operation
 from brain.store import Item, prefix_end
 from fleet.cluster.grace import GRACE, PAST_STALLS, STUCK_S, GracePeriod, PastStalls
 from fleet.cluster.stalls import STALLS, StallRecord
-from fleet.records import ALIVE, MACHINES, AliveRecord, key_of, name_in
+from fleet.records import ALIVE, MACHINES, STATES, AliveRecord, StateRecord, key_of, name_in
 from fleet.storage import doubts
 from kernel.guard_reports import CALM_REPORT_S, Finding, GuardReport
 from kernel.ports import Net
@@ -115,4 +115,11 @@ class Grace:
 
     def _remember(self, machine: str, record: StallRecord, ends_lease: bool) -> Operation:
         past = self._past(machine).with_stall(record.since_ms, self._replica.log_time_ms(), self.seconds, ends_lease)
+        if ends_lease:
+            past = replace(past, units=self._units_with_unnamed_volumes(machine))
         return commands.put(key_of(PAST_STALLS, machine), past.dump())
+
+    def _units_with_unnamed_volumes(self, machine: str) -> tuple[str, ...]:
+        prefix = key_of(STATES, machine, "")
+        states = (StateRecord.load(item.value) for _, item in self._replica.store.range(prefix, prefix_end(prefix)))
+        return tuple(state.unit for state in states if state.has_unnamed_volumes)

@@ -35,6 +35,8 @@ class Status:
         self.is_withdrawn = False
         #: a run is adopted only to be stopped, and must not be announced again meanwhile
         self.is_muted = False
+        #: see :class:`StateRecord`
+        self.has_unnamed_volumes = False
         self._last_sub: Sub | None = None
         self._clock = context.ports.clock
         self._workload = context.workload
@@ -79,6 +81,8 @@ class Status:
         state = self._reporter.state(service, self.loaded, self.since, self.problem, self.withdrawal)
         if self.cause is not None:
             state = replace(state, cause=self.cause)
+        if self.has_unnamed_volumes:
+            state = replace(state, has_unnamed_volumes=True)
         return replace(state, sub=WITHDRAWN) if self.is_withdrawn and state.sub == WITHDRAWING else state
 
     def endpoint(self, spec: UnitSpec) -> EndpointRecord | None:

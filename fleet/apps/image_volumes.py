@@ -13,6 +13,15 @@ from .project import Note, scoped
 from .storage import mounts
 
 
+def unmounted(spec: UnitSpec, declared: Iterable[str]) -> list[str]:
+    """Those of an image's volumes that may hold data, and at which the file of a container mounts nothing."""
+    assert spec.container is not None
+    taken = {*mounted_at(spec.container), *(file.target for file in spec.files)}
+    return sorted(
+        path for path in set(map(_normal, declared)) - set(map(_normal, taken)) if not of_images.is_scratch(path)
+    )
+
+
 def keep(spec: UnitSpec, declared: Iterable[str], why_unknown: str = "") -> tuple[str, list[Note]]:
     """The drop-in for a container whose image declares these volumes, and notes.
 
@@ -20,10 +29,7 @@ def keep(spec: UnitSpec, declared: Iterable[str], why_unknown: str = "") -> tupl
     """
     container, service = spec.container, spec.name.prefix.removeprefix(f"{spec.application}-")
     assert container is not None
-    taken = {*mounted_at(container), *(file.target for file in spec.files)}
-    paths = sorted(
-        path for path in set(map(_normal, declared)) - set(map(_normal, taken)) if not of_images.is_scratch(path)
-    )
+    paths = unmounted(spec, declared)
     if spec.type == "oneshot":
         return "", [Note(service, f"it is a job, so each run gets a new volume at {_shown(paths)}")] if paths else []
     knows_mounts = container.late_keys.isdisjoint(("Volume", "Mount", "Tmpfs"))

@@ -29,6 +29,8 @@ class PastStalls(Record, frozen=True):
     at_ms: int = 0  # when the last stall ended, in the log's time
     #: by how much that stall was cut short of STALL_S_MAX; units wait so much longer before they start without data
     early_ms: int = 0
+    #: the units that had volumes without names then; their states, which say so, end with the lease
+    units: tuple[str, ...] = ()
 
     def used_s(self, since_ms: int) -> float:
         """Seconds that are missing from the grace period of a stall that is recorded at this time."""

@@ -159,6 +159,7 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     is_halted: bool = False  # it has ended because its machine shuts down
     began: float = 0.0  # of a job that remains after its exit, and so is not in ``runs``: when it was started
     cause: Cause | None = None  # of ``problem``, or of a start that waits for its image; hosts before 0.6.0 state none
+    has_unnamed_volumes: bool = False  # its image has volumes that its file lacks, whose data only this machine keeps
 
     @property
     def blame(self) -> Cause:

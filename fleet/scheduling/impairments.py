@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from ..records import StateRecord
 from ..storage.doubts import CUT_OFF
 from ..unitfile.spec import UnitSpec
@@ -9,6 +11,9 @@ from .placement import Candidate
 
 #: Seconds for which containers wait for a silent engine, so that they outlast its restart.
 ENGINE_S = 24.0
+
+#: :func:`lacks_engine` or :func:`lacks_storage`.
+Impairment = Callable[[Candidate], bool]
 
 
 def lacks_engine(machine: Candidate) -> bool:
@@ -24,7 +29,7 @@ def lacks_storage(machine: Candidate) -> bool:
 def is_down(spec: UnitSpec, state: StateRecord | None) -> bool:
     """Whether a container unit that should run needs its engine to serve, or to do its work."""
     if state is None:
-        return True
+        return not spec.application  # only its machine's first report shows whether it has volumes without names
     is_job = spec.type == "oneshot"
     if not state.is_busy:
         return not is_job if state.active == "failed" else state.last_exit is None

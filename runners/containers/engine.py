@@ -76,6 +76,7 @@ class ContainerState:
     stop_signal: str
     exposed: tuple[int, ...] = ()  # TCP ports, in ascending order
     check_due: float = 0.0  # while its health is "starting": when the next check begins, in seconds since 1970
+    volumes: tuple[str, ...] = ()  # the paths of those that it or its image declares
 
     @property
     def address(self) -> str:
@@ -120,6 +121,7 @@ def _parse_state(found: dict[str, Any]) -> ContainerState:
         str(config.get("StopSignal") or ""),
         _tcp_ports(config.get("ExposedPorts") or ()),
         _check_due(results[-1].get("End", "") if results else state["StartedAt"], config) if is_starting else 0.0,
+        tuple(sorted(config.get("Volumes") or ())),
     )
 
 

@@ -409,8 +409,10 @@ class ContainerHandle(Handle):
             seen.labels.get(SEAL),
         )
         self._record.save(self._folder)
-        if seen.name and not self._stale:  # without a name, it was taken from the record and not from the engine
-            certainty.note(self._folder, self._record)
+        if seen.name:  # without a name, it was taken from the record and not from the engine
+            self._volumes.note_declared(seen.volumes)
+            if not self._stale:
+                certainty.note(self._folder, self._record)
         self._watch = ContainerWatch(self._calls, self.unit, recorded, self._tail, weakly(self._report_health))
         self._watching = self._spawn(self._until_end(seen, self._watch))
         if self.is_fenced:

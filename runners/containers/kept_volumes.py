@@ -27,7 +27,17 @@ logger = logging.getLogger("argosy.containers")
 
 #: In the unit's folder: the volumes by mount point.
 FILE = "volumes.json"
+#: Also there: the paths of the volumes that the unit's last container has declared.
+_DECLARED_FILE = "volumes.declared"
 _UNNAMED = re.compile(r"[0-9a-f]{64}")
+
+
+def declared_paths(folder: Path) -> tuple[str, ...]:
+    """What :meth:`KeptVolumes.note_declared` has left in a unit's folder."""
+    try:
+        return msgspec.json.decode((folder / _DECLARED_FILE).read_bytes(), type=tuple[str, ...])
+    except (OSError, msgspec.DecodeError):
+        return ()
 
 
 class KeptVolumes:
@@ -46,6 +56,13 @@ class KeptVolumes:
             self._is_enabled = True
             with suppress(OSError):
                 self._path.touch(0o600)
+
+    def note_declared(self, paths: tuple[str, ...]) -> None:
+        """Remember the volumes of a new container, so that they are known while the engine does not answer."""
+        folder = self._path.parent
+        if self._is_enabled and paths != declared_paths(folder):
+            with suppress(OSError):
+                write_atomically(folder / _DECLARED_FILE, msgspec.json.encode(paths), mode=0o600)
 
     def remove_container(self, container: str, force: bool, is_leaving: bool = False) -> None:
         """Remove a container, and those of its volumes that have neither a name nor data to keep.

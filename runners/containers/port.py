@@ -35,6 +35,7 @@ from .engine_networks import StandIns
 from .fence import ContainerFence
 from .guard_contacts import GuardContacts
 from .handle import ContainerHandle
+from .kept_volumes import declared_paths
 from .record import CLUSTER, HOLDS, MACHINE, UNIT, ContainerContext
 from .secrets import ContainerSecrets
 
@@ -124,6 +125,9 @@ class Containers(workloads.Containers):
         is_busy = "contacts" in self._tasks and not self._tasks["contacts"].done()
         if not is_busy and not self._contacts.is_current(voters):
             self._tasks["contacts"] = self._loop.create_task(update())
+
+    def image_volumes(self, unit: str) -> Sequence[str]:
+        return declared_paths(self.folder(unit))
 
     def release(self, unit: str, done: Callable[[bool], None], kills: bool = False) -> None:
         async def release(handle: ContainerHandle) -> None:

@@ -186,6 +186,8 @@ class Workloads:
         self.has_engine = True
         #: whether processes wait for a device in the kernel, so that no signal ends them
         self.are_hung = False
+        #: the volumes that every image declares
+        self.image_volumes: tuple[str, ...] = ()
 
     def _refused(self) -> dict[str, bool]:
         followers = (shim for shim in self.shims.values() if shim.fenced and shim.follows and shim.main is not None)
@@ -518,6 +520,9 @@ class SimContainers(SimRunner, Containers):
 
     def report_to(self, voters: Sequence[str]) -> None:
         self.workloads.guard.report_to(self.guard, voters)
+
+    def image_volumes(self, unit: str) -> Sequence[str]:
+        return self.workloads.image_volumes
 
     def release(self, unit: str, done: Callable[[bool], None], kills: bool = False) -> None:
         shim = self.workloads.shims.get(unit)

@@ -56,3 +56,13 @@ def test_a_release_that_kills_reaches_every_process(host: Host, engine: EngineHe
     engine.signal(signal.SIGSTOP)
     assert is_released(host, kills=True)
     wait_until("the end of the container", lambda: not is_in_container(started.pid, started.container))
+
+
+@pytest.mark.thorough
+def test_the_volumes_of_a_container_are_known_without_the_engine(host: Host, engine: EngineHere) -> None:  # noqa: F811
+    """The engine lists the volumes of the image in the same field."""
+    unit = host.unit()
+    host.on_loop(unit.handle.keep_volumes)
+    unit.start(WAITING, "Volume=/data")
+    engine.signal(signal.SIGSTOP)
+    assert host.containers.image_volumes("web.service") == ("/data",)

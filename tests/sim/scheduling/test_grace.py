@@ -48,6 +48,17 @@ def has_moved(site: HalfDeadSite, unit: str, home: str, seconds: float) -> bool:
     return site.world.run_until(lambda: bool(site.copies(unit) - {home}), seconds)
 
 
+def deploy_with_unnamed_volume(site: HalfDeadSite, path: str) -> str:
+    """Run ``shop-web``, whose image has a volume that the deployment has not seen, and return its machine."""
+    for machine in site.fleet.machines:
+        machine.place.image_volumes = (path,)
+    text = WEB + "Application=shop\nUpdate=monitor 1s\n"
+    site.fleet.do("app.deploy", name="shop", files=[{"name": "shop-web.container", "content": text}])
+    site.fleet.books.kept.add("shop-web.service")
+    site.wait(lambda: site.fleet.do("app.status", name="shop")["state"] == "running")
+    return home_of(site, "shop-web")
+
+
 def refusal(site: HalfDeadSite, verb: str, **args: object) -> str:
     answer = site.fleet.leader().host.control.ask(Command(verb, args), block=False)
     site.wait(lambda: answer.done)
@@ -124,6 +135,16 @@ def test_a_volume_of_an_image_is_not_given_up_sooner_for_a_shorter_grace_period(
     site.wait(lambda: key_of(ALIVE, home) not in site.live, LEASE_S + 1)
     assert not has_moved(site, "cache", home, STALL_S_MAX + LOSS_S - 1)
     assert has_moved(site, "cache", home, 5)
+
+
+@pytest.mark.thorough
+def test_nor_is_one_that_has_no_name(site: HalfDeadSite) -> None:
+    site.fleet.do("cluster.stall-grace", grace_s=0)
+    home = deploy_with_unnamed_volume(site, "/data")
+    site.machine(home).pause(1000)
+    site.wait(lambda: key_of(ALIVE, home) not in site.live, LEASE_S + 1)
+    assert not has_moved(site, "shop-web", home, STALL_S_MAX - 1)
+    assert has_moved(site, "shop-web", home, 5)
 
 
 @pytest.mark.parametrize(("calm_s", "moves"), [(0.7, True), (12, False)], ids=["a moment", "for long"])

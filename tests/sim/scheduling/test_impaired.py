@@ -10,9 +10,10 @@ from fleet.scheduling.impairments import ENGINE_S
 from fleet.storage.doubts import DOUBTS, TESTIMONIES
 from fleet.storage.status import STATUS, Health, StorageStatus
 from kernel.sim import Faults, World
+from runners.sim.replicated import SimReplicated, _ProbeTimeout
 
 from ..half_dead import CONTAINER, DB, SOLO, STATED_S, WEB, HalfDeadSite
-from .test_grace import has_moved
+from .test_grace import deploy_with_unnamed_volume, has_moved
 
 SHARED = CONTAINER.format(container="Volume=files:/files", more="VolumeStorage=files shared")
 ON_AGENTS = "[X-Fleet]\nMachineMetadata=pool=yes\n"
@@ -82,6 +83,28 @@ def test_a_container_with_a_local_volume_waits_for_the_engine(site: HalfDeadSite
     assert site.where("app") == home
 
 
+@pytest.mark.parametrize(("path", "moves"), [("/data", False), ("/tmp", True)], ids=["data", "scratch"])
+def test_a_container_whose_image_volume_has_no_name_waits_for_the_engine(
+    site: HalfDeadSite, path: str, moves: bool
+) -> None:
+    home = deploy_with_unnamed_volume(site, path)
+    site.strike(home, "no engine")
+    assert has_moved(site, "shop-web", home, STATED_S["no engine"]) == moves
+
+
+def test_a_container_does_not_take_a_volume_from_one_that_serves_and_cannot_follow(site: HalfDeadSite) -> None:
+    mounts = "Volume=data:/data\nVolume=cache:/cache"
+    more = "VolumeStorage=data block\nOnPartition=keep\nMovableVolumes=cache"
+    site.start(db=CONTAINER.format(container=mounts, more=more), tool=DB)
+    home = site.where("db")
+    site.machine(home).place.stop_engine(ends_containers=False)
+    site.end("tool")
+    site.world.run(STATED_S["no engine"])
+    assert site.copies("db") == {home}
+    site.end("db")
+    assert has_moved(site, "tool", home, 5)
+
+
 def test_the_brake_applies_to_engines(site: HalfDeadSite) -> None:
     site.start(web=WEB, api=WEB)
     home, other = site.where("web"), site.where("api")
@@ -140,6 +163,24 @@ def test_a_killed_container_that_waits_for_the_storage_does_not_hold_up_its_succ
     assert site.writers("data") == [site.where("db")]
 
 
+def test_a_machine_that_the_storage_answers_slowly_keeps_its_volumes(
+    site: HalfDeadSite, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After a short outage, a probe takes 2 s there, and a new connection takes longer than any probe waits."""
+    site.start(db=DB)
+    home, probe = site.where("db"), SimReplicated.probe
+
+    def slow_probe(port: SimReplicated, seconds: float, writes: bool = False, reconnects: bool = False) -> None:
+        if port._machine.name == home and (seconds < 2 or reconnects):
+            raise _ProbeTimeout(seconds)
+        probe(port, seconds, writes, reconnects)
+
+    monkeypatch.setattr(SimReplicated, "probe", slow_probe)
+    site.strike(home, "no storage", 6)
+    site.world.run(STATED_S["no storage"])
+    assert site.log() == ["+db"] and site.serves("db")
+
+
 def test_nothing_moves_when_the_storage_is_down_for_all_even_if_its_status_is_good(site: HalfDeadSite) -> None:
     """This machine also reaches it some seconds later than the others."""
     site.store(STATUS, StorageStatus(Health.HEALTHY))
@@ -164,3 +205,13 @@ def test_lost_after_applies(site: HalfDeadSite, fault: str, text: str) -> None:
     assert not has_moved(site, "app", home, 35)
     assert fault == "no engine" or site.log() == ["+app"]
     assert has_moved(site, "app", home, STATED_S[fault])
+
+
+def test_lost_after_for_the_storage_does_not_count_the_time_without_an_engine(site: HalfDeadSite) -> None:
+    site.start(db=DB + "LostAfter=20s\n")
+    home = site.where("db")
+    site.machine(home).place.stop_engine(ends_containers=False)
+    site.world.run(5)
+    site.strike(home, "no storage")
+    assert not has_moved(site, "db", home, 35)
+    assert has_moved(site, "db", home, STATED_S["no storage"] - 15)
