@@ -10,11 +10,12 @@ import ssl
 import subprocess
 import tempfile
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 from unittest import mock
 
+from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import network as network_verbs
 from actors.operator.verbs import storage as storage_verbs
 from cli import examples
@@ -30,6 +31,7 @@ from tests import docker_compose
 
 from .lab import Lab, MissingError
 from .storage.sites import keep_logs
+from .waiting import until
 
 _GIB = 1024**3
 
@@ -91,6 +93,20 @@ def running(lab: Lab, *, uploads_gib: int = 0, has_data_disks: bool = False) -> 
         trust = ssl.create_default_context(cadata=steps.authority)
         blogs = [Blog(cluster.machines[name].address, trust) for name in machines.NAMES]
         yield Demo(cluster, stage.session, steps, blogs, post)
+
+
+def make_leader(session: ClientSession, name: str) -> None:
+    """Make a voter the leader, and wait until it is.  Only the leader acts on the request, so every voter gets it."""
+
+    def leads() -> bool:
+        if session.try_call(cluster_verbs.STATUS())["leader"] == name:
+            return True
+        for endpoint in session.endpoint.split(","):
+            with closing(ClientSession(session.context, endpoint, session.timeout)) as voter:
+                voter.try_call(cluster_verbs.TRANSFER(to=name))
+        return False
+
+    until(f"{name} as the leader", leads, STEP_S, 1.0)
 
 
 def _device(stack: ExitStack, image: Path, size: int) -> str:

@@ -32,7 +32,7 @@ from cli.session import ClientSession
 from fleet.cluster.leases import LEASE_S
 from kernel.errors import ArgosyError
 
-from .blog import bases, run, running
+from .blog import bases, make_leader, run, running
 from .lab import QUICK, Lab
 from .storage.machines import processes, send, stopped
 from .table import Row
@@ -180,7 +180,7 @@ class Site(NamedTuple):
         victim = self.home_of(unit)
         leader = next(one.name for one in self.machines if (one is victim) == is_leader)
         if self.session.call(cluster_verbs.STATUS())["leader"] != leader:
-            self.session.call(cluster_verbs.TRANSFER(to=leader))
+            make_leader(self.session, leader)
             time.sleep(LEASE_S)  # a new leader has given all leases their full time
         seconds = self._failover_s(victim, f"argosy.unit={unit}")
         self.cluster.restore_power(victim.name)

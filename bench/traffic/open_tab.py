@@ -8,14 +8,13 @@ import time
 from contextlib import closing
 from functools import partial
 
-from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import ingress as ingress_verbs
 from cli.demo.stage import STEP_S
 from cli.demo.wordpress.blog import HOST, USER
 from tests.clouds import TOKEN
 from tests.real.provider import ADDRESS, ENDPOINT, Provider
 
-from ..blog import Demo, running
+from ..blog import Demo, make_leader, running
 from ..lab import FULL, Lab, MissingError, median
 from ..table import Row
 from ..waiting import until
@@ -107,12 +106,6 @@ def _prepare(demo: Demo, provider: Provider, cut: int) -> tuple[str, str]:
     database = until("the database", partial(steps._machines_of, "db"), STEP_S, 0.5)[0]
     others = [name for name in steps.alive if name != database]
     victim, roles = (others[cut // 2 % 2], "holder") if cut % 2 else (database, "holder, leader, database")
-
-    def leads() -> bool:
-        demo.session.try_call(cluster_verbs.TRANSFER(to=database))
-        members = demo.session.try_call(cluster_verbs.STATUS())["members"]
-        return any(member["name"] == database and member["role"] == "leader" for member in members)
-
-    until(f"{database} as the leader", leads, STEP_S, 1.0)
+    make_leader(demo.session, database)
     _hand_over(demo, provider, victim)
     return victim, roles
