@@ -16,6 +16,7 @@ from fleet.ingress.front import Front
 from fleet.ingress.proxy import Applied, Proxy, ProxyError, Statistics
 from fleet.ingress.records import UNIT, Confirmation, confirmation_key
 from fleet.ingress.request_log import Request
+from fleet.ingress.routes import is_stream
 from fleet.ingress.table import RouteTable, instance_id
 from fleet.records import PLACES, EndpointRecord, key_of
 from fleet.steering.ports import LocalAddresses
@@ -24,7 +25,16 @@ from metrics.sample import Sample
 
 from ..local.identity import Identity
 from ..store_client import StoreClient
-from .messages import OUTDATED, AnnounceStop, CountInstances, FindRequests, KeepServing, PrepareProxy, ReleaseProxy
+from .messages import (
+    OUTDATED,
+    AnnounceStop,
+    CheckMaintenance,
+    CountInstances,
+    FindRequests,
+    KeepServing,
+    PrepareProxy,
+    ReleaseProxy,
+)
 from .presence import Presence
 from .sources import Sources
 from .stalled_instances import StalledInstances
@@ -65,6 +75,7 @@ class Ingress(StoreClient):
         self._prepared_at = -math.inf
         self._failing_since: float | None = None
         self._reloads = 0
+        self._in_maintenance: frozenset[str] = frozenset()  # the routes for which HAProxy serves the page
         self._statistics: Statistics | None = None
 
     def on_start(self) -> None:
@@ -168,6 +179,8 @@ class Ingress(StoreClient):
         if sources is not self._sources or self._presence is None:
             return False
         self._failing_since, self._reloads = None, applied.reloads
+        if applied.is_running and applied.has_layout and wanted.layout is not None:
+            self._in_maintenance = frozenset(wanted.layout.maintenance)
         self._report(applied.problem or sources.problem)
         confirmations = self._confirmations(withdrawn, applied)
         self._presence.set(applied.is_running, confirmations)
@@ -183,6 +196,12 @@ class Ingress(StoreClient):
             for key, record in withdrawn.items()
             if instance_id(key) not in applied.busy
         }
+
+    @handles(CheckMaintenance)
+    def _on_check_maintenance(self, message: CheckMaintenance) -> bool:
+        routes = self._sources.table.routes if self._sources is not None else {}
+        own = (name for name, record in routes.items() if record.service.partition(".")[2] == message.app)
+        return all((name in self._in_maintenance) == message.is_on for name in own if not is_stream(name))
 
     def _note_failure(self, error: ProxyError) -> None:
         if self._failing_since is None:

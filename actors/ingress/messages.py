@@ -28,6 +28,14 @@ class CountInstances:
 
 
 @dataclass(frozen=True, slots=True)
+class CheckMaintenance:
+    """Answer: whether all HTTP routes of an application answer with the maintenance page, or none if not ``is_on``."""
+
+    app: str
+    is_on: bool
+
+
+@dataclass(frozen=True, slots=True)
 class FindRequests:
     """Answer: the matching requests in HAProxy's log."""
 

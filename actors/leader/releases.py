@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache
 from typing import Any, ClassVar
@@ -45,6 +46,7 @@ from .app_units import UnitStates, transaction
 from .fetches import Fetch, Fetches
 from .indexed import IndexedActor
 from .leader_actor import Round, Transaction
+from .maintenance_pages import lagging_ingresses
 from .scheduler import Stranded, Unplaced
 
 logger = logging.getLogger("argosy.releases")
@@ -87,6 +89,7 @@ class Releases(IndexedActor):
         self._fetches: dict[tuple[str, float], Fetches] = {}  # by application and the beginning of its release
         self._troubled: dict[str, dict[str, float]] = {}  # by application and unit: since when
         self._unplaced: dict[str, str] = {}
+        self._closed: dict[str, float] = {}  # by application: the beginning of the release whose page is served
         self._stranded: set[str] = set()  # those of them that may wait until their deadline
 
     def on_mirror_ready(self) -> None:
@@ -114,7 +117,7 @@ class Releases(IndexedActor):
         return bool(self._busy or self._relapsed)
 
     async def observe(self) -> None:
-        """Ask the scheduler why units have no machine."""
+        """Ask the scheduler why units have no machine, and the ingresses about maintenance windows."""
         try:
             scheduler, prefixes = self.system.find("scheduler"), tuple(f"{name}-" for name in self._busy)
             self._unplaced = await self.ask(scheduler, Unplaced(), 1.0)
@@ -122,12 +125,27 @@ class Releases(IndexedActor):
             self._stranded = await self.ask(scheduler, Stranded(own), 1.0) if own else set()
         except Exception:  # it is busy or restarting
             self._unplaced = {}
+        for name, record in list(self._busy.items()):
+            with suppress(Exception):  # the replica is busy
+                await self._observe_window(name, record)
         self.wake()
+
+    async def _observe_window(self, name: str, record: AppRecord) -> None:
+        """Note when the ingresses serve the maintenance page of a release that waits for that."""
+        work, began = record.deployment, record.releases[-1].began
+        if work is None or work.maintenance is None or work.phase is not Phase.FETCHING or not work.maintenance.since:
+            return
+        if self._closed.get(name) == began:
+            return
+        is_on = record.window is not None  # a person may have closed it again
+        if not await lagging_ingresses(self, self._router, self._machine, name, is_on):
+            self._closed[name] = began
 
     async def reconcile(self) -> Round:
         """Advance each deployment by a step."""
         self._fetches = {key: one for key, one in self._fetches.items() if key[0] in self._busy}
         self._troubled = {name: units for name, units in self._troubled.items() if name in self._busy}
+        self._closed = {name: began for name, began in self._closed.items() if name in self._busy}
         if not self.is_busy:
             self._unplaced = {}
             return Round()
@@ -173,7 +191,8 @@ class Releases(IndexedActor):
         restores = {key: item for key in keys if (item := self.items(VOLUME_OPERATIONS).get(key)) is not None}
         loaded = [VolumeOperation.load(item.value) for item in restores.values()]
         busy = self._ending(seen) if restores or record.deployment.maintenance is not None else []
-        step = release.step(record, release.Facts(new, old, seen, now, images, is_stopping, loaded, busy))
+        shows_page = self._closed.get(name) == newest.began
+        step = release.step(record, release.Facts(new, old, seen, now, images, is_stopping, loaded, busy, shows_page))
         if step.record == record and not step.edits and not step.proceeds:
             return None
         known = StoredVersions(units.stored, self.items(ROLLOUTS), self.items(VERSIONS))

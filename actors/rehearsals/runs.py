@@ -148,7 +148,7 @@ async def _follow_release(work: RunWork) -> Ended:
             return Ended(Outcome.LIVE, "", rejects=used)
         if release.ended:
             if status.maintenance_advice:
-                work.note(status.maintenance_advice)
+                work.note(*status.maintenance_advice.split(". "))  # a note is cut to one line
             work.run = replace(work.run, relapse=one_line(names.shortened(release.relapse)))
             return Ended(Outcome.ROLLED_BACK, release.reason, rejects=used if _rejects_images(release) else None)
         if canary := next((row.unit for row in status.services if row.state == "canary"), ""):

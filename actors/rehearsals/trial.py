@@ -10,9 +10,10 @@ from msgspec.structs import replace
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
 from fleet.apps.rehearsals.records import LINE_CHARS_MAX, LINES_MAX, Candidate, Outcome, Probe
 from fleet.causes import Cause, cause_of_old_message
+from fleet.deploy.health import is_starved
 from fleet.network.seal import REFUSED, refusal_in
 from fleet.notify.messages import one_line
-from fleet.records import ALIVE, key_of
+from fleet.records import ALIVE, STATES, UNITS, StateRecord, key_of
 from kernel.errors import ArgosyError, Missing
 
 from ..operator.commands.app_rehearsals import service_of
@@ -26,6 +27,7 @@ from ..operator.verbs.app import DeployArguments
 from ..operator.verbs.app_clone import Clone
 from ..operator.verbs.app_rehearsal import Service, deployment_of
 from ..operator.verbs.app_service import Replica
+from ..stored_units import unit_record
 from .work import RUN_S, Ended, RunWork, Work, lines
 
 #: Seconds: of one poll; for all services to be healthy after a release; of one test; and for a clone's removal.
@@ -257,6 +259,14 @@ class Trial:
                 Outcome.INCONCLUSIVE, f"{stream.machine}: {stream.error or 'it was lost or restarted meanwhile'}"
             )
 
+    async def _require_memory(self, stream: LogStream) -> None:
+        """End the run as inconclusive if a container of the clone was killed because its machine lacked memory."""
+        unit = stream.unit
+        state = await self._work.read(key_of(STATES, stream.source.rpartition("@")[2], unit))
+        wanted = await self._work.read(key_of(UNITS, unit))
+        if state and wanted and is_starved(unit, unit_record(wanted.value), StateRecord.load(state.value)):
+            raise Ended(Outcome.INCONCLUSIVE, f"{self._short(unit)} was killed, because {stream.machine} lacked memory")
+
     async def _failure(self, reason: str, cause: Cause, unit: str, since: float) -> Ended:
         log: list[str] = []
         if unit:
@@ -283,6 +293,7 @@ class Trial:
             refused = filter(None, (refusal_in(line.text) for line in stream.lines))
             found.update(f"{service_of(self.clone, stream.unit)}: {one}" for one in refused)
             await self._require_machine(stream)
+            await self._require_memory(stream)
         if len(found) > LINES_MAX:
             work.note(f"only {LINES_MAX} of the refused connections are listed")
         work.run = replace(work.run, report=replace(work.run.report, refused=lines(sorted(found))))

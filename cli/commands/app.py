@@ -352,6 +352,9 @@ def app_deploy(
         is_first = plan["release"] == 1 and plan["changes"]  # the cache may be from another cluster
         plan["notes"] = plan["notes"] if is_verbose or is_first else news
     _release(session, plan, no_block, as_json)
+    if has_window and plan["changes"] and not no_block:  # a script's next request must not get the page
+        for warning in session.fetch(app_verbs.MAINTENANCE.query(plan["app"])).warnings:
+            warn(show.cell(f"warning: {warning}"))
     if not no_block and (why := left_down(session, plan["app"], is_unchanged=not plan["changes"])):
         die(show.cell(why), FAILED)
 

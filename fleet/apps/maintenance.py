@@ -14,8 +14,10 @@ from ..ingress.maintenance_page import MaintenancePage
 from . import way_back
 from .records import AppRecord, Change, Contents, Phase, Stage, Window
 
-#: Seconds between the opening of a release's window and the first stop, in which the proxies reload.
+#: The fewest seconds between the opening of a release's window and the first stop, in which open requests end.
 LEAD_S = 3.0
+#: The most seconds for which a release waits until every ingress serves the page.
+LEAD_S_MAX = 30.0
 
 
 def page_of(record: AppRecord) -> MaintenancePage | None:
@@ -96,5 +98,7 @@ def advice(name: str, record: AppRecord, now: float) -> str:
     text = f"{name} stays in maintenance, because release {window.migration} may have changed the data"
     if record.releases[-1].failure:
         sentence, command = way_back.advice(name, record, now)
-        return f"{text}. {sentence}: '{command}'. Then run '{off_command(name)}'"
+        stop = shlex.join(["argosy", "app", "stop", name])
+        workers = f"Meanwhile the old release's workers run again, unless you run '{stop}'"
+        return f"{text}. {sentence}: '{command}'. Then run '{off_command(name)}'. {workers}"
     return f"{text}. If the data fits release {record.current}, run '{off_command(name)}'"

@@ -79,6 +79,7 @@ class Facts:
     restores: Sequence[VolumeOperation] = ()  # of a rollback with data: the operations on its volumes
     #: the stopped units that have not ended yet, if the release restores data or has a maintenance window
     busy: Sequence[str] = ()
+    shows_page: bool = True  # of a release with a maintenance window: every ingress has confirmed that
 
 
 class _Failure(Exception):
@@ -187,7 +188,7 @@ class _Turn:
             self._deployment = replace(self._deployment, maintenance=replace(plan, since=self._now))
             return False
         waited_s = self._now - plan.since
-        if 0 <= waited_s < maintenance.LEAD_S:
+        if 0 <= waited_s < (maintenance.LEAD_S if self._facts.shows_page else maintenance.LEAD_S_MAX):
             return False
         facts, units = self._facts, set[str]()
         for name in plan.stops:
@@ -336,7 +337,9 @@ class _Turn:
         elif surplus := seen.surplus(part):
             self._change(name, [Delete(unit) for unit in surplus], Stage.BEGUN, Stage.BEGUN)
         elif needs_rollout(name, part, seen):
-            policy = replace(part.policy, canary=0) if self._release.is_proven else part.policy
+            # Behind the maintenance page, a canary would get no request, and keep the site closed.
+            skips_canaries = self._release.is_proven or self._deployment.maintenance is not None
+            policy = replace(part.policy, canary=0) if skips_canaries else part.policy
             self._change(name, [Roll(name, part, policy)], Stage.BEGUN, Stage.ROLLING)
         elif not is_at_work(part, seen) or self._now - self._release.began > part.policy.deadline:
             edits = start_edits(name, part, seen, self._skips(name), retries=not has_rolled)

@@ -19,6 +19,8 @@ from .census import Target
 
 #: Seconds for which a unit may be unhealthy, blocked or refused by all machines before its release fails.
 TROUBLE_S = 5.0
+#: The highest value of ``OOMScoreAdjust=``.
+_KILLED_FIRST = 1000
 #: Automatic restarts after which a version that a rollback brings back does not work either.
 LOOP_RESTARTS = 5
 #: Seconds for which a new unit must run before its release counts as live, and one with a health check.
@@ -124,7 +126,7 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         is_pending=is_pending,
         is_young=state.is_young,
         is_looping=not is_healthy and state.restarts >= LOOP_RESTARTS,
-        cause=state.blame,
+        cause=Cause.MACHINE if is_starved(unit, wanted, state) else state.blame,
     )
     return Run(
         target if is_launched else Target(wanted.hash, True),
@@ -135,6 +137,19 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         has_ended=state.is_over,
         restarts=state.restarts,
     )
+
+
+def is_starved(unit: str, wanted: UnitRecord, state: StateRecord) -> bool:
+    """Whether a container that the kernel kills first, as a clone's, was last ended for its machine's lack of memory.
+
+    One with a limit of its own has more likely exceeded that.
+    """
+    restarted = state.runs[-1:] if state.restarts else ()
+    if "oom-kill" not in (state.result, *(run.result for run in restarted)):
+        return False
+    spec = _spec(unit, wanted.content)
+    container = spec.container if spec is not None else None
+    return container is not None and container.oom_score_adjust == _KILLED_FIRST and not container.memory
 
 
 def _reason(state: StateRecord) -> str:

@@ -90,6 +90,8 @@ class Applied:
     #: what an operator must repair; the proxy serves the rest
     problem: str = ""
     reloads: int = 0  # since the proxy started
+    #: whether new requests meet the wanted layout
+    has_layout: bool = True
 
 
 class RouteCounts(NamedTuple):

@@ -127,7 +127,8 @@ class Driver:
         busy = worker.collect(wanted.stopping) | self._old_workers.busy(processes.old_workers, servers, wanted.stopping)
         is_pending = is_stale and not (processes.has_failed or self._objection)
         instances = frozenset(map(haproxy.instance_of, busy))
-        return Applied(True, instances, is_pending, self._problem(processes), processes.reloads)
+        has_layout = layout is not None and worker.identity == self._identity
+        return Applied(True, instances, is_pending, self._problem(processes), processes.reloads, has_layout)
 
     def _current(self, processes: Processes) -> CurrentWorker:
         if self._worker is None or self._worker.pid != processes.worker:

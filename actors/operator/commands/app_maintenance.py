@@ -14,13 +14,19 @@ from fleet.records import key_of
 from fleet.version import HAS_MAINTENANCE
 from kernel.errors import BadRequest, Failed
 
+from ...ingress.messages import INGRESS, CheckMaintenance
+from ...leader.maintenance_pages import lagging_ingresses
 from ..call import Call
 from ..verbs.app import MaintenanceArguments, MaintenanceState
+from ..verbs.ingress import CheckMaintenanceArguments
 from .app_records import catch_up, contents, find_app, unchanged
 from .edits import EDIT_TRIES
 
 #: The most routes that a warning names.
 _NAMED_MAX = 5
+#: Seconds for which the command waits for the ingresses, and between two questions to them.
+_FOLLOW_S = 8.0
+_POLL_S = 0.1
 
 
 async def set_maintenance(call: Call, args: MaintenanceArguments) -> MaintenanceState:
@@ -36,9 +42,27 @@ async def set_maintenance(call: Call, args: MaintenanceArguments) -> Maintenance
                 continue
             await fleet.catch_up(APPS, revision)
         page = after.maintenance_page or MaintenancePage()
-        warnings = _warnings(call, name, before, args)
+        warnings = _warnings(call, name, before, args) + await _await_ingresses(call, name, after.window is not None)
         return MaintenanceState(name, after.window, bool(page.html), page.retry_after_s, warnings)
     raise Failed(f"{name} is being changed by other commands; nothing was changed, try again")
+
+
+async def _await_ingresses(call: Call, name: str, is_on: bool) -> list[str]:
+    """Wait until the ingresses have followed the window, and warn of those that have not."""
+    deadline = call.actor.now() + _FOLLOW_S
+    while lagging := await lagging_ingresses(call.actor, call.host.router, call.host.machine, name, is_on):
+        if call.actor.now() > deadline:
+            machines = ", ".join(sorted(map(call.fleet.machine_name, lagging))[:_NAMED_MAX])
+            doing = "pass requests on" if is_on else "answer with the maintenance page"
+            return [f"the ingress of {machines} may still {doing}; see 'argosy ingress list'"]
+        await call.actor.sleep(_POLL_S)
+    return []
+
+
+async def check_here(call: Call, args: CheckMaintenanceArguments) -> bool:
+    """Whether this machine's HAProxy has followed the window."""
+    ingress = call.actor.system.find(INGRESS)
+    return ingress is None or bool(await call.ask(ingress, CheckMaintenance(args.name, args.is_on)))
 
 
 def _changed(call: Call, record: AppRecord, args: MaintenanceArguments) -> AppRecord:

@@ -91,6 +91,11 @@ async def plan_of(
         stopped = ", ".join(draft.maintenance.stops[:10]) or "no service, because none depends on a job that runs"
         notes.append(f"note: after the pulls, the release opens a maintenance window, and stops {stopped}")
         warnings += about_routes(draft.name, draft.new.by_name())
+        if is_backed_up and data.precautions.local:
+            notes.append(
+                "warning: the backup is made before the maintenance window opens, so 'app rollback --data' would lose "
+                f"the writes in between; to lose none, run 'argosy app maintenance on {draft.name}' before you deploy"
+            )
     notes += await tunnels.notes(call, files.services.values())
     runs_job, snapshots = draft.runs_job and not is_rollback, tuple[str, ...]()
     if draft.room is not None and not no_snapshot and (runs_job or not fleet.lacking(UNDOES_RESTORES)):

@@ -63,6 +63,13 @@ class HoldingArguments(Arguments, frozen=True):
     revision: int = 0
 
 
+class CheckMaintenanceArguments(Arguments, frozen=True):
+    """``is_on``: whether the routes of the application ``name`` should answer with the maintenance page."""
+
+    name: str
+    is_on: bool
+
+
 class Entrance(Struct, frozen=True):
     """The ports on which a machine's HAProxy accepts visitors at any address."""
 
@@ -81,6 +88,7 @@ LOGS = Verb("ingress.logs", LogsArguments)
 LOGS_HERE = Verb("host.requests", LogsArguments)
 CHECK_FLOATING_HERE = Verb("host.check-floating", ShareArguments)
 HOLDING_HERE = Verb("host.floating", HoldingArguments)
+CHECK_MAINTENANCE_HERE = Verb("host.check-maintenance", CheckMaintenanceArguments)
 COUNT_HERE = Verb("host.ingress", Arguments)
 ENTRANCES = Verb("ingress.entrances", Arguments)
 FIREWALL_HERE = Verb("host.firewall", Arguments)

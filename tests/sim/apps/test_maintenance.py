@@ -85,6 +85,7 @@ def test_a_failed_migration_leaves_the_window_open_until_a_person_or_a_repair_cl
     site.settles_on(replicas=2, worker="1")
     [trouble] = site.troubles()
     assert site.pages() and trouble["severity"] == "critical" and "app maintenance off shop" in trouble["reason"]
+    assert "workers run again, unless you run 'argosy app stop shop'" in trouble["reason"]
     site.in_window(migrate="2")
     site.stage.wait(lambda: site.record().deployment.maintenance.since)
     site.fleet.do("app.rollback", name="shop")
@@ -127,3 +128,50 @@ def test_timers_and_scaled_services_are_stopped_for_a_migration_too(site):
     site.stage.wait(lambda: "migrate 2" in site.started)
     assert site.running() == {"db": "1"} and site.stored()["shop-report.timer"].desired != "launched"
     assert site.ended()["state"] == "current" and site.stored()["shop-report.timer"].desired == "launched"
+
+
+def test_the_command_returns_when_the_ingress_has_followed_or_names_it(site):
+    assert not site.stage.ask("app.maintenance", name="shop", is_on=True)["warnings"] and site.pages()
+    site.stage.proxies["m1"].error = "HAProxy is busy"
+    (warning,) = site.stage.ask("app.maintenance", name="shop", is_on=False)["warnings"]
+    assert "m1 may still answer with the maintenance page" in warning and not site.record().window
+
+
+@pytest.mark.parametrize("recovers", [True, False])
+def test_a_release_waits_for_a_slow_ingress_but_not_for_ever(site, recovers):
+    site.stage.proxies["m1"].error = "HAProxy is busy"
+    site.in_window(migrate="2", web="2")
+    site.world.run(15)
+    assert "worker" in site.running() and not site.started
+    if recovers:
+        site.stage.proxies["m1"].error = ""
+    site.stage.wait(lambda: "worker" not in site.running(), 8 if recovers else 25)
+
+
+def test_no_canary_keeps_the_site_closed(site):
+    texts = site.texts(web="2")
+    texts["web@"] = texts["web@"].replace("Update=", "Update=canary 1, ")
+    site.fleet.do("app.deploy", **units.arguments(texts), maintenance=True)
+    assert site.ended(30)["state"] == "current" and not site.record().window
+
+
+@pytest.mark.parametrize(("moment", "migrate"), [("opened", "2"), ("migrating", "2"), ("migrating", "bad")])
+def test_a_new_leader_continues_a_window(monkeypatch, moment, migrate):
+    def record():
+        return AppRecord.load(site.fleet.leader().host.raft.view.store.live[APPS + b"shop"].value)
+
+    with World(1, Faults()) as world:
+        site = Site(edge := Edge(world, monkeypatch, 3), monkeypatch)
+        edge.ask("ingress.enable")
+        assert not site.outcome(site.texts())
+        site.in_window(migrate=migrate, web="2")
+        edge.wait(lambda: record().window if moment == "opened" else site.started)
+        first = site.fleet.leader()
+        first.pause(3.0)
+        world.run(3.5)
+        assert site.fleet.leader() is not first
+        edge.wait(lambda: site.started)
+        assert all(proxy.wanted.layout.maintenance for proxy in edge.proxies.values())
+        assert site.ended()["state"] == ("failed" if migrate == "bad" else "current")
+        assert site.started.count(f"migrate {migrate}") == 1
+        assert (record().window is not None) == (migrate == "bad")

@@ -161,6 +161,7 @@ def test_the_backup_before_a_release_is_the_way_back_for_local_volumes(case: Cas
     case.await_running_with(b"present")
     result = case.shell.run("app", "rollback", "shop", "--data")
     assert result.exit_code == 0 and "with the data from backup bbbb" in result.output, result.output
+    assert "this will stop shop" in result.output and "is stopped" not in result.output
     case.await_running_with(b"saved")
 
 

@@ -122,3 +122,10 @@ def test_a_scheduled_drill_waits_for_the_backup_that_is_running(theatre, backups
     theatre.ask("app.backup", {"name": "shop"})
     theatre.wait(lambda: theatre.outcomes()[0] == "verified")
     assert theatre.runs()[0]["backup"] == backups[1].id
+
+
+def test_a_schedule_of_drills_that_can_never_work_says_so(theatre, backups):
+    theatre.write(web=container(more="Volume=data:/data\nVolume=/srv/library:/media:ro\n"))
+    theatre.app("deploy")
+    said = theatre.app("backup", "--verify", "weekly")
+    assert "shop cannot be rehearsed: the service web cannot be sealed" in said

@@ -37,3 +37,16 @@ def test_a_schedule_has_a_window_until_it_is_told_otherwise(theatre):
     theatre.await_tidy()
     assert theatre.outcomes() == ["live"] and window(theatre) is None
     assert "maintenance" not in theatre.app("update", *OFTEN, "--no-maintenance")
+
+
+def test_the_plan_says_that_a_backup_precedes_the_window(theatre):
+    theatre.write(web=container(more="Volume=files:/files\n"))
+    theatre.app("deploy")
+    files = [
+        {
+            "name": "shop-web.service",
+            "content": container(more="Volume=shop.files:/files\n[X-Argosy]\nApplication=shop\n"),
+        }
+    ]
+    plan = theatre.ask("app.plan", {"name": "shop", "files": files, "maintenance": True, "backed_up": "later"})
+    assert "run 'argosy app maintenance on shop' before you deploy" in str(plan["notes"])
