@@ -74,15 +74,18 @@ class HeldWrites:
 
     def __init__(self, machine: Any, full: str) -> None:
         self._disk, self._submit = machine.disk, machine.disk.submit
-        self._held: list[tuple[Any, ...]] = []
+        self._machine = machine
+        self._held: list[tuple[int, tuple[Any, ...]]] = []
         self._disk.full = full
-        self._disk.submit = lambda *batch, **_: self._held.append(batch)
+        self._disk.submit = lambda *batch, **_: self._held.append((machine.life, batch))
 
     def discard(self) -> None:
         """The disk works again, but the process that wrote has ended."""
         self._disk.full, self._disk.submit = "", self._submit
 
     def release(self) -> None:
+        """Let the disk work again, and perform the writes of the process that runs now."""
         self.discard()
-        for batch in self._held:
-            self._submit(*batch)
+        for life, batch in self._held:
+            if self._machine.alive and life == self._machine.life:
+                self._submit(*batch)

@@ -35,10 +35,10 @@ LARGE_EVERY = 3
 
 def freeze_disk(machine: FleetMachine, seconds: float) -> None:
     """No write ends, and the event loop waits in its next write to the lease file."""
-    world, life, held = machine.world, machine.life, HeldWrites(machine, "")
+    world, held = machine.world, HeldWrites(machine, "")
     world.note(f"the disk of {machine.name} freezes for {seconds:.1f} s")
     machine.pause(seconds)
-    world.call_later(seconds, lambda: held.release() if machine.life == life and machine.alive else held.discard())
+    world.call_later(seconds, held.release)
 
 
 class Stalls(Stage):

@@ -233,7 +233,7 @@ def test_status_does_not_call_the_units_of_a_stalled_machine_healthy(site: HalfD
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", few_of(range(1, 13), 1))
+@pytest.mark.parametrize("seed", few_of(range(1, 13), 1, found=[153]))
 def test_a_service_that_is_down_runs_again_in_time(seed: int) -> None:
     half_dead.play(seed)
 
