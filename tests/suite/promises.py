@@ -60,6 +60,21 @@ GUARANTEES = {
     "a restart opens no seal": (
         "real/apps/test_apart.py::test_restarting_docker_opens_no_seal_while_the_host_is_stopped"
     ),
+    "a half-dead machine gives up its database": (
+        "real/storage/test_half_dead.py::test_the_database_moves_with_its_synced_writes[stuck]"
+    ),
+    "the fence acts without the guard": (
+        "real/containers/test_guard_failures.py::test_the_host_kills_exclusive_containers_while_the_guard_is_stopped[True]"
+    ),
+    "without an engine, only ended containers move": (
+        "real/containers/test_release.py::test_only_a_container_that_has_ended_is_released"
+    ),
+    "an unedited project gets a route and failover": (
+        "real/apps/real_files/test_moved.py::test_a_project_has_its_data_at_its_url_and_is_said_to_survive[notes]"
+    ),
+    "a maintenance window shows its page": (
+        "real/apps/test_unchecked_updates.py::test_visitors_get_the_maintenance_page_exactly_while_the_commands_say_so"
+    ),
     "a backup restores a volume": "real/units/test_volumes.py::test_a_volume_is_backed_up_and_restored",
     "secrets are encrypted on disk": "real/security/test_secrets.py::test_no_file_of_a_machine_holds_a_secret_in_plain_text",
     "etcd can keep the log": "real/external_store/test_external_store.py::test_units_outlive_a_loss_of_etcd",
