@@ -60,7 +60,7 @@ from bench import (
 
 from .deploy import code, everyday, imports, pushes, releases, single
 from .lab import FULL, QUICK, Lab, MissingError
-from .storage import clones, costs, faults, pauses, restores, service, visitors
+from .storage import clones, costs, faults, migration, pauses, restores, service, visitors
 from .table import Row
 from .traffic import fleet, names, one_address, open_tab, power, rollouts, speeds
 
@@ -100,6 +100,7 @@ WORKS: dict[str, Work] = {
     "storage-enable": costs.enable,
     "storage-pgbench": costs.pgbench,
     "storage-clone": clones.wordpress,
+    "storage-migration": migration.mediawiki,
     "storage-idle": costs.idle,
     "storage-reboots": pauses.reboots,
     "storage-power": pauses.power_cuts,

@@ -24,7 +24,7 @@ DATABASES = ("postgres", "mariadb", "sqlite")
 #: Where the hosts' logs of the last site are kept.
 LOGS = Path("build/storage-logs")
 _CLERK = Image("clerk:1", "python3-psycopg2 python3-pymysql", {"StopSignal": "SIGKILL"})
-_MARIADB = Image(
+MARIADB = Image(
     "mariadb:10",
     "mariadb-server",
     {"Cmd": ["mariadbd"]},
@@ -101,7 +101,7 @@ class Ledger:
 @contextmanager
 def for_timing(lab: Lab) -> Iterator[Ledger]:
     """PostgreSQL with pgbench's tables on a replicated volume, and its ``peer`` on a local one."""
-    with _site(lab, has_own_disks=False) as site:
+    with site_for_storage(lab, has_own_disks=False) as site:
         ledger = Ledger(site)
         ledger.deploy("timed")
         for service in ("postgres", "peer"):
@@ -113,9 +113,9 @@ def for_timing(lab: Lab) -> Iterator[Ledger]:
 @contextmanager
 def for_faults(lab: Lab) -> Iterator[Ledger]:
     """All four stores.  The data directories can fill up: they are on loop devices, which would distort timings."""
-    with _site(lab, has_own_disks=True) as site:
+    with site_for_storage(lab, has_own_disks=True) as site:
         ledger = Ledger(site)
-        ledger.deploy("faults", _MARIADB)
+        ledger.deploy("faults", MARIADB)
         for database in DATABASES:
             ask(site, database, "create")
         ledger.run("mariadb", "sync", "-f", "/var/lib/mysql")
@@ -123,7 +123,8 @@ def for_faults(lab: Lab) -> Iterator[Ledger]:
 
 
 @contextmanager
-def _site(lab: Lab, has_own_disks: bool) -> Iterator[Site]:
+def site_for_storage(lab: Lab, has_own_disks: bool) -> Iterator[Site]:
+    """Three voters whose storage can be enabled.  Their disks are freed, and their logs kept, at the end."""
     if reason := missing():
         raise MissingError(reason)
     lab.say("starting three machines with replicated storage")

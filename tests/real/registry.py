@@ -34,8 +34,8 @@ class Registry(ThreadingHTTPServer):
 
     daemon_threads = True
 
-    def __init__(self, volumes: tuple[str, ...] = ()) -> None:
-        super().__init__(("127.0.0.1", 0), _Handler)
+    def __init__(self, volumes: tuple[str, ...] = (), port: int = 0) -> None:
+        super().__init__(("127.0.0.1", port), _Handler)
         self.host = f"127.0.0.1:{self.server_port}"
         layer = io.BytesIO()
         with tarfile.open(fileobj=layer, mode="w") as tar:
