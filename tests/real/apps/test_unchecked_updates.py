@@ -8,7 +8,7 @@ import pytest
 
 from ..network.site import missing
 from .project import Project
-from .unchecked import STRICT_PAGE, WebApp, site_with_registry
+from .unchecked import PAGE, STRICT_PAGE, WebApp, site_with_registry
 
 pytestmark = [pytest.mark.timeout(1200), pytest.mark.skipif(bool(missing()), reason=missing())]
 
@@ -38,3 +38,20 @@ def test_a_page_that_fails_only_on_the_real_data_stops_an_update(cluster):
     run = app.update()
     assert run["outcome"] == "failed" and "web answers blog.test with status 500" in run["reason"], run
     assert app.live_version() == 1
+
+
+@pytest.mark.thorough
+def test_visitors_get_the_maintenance_page_exactly_while_the_commands_say_so(cluster):
+    site, _ = cluster
+    app = WebApp(*cluster, "news")
+
+    def visit():
+        return site.client.ok("curl", "-si", "--noproxy", "*", "-H", "Host: news.test", f"http://{site[1].address}/")
+
+    site.ok("app", "maintenance", "on", "news")
+    assert " 503 " in (answer := visit()) and "retry-after: 60" in answer and "Down for maintenance" in answer
+    site.ok("app", "maintenance", "off", "news")
+    assert "welcome" in visit()
+    app.publish(page=f"{PAGE}; echo second")
+    assert "opens a maintenance window" in app.project.deploy("--pull", "--maintenance")
+    assert "second" in visit()
