@@ -133,8 +133,8 @@ def test_a_restarted_host_serves_no_stale_data(cluster: Cluster) -> None:
 def test_units_outlive_their_host_process(cluster: Cluster) -> None:
     """Host processes are killed one after another: no pid changes, no restart, no line is missing."""
     cluster.await_whole()
-    cluster.submit("count@.service", COUNTER)
-    units = [f"count@{n}" for n in range(1, 4)]
+    cluster.submit("count@.service", COUNTER + "\n[X-Fleet]\nMachineID=%i\n")
+    units = [f"count@{name}" for name in cluster.names()]
     cluster.start(*units)
     cluster.ask("unit.restart", 60, units=units, within=50)  # their history has more than one start
     before = {unit: cluster.row(unit) for unit in units}
