@@ -34,7 +34,8 @@ def test_the_merge_check_runs_the_proof_of_every_promise() -> None:
     command = [sys.executable, "-m", "pytest", "--collect-only", "-m", marks, *sorted(files)]
     chosen = subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
     assert PROOFS.difference(*map(names_of, chosen)) == set()
-    assert f"for target in {Target.QUICK} {Target.SLOW};" in (ROOT / ".ci/run").read_text()
+    for target in (Target.QUICK, Target.SLOW):
+        assert f"\nmake {target} ||" in (ROOT / ".ci/run").read_text()
 
 
 @pytest.mark.parametrize(
