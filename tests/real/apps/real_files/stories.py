@@ -118,7 +118,9 @@ class PostgresUnderOpt(Story):
 
 
 class SharedDatabase(Story):
-    name, url, service = "board", "http://board.test:8082/cgi-bin/notes", "redis"
+    name = "board"
+    url = "http://board.test:8082/cgi-bin/notes"
+    service = "redis"
     images = (stock_images.REDIS,)
 
     def __init__(self, site: Site, acme: Pebble) -> None:
