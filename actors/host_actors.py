@@ -180,7 +180,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
         system.spawn(RecordKeeper, *steering, name="record-keeper", limit=LIMIT)
     system.spawn(ServiceRecords, ports, raft, name="service-records", limit=LIMIT)
     if ports.issuer is not None:
-        system.spawn(CertificateManager, ports, raft, name="certificates", limit=LIMIT)
+        system.spawn(CertificateManager, ports, raft, environment.cluster, name="certificates", limit=LIMIT)
     if ports.sender is not None:
         system.spawn(Notifier, environment.cluster, ports.sender, ports, raft, name="notifier", limit=LIMIT)
     if (servers := ports.storage_servers) is not None:

@@ -31,6 +31,7 @@ from fleet.ingress.issuer import Account, AcmeError, Issued, Window
 from fleet.ingress.records import IngressConfig
 from fleet.ingress.routes import WILDCARD
 from fleet.records import key_of
+from fleet.steering.records import UNCONFIRMED
 from kernel.errors import Missing
 
 from .certificate_job import Job
@@ -68,13 +69,14 @@ async def ask_for_window(job: Job, config: IngressConfig, record: CertificateRec
 class OrderStep:
     """The next step of the order for a host name."""
 
-    def __init__(self, job: Job, inventory: Inventory, host: str) -> None:
+    def __init__(self, job: Job, inventory: Inventory, host: str, cluster: str = "") -> None:
         assert inventory.config is not None and inventory.account is not None
         self._job = job
         self._inventory = inventory
         self._config = inventory.config
         self._account = inventory.account
         self._host = host
+        self._cluster = cluster
         self._order = inventory.order_of(host)
         self._key_name = ORDER_KEYS + host
 
@@ -108,6 +110,8 @@ class OrderStep:
         if not self._config.acme_dns:
             remedy = "argosy ingress enable --acme-dns PROVIDER --acme-dns-secret SECRET"
             raise AcmeError(f"a wildcard certificate requires DNS validation: {remedy}", is_refusal=False)
+        if self._config.acme_dns_cluster not in ("", self._cluster):
+            raise AcmeError(UNCONFIRMED, is_refusal=False)
         settings = await self._setting(self._config.acme_dns_secret)
         await self._store(replace(self._order, began_at=now, next_at=now + orders.DNS_ORDER_S_MAX, problem=""))
         await self._keep(await job.run(lambda: job.issuer.order_by_dns(account, self._host, settings)))

@@ -50,8 +50,9 @@ class CertificateManager(LeaderActor):
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (INGRESS,)
 
-    def __init__(self, ports: Ports, raft_ref: Any) -> None:
+    def __init__(self, ports: Ports, raft_ref: Any, cluster: str = "") -> None:
         super().__init__(ports, raft_ref)
+        self._cluster = cluster
         self._inventory = Inventory()
         self._metrics: CertificateMetrics | None = None  # None after a change of the inventory
         self._running: set[str] = set()  # names of jobs, also those of an earlier term
@@ -134,7 +135,7 @@ class CertificateManager(LeaderActor):
         return len(self._running - {_UPKEEP, _SIGNING, _NEW_ACCOUNT}) < REQUESTS_MAX
 
     def _take_step(self, job: Job, host: str) -> Awaitable[float]:
-        return acme_steps.OrderStep(job, self._inventory, host).take()
+        return acme_steps.OrderStep(job, self._inventory, host, self._cluster).take()
 
     def _start(self, name: str, keys: list[bytes], work: Work) -> None:
         """Start a job that relies on these records, unless one of its name runs or pauses."""

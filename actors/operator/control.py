@@ -31,6 +31,7 @@ from .call import Authority, Call, Definition, HostInfo, plain
 from .clone_guard import with_clones
 from .command import Command
 from .fleet_mirror import MIRRORED, FleetMirror
+from .hold import HELD_VERBS, refuse_while_held
 from .verb import unknown_verb
 from .verbs import blob
 from .write_rights import authorize
@@ -170,6 +171,8 @@ class Control(StoreClient):
         right, granted = definition.required(arguments), with_clones(who.access, self.fleet)
         with _names_checked():
             rights.check(granted, command.verb, right, arguments, self.fleet.stored_units, self.fleet.states_of)
+        if command.verb in HELD_VERBS:
+            await refuse_while_held(Call(self, self.host, self.fleet))
         if not definition.logs(arguments) or self._audit.covers(who, command, self.fleet.wall()):
             return await self._run(Call(self, self.host, self.fleet, who, None, authorize), definition, arguments)
         logged = self._audit.begin(who, command, self._name(), self.fleet.wall())

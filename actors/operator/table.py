@@ -31,6 +31,7 @@ from .commands import (
     blobs,
     certificates,
     cluster,
+    cluster_backups,
     doctor,
     drains,
     events,
@@ -67,6 +68,7 @@ from .commands import (
     plans,
     rebalancing,
     reboots,
+    rebuilds,
     release_chunks,
     release_rollouts,
     releases,
@@ -129,6 +131,7 @@ from .verbs import ingress as ingress_verbs
 from .verbs import name as name_verbs
 from .verbs import network as network_verbs
 from .verbs import notify as notify_verbs
+from .verbs import rebuild as rebuild_verbs
 from .verbs import steering as steering_verbs
 from .verbs import storage as storage_verbs
 from .verbs import trouble as trouble_verbs
@@ -386,6 +389,16 @@ _ROWS = (
     _define(cluster_verbs.PROMOTE, ADMINISTER, members.promote),
     _define(cluster_verbs.TRANSFER, ADMINISTER, members.transfer),
     _define(cluster_verbs.SNAPSHOT, ADMINISTER, store.save_snapshot, is_logged=False),
+    _define(rebuild_verbs.BACKUP, ADMINISTER, cluster_backups.back_up),
+    _define(rebuild_verbs.PLAN_TAKEOVER, ADMINISTER, cluster_backups.plan_takeover, is_logged=False),
+    _define(rebuild_verbs.BACKUPS, ADMINISTER, cluster_backups.list_backups, is_logged=False),
+    _define(rebuild_verbs.BACKUP_KEY, ADMINISTER, cluster_backups.backup_key),
+    _define(rebuild_verbs.EXAMINE, ADMINISTER, rebuilds.examine, is_logged=False),
+    _define(rebuild_verbs.LIST, ADMINISTER, rebuilds.list_snapshots, is_logged=False),
+    _define(rebuild_verbs.OPEN, ADMINISTER, rebuilds.open_backup, is_logged=False),
+    _define(rebuild_verbs.BEGIN, ADMINISTER, rebuilds.begin),
+    _define(rebuild_verbs.ADVANCE, ADMINISTER, rebuilds.advance),
+    _define(rebuild_verbs.COPY, ADMINISTER, rebuilds.copy, is_logged=False),
     _define(identity_verbs.TOKEN, ADMINISTER, identity.make_token),
     _define(identity_verbs.JOIN, ADMINISTER, identity.join),
     _define(identity_verbs.AUTHORITY, LOOK, identity.show_authority),

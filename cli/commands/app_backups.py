@@ -103,7 +103,7 @@ def app_backup(
             die("--verify now must wait for the new backup; leave out --no-block", USAGE)
     elif tests:
         die("--test needs --verify", USAGE)
-    _warn_of_password(repository)
+    warn_of_password(repository)
     check_change(session, change)
     keep, others = change.keep or None, replace(change, keep=None) if change.keep else change
     request = verbs.BackupArguments(name, repository, every, keep, max_pause, others)
@@ -112,7 +112,7 @@ def app_backup(
     task = session.fetch(verbs.BACKUP.query_of(request), REPOSITORY_S)
     if verify not in (None, NOW):
         warn(str(rehearsals.run_or_schedule(session, Purpose.DRILL, drill, no_block).parts[0]))
-    made = _outcome(session, task, no_block, f"{name} is {'being ' * no_block}backed up")
+    made = task_outcome(session, task, no_block, f"{name} is {'being ' * no_block}backed up")
     if verify == NOW and not made.status:
         return rehearsals.run_or_schedule(session, Purpose.DRILL, drill, no_block)
     return made
@@ -187,7 +187,7 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
     pass REPOSITORY and set the secret restic-password first.
     """
     args = msgspec.convert(options, RestoreArguments)
-    _warn_of_password(args.repository)
+    warn_of_password(args.repository)
     plan = session.fetch(verbs.PLAN_RESTORE.query_of(args), REPOSITORY_S)
     backup = plan.backup
     warn(f"backup {backup.id[:8]} has release {backup.release} of {args.name}, as of {show.stamp(oldest_data(backup))}")
@@ -209,7 +209,7 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
     task = session.fetch(verbs.RESTORE.query_of(replace(args, snapshot=backup.id)), REPOSITORY_S)
     can_undo = plan.keeps and plan.replaces and not args.data_only
     undo = f"argosy app rollback {args.name} --data" if can_undo else ""
-    return _outcome(session, task, no_block, f"{args.name} is {'being ' * no_block}restored", undo)
+    return task_outcome(session, task, no_block, f"{args.name} is {'being ' * no_block}restored", undo)
 
 
 def back_up_now(session: ClientSession, name: str) -> str:
@@ -239,12 +239,14 @@ def back_up_now(session: ClientSession, name: str) -> str:
     return made[0].id
 
 
-def _warn_of_password(repository: str) -> None:
+def warn_of_password(repository: str) -> None:
+    """Warn if the address of a repository contains a password."""
     if ":" in repository.partition("://")[2].rpartition("@")[0]:
         warn(f"{without_password(repository)} contains a password, which those who may read unit files will see")
 
 
-def _outcome(session: ClientSession, task: Task, no_block: bool, text: str, undo: str = "") -> Answer:
+def task_outcome(session: ClientSession, task: Task, no_block: bool, text: str, undo: str = "") -> Answer:
+    """Follow the service of a backup or restore unless ``no_block`` is set; ``text`` announces its success."""
     log = f"'argosy unit logs {task.unit}'"
     if no_block:
         return Answer(msgspec.to_builtins(task), text, hint=f"{log} shows the progress")

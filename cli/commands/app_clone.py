@@ -59,15 +59,21 @@ def app_clone(
     _show_notes(made)
     if no_block:
         return _answer(made, f"{clone} is being created; 'argosy app status {clone}' shows the progress")
+    made = await_clone(session, made, is_quiet=click.get_current_context().params["as_json"])
+    return _answer(made, f"{clone} is running: {made.record.summary(time.time())}")
+
+
+def await_clone(session: ClientSession, made: Clone, is_quiet: bool) -> Clone:
+    """Follow a new clone until its services are up; exits if that fails."""
+    name, clone = made.record.source, made.name
     shown, made = len(made.record.notes), _await_copy(session, made)
     _show_notes(made, shown)
     if not made.record.is_live:
         die(show.cell(f"{clone}: {made.record.reason or 'it was removed meanwhile'}"), FAILED)
-    is_quiet = click.get_current_context().params["as_json"]
     if reason := progress.follow(session, clone, 1, is_quiet=is_quiet, is_new_clone=True)["reason"]:
         how = f"it keeps its data until it expires, so 'argosy app deploy PATH --clone {clone}' can try other files"
         die(show.cell(f"{name} does not start inside the seal of {clone}: {reason}; {how}"), FAILED)
-    return _answer(made, f"{clone} is running: {made.record.summary(time.time())}")
+    return made
 
 
 def _show_notes(made: Clone, shown: int = 0) -> None:

@@ -62,14 +62,14 @@ _OPTIONS = [
         help="Verify all data in the repository over this many days; 0 disables it. Default: the previous setting, "
         f"or {CHECK_DAYS}.",
     ),
-    click.option(
-        "--dump-timeout",
-        "dump_s",
-        metavar="TIME",
-        callback=_seconds,
-        help=f"The time limit of each dump command; default: the previous setting, or {DUMP_S // 3600}h.",
-    ),
 ]
+_DUMP_OPTION = click.option(
+    "--dump-timeout",
+    "dump_s",
+    metavar="TIME",
+    callback=_seconds,
+    help=f"The time limit of each dump command; default: the previous setting, or {DUMP_S // 3600}h.",
+)
 
 
 def keep_option(default: str | None, default_help: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
@@ -80,10 +80,15 @@ def keep_option(default: str | None, default_help: str) -> Callable[[Callable[..
 
 def policy_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add the options; the command gets them as ``change`` and ``yes``."""
+    return repository_options(_DUMP_OPTION(command))
+
+
+def repository_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Like :func:`policy_options`, for a backup that has no dumps."""
 
     @wraps(command)
     def with_change(*arguments: Any, **options: Any) -> Any:
-        change = PolicyChange(**{name: options.pop(name) for name in PolicyChange.__struct_fields__})
+        change = PolicyChange(**{name: options.pop(name, None) for name in PolicyChange.__struct_fields__})
         return command(*arguments, change=change, **options)
 
     for option in reversed(_OPTIONS):

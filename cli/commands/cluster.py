@@ -36,11 +36,13 @@ _MOVE_COLUMNS = [("UNIT", "unit"), ("FROM", "from"), ("TO", "to")]
 
 
 def _more_commands() -> list[click.Command]:
+    from .cluster_backups import cluster_backup, cluster_backups
     from .join import cluster_add, cluster_token, cluster_user_data
     from .recovery import cluster_recover, snapshot
     from .upgrade import cluster_upgrade
 
-    return [cluster_add, cluster_token, cluster_user_data, cluster_upgrade, snapshot, cluster_recover]
+    backups = [cluster_backup, cluster_backups]
+    return [cluster_add, cluster_token, cluster_user_data, cluster_upgrade, snapshot, cluster_recover, *backups]
 
 
 @click.group(cls=LazyGroup, load=_more_commands)

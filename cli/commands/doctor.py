@@ -68,7 +68,10 @@ def _lines(report: Report) -> Iterator[tuple[str, str]]:
     for reason, checks in by_reason.items():
         yield f"not checked: {', '.join(checks)} ({reason})", "yellow"
     for outcome, label, style in ((Outcome.UNUSED, "not enabled", "dim"), (Outcome.OK, "ok", "green")):
-        if names := [check for check, found in report.checks.items() if found is outcome]:
+        names: list[str] = [check for check, found in report.checks.items() if found is outcome]
+        if outcome is Outcome.UNUSED:
+            names += report.not_enabled
+        if names:
             yield f"{label}: {', '.join(names)}", style
     count = len(report.problems)
     found = f"{count} problem{'s' * (count != 1)}" if count else "no problems"

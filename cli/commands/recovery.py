@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import Iterator
 from dataclasses import asdict
 from pathlib import Path
 
@@ -35,17 +36,19 @@ def snapshot_save(session: ClientSession, file: Path) -> Answer:
 
 def save_snapshot(session: ClientSession, file: Path) -> int:
     """Write the store to a private file; returns its size."""
-    made = session.call(cluster_verbs.SNAPSHOT())
     temporary = file.with_name(file.name + ".part")
-    with (
-        AtomicFile(file, mode=0o600, sync=True, temporary=temporary) as out,
-        show.progress("snapshot", made["bytes"]) as advance,
-    ):
+    with AtomicFile(file, mode=0o600, sync=True, temporary=temporary) as out:
+        return sum(out.write(piece) for piece in snapshot_pieces(session))
+
+
+def snapshot_pieces(session: ClientSession) -> Iterator[bytes]:
+    """Yield a new snapshot of the store, and show the progress in a terminal."""
+    made = session.call(cluster_verbs.SNAPSHOT())
+    with show.progress("snapshot", made["bytes"]) as advance:
         for number in range(made["chunks"]):
             piece = session.call(cluster_verbs.SNAPSHOT(token=made["token"], chunk=number))["data"]
-            out.write(piece)
+            yield piece
             advance(len(piece))
-    return int(made["bytes"])
 
 
 @snapshot.command("restore")

@@ -76,10 +76,11 @@ def secret_delete(session: ClientSession, name: str) -> None:
 def secret_rotate(session: ClientSession) -> Answer:
     """Encrypt all secrets with a new key.
 
-    Save a new recovery key afterwards.
+    Save a new recovery key afterwards: the old one opens neither later snapshots nor later backups of the cluster.
     """
     answer = session.call(secret_verbs.ROTATE(), max(session.timeout, ROTATION_S))
     done = f"key {answer['key']}: {answer['secrets']} secrets encrypted; now save 'argosy secret recovery-key'"
+    warn("a recovery key that was saved before now does not open later snapshots or backups of the cluster")
     if not answer["unreadable"]:
         return Answer(answer, done)
     lost = f"the keys of these secrets are lost; set them again: {', '.join(answer['unreadable'])}"
@@ -89,9 +90,9 @@ def secret_rotate(session: ClientSession) -> Answer:
 @secret.command("recovery-key")
 @pass_session
 def secret_recovery_key(session: ClientSession) -> None:
-    """Print the recovery key, which decrypts the secrets in a snapshot.
+    """Print the recovery key, which opens the cluster's backups and the secrets in its snapshots.
 
-    Pass it to `cluster snapshot restore --recovery-key`. Store it separately from your snapshots.
+    Pass it to `cluster rebuild` or `cluster snapshot restore`. Store it separately from your backups and snapshots.
     """
     click.echo(session.call(secret_verbs.RECOVERY_KEY()), nl=False)
 

@@ -55,9 +55,13 @@ class Keyring:
 
         return EncryptedSecret(key, nonce, AESGCM(self.keys[key]).encrypt(nonce, value, name.encode())).dump()
 
+    def derive(self, key: str, purpose: bytes) -> bytes:
+        """Derive a key for another purpose.  It reveals nothing about the key with this id."""
+        return hmac.digest(self.keys[key], purpose, "sha256")
+
     def fingerprint(self, key: str, name: str, value: bytes) -> str:
         """An id for a value of a secret, from which nobody without the key can guess the value."""
-        derived = hmac.digest(self.keys[key], b"argosy: versions of secrets", "sha256")
+        derived = self.derive(key, b"argosy: versions of secrets")
         return hmac.digest(derived, name.encode() + b"\0" + value, "sha256")[:16].hex()
 
     def lacks(self, stored: bytes) -> bool:

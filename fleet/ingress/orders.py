@@ -38,7 +38,7 @@ PROBLEM_CHARS_MAX = 500
 def settings_of(config: IngressConfig) -> str:
     """A digest of the settings on which an order depends."""
     more = config.acme_eab_id, config.acme_eab_secret, config.acme_dns, config.acme_dns_secret, config.acme_dns_resolver
-    settings = config.acme, config.acme_email, config.acme_authority, *filter(None, more)
+    settings = config.acme, config.acme_email, config.acme_authority, *filter(None, (*more, config.acme_dns_cluster))
     return hashlib.sha256("\n".join(settings).encode()).hexdigest()[:16]
 
 

@@ -45,6 +45,7 @@ class IngressConfig(Record, frozen=True):
     acme_dns: str = ""  # lego's code for the provider of the wildcards' DNS
     acme_dns_secret: str = ""  # the name of the secret with that provider's variables
     acme_dns_resolver: str = ""  # which lego asks instead of the zone's servers
+    acme_dns_cluster: str = ""  # the id of the cluster that may use that secret; a restored cluster has another
 
 
 class RouteRecord(Record, frozen=True):

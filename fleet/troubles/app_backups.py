@@ -19,6 +19,8 @@ def of_task(copy: Copy, content: str, state: StateRecord, now: float) -> Trouble
         return _of_restore(found) if found is not None and state.active == "failed" else found
     if (found := units.of_backup(copy, content, state)) is None:
         return units.of_state(copy, state, now)
+    if task.is_of_cluster:
+        return replace(found, subject=Subject.CLUSTER, name="cluster", summary="the backup of the cluster has failed")
     app = task.application
     end = argosy("unit", "destroy", copy.unit, tasks.backup_timer(app))
     return replace(

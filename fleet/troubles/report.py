@@ -96,6 +96,7 @@ class Report(Struct, frozen=True):
     unchecked: list[Gap]
     access_ends: float | None = None  # when the caller's role expires, in seconds since 1970
     notes: dict[Check, list[str]] = {}  # facts that are no problems
+    not_enabled: list[str] = []  # features without a check of their own, which older clients would not know
 
 
 class Findings:
@@ -106,6 +107,7 @@ class Findings:
         self._gaps: dict[Gap, None] = {}
         self._made: dict[Check, Outcome] = {}
         self._notes: dict[Check, list[str]] = {}
+        self._not_enabled: list[str] = []
 
     def add(self, problems: Iterable[Problem]) -> None:
         """Add problems; of two with the same id, the first counts."""
@@ -128,6 +130,10 @@ class Findings:
         """Note that the cluster has nothing that a check is about."""
         self._made[check] = Outcome.UNUSED
 
+    def not_enabled(self, feature: str) -> None:
+        """Note that the cluster does not use a feature that has no check of its own."""
+        self._not_enabled.append(feature)
+
     def skip(self, check: Check, reason: str) -> None:
         """Note that a check, or a part of it, could not be made."""
         self._gaps[Gap(check, reason[:TEXT_CHARS_MAX])] = None
@@ -149,6 +155,7 @@ class Findings:
         """Add what a host has found."""
         self.add(report.problems)
         self._notes |= report.notes
+        self._not_enabled += report.not_enabled
         self._gaps |= dict.fromkeys(report.unchecked)
         self._made |= {check: found for check, found in report.checks.items() if found is not Outcome.UNCHECKED}
 
@@ -162,7 +169,7 @@ class Findings:
         outcomes |= {gap.check: Outcome.UNCHECKED for gap in gaps}
         outcomes |= {problem.check: Outcome.PROBLEM for problem in problems}
         notes = {check: texts[:PROBLEMS_MAX] for check, texts in self._notes.items() if check in order}
-        return Report(cluster, outcomes, problems, gaps, notes=notes)
+        return Report(cluster, outcomes, problems, gaps, notes=notes, not_enabled=self._not_enabled)
 
 
 def as_problem(trouble: Trouble) -> Problem:

@@ -17,7 +17,7 @@ from .units import Copy
 def judge(unit: str, content: str, states: Iterable[StateRecord]) -> Problem | None:
     """The problem of a backup's service that reads live files, or whose last run had to."""
     if task := BackupTask.of_unit(content):
-        return _of_last_run(unit, f"the application {task.application}", states)
+        return _of_last_run(unit, task.subject, states)
     if not (volumes := _volumes(content)) or not (repository := backups.repository_in(content)):
         return None
     if not is_current(content):
@@ -45,14 +45,19 @@ def trouble(copy: Copy, content: str, state: StateRecord) -> Trouble | None:
         return None
     if (problem := judge(copy.unit, content, [state])) is None:
         return None
-    task = BackupTask.of_unit(content)
+    if (task := BackupTask.of_unit(content)) is None:
+        subject, name, app = Subject.VOLUME, _volumes(content)[0], copy.app
+    elif task.is_of_cluster:
+        subject, name, app = Subject.CLUSTER, "cluster", ""
+    else:
+        subject, name, app = Subject.APP, task.application, task.application
     return Trouble(
         id=problem.id,
         kind=Kind.BACKUP_FAILED,
         severity=Severity.CRITICAL if flaw is Flaw.DAMAGED else Severity.WARNING,
-        subject=Subject.APP if task else Subject.VOLUME,
-        name=task.application if task else _volumes(content)[0],
-        app=task.application if task else copy.app,
+        subject=subject,
+        name=name,
+        app=app,
         unit=copy.unit,
         machine=copy.machine,
         summary=problem.summary,

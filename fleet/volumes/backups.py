@@ -21,6 +21,8 @@ PASSWORD = "restic-password"  # noqa: S105 - a secret's name
 _S3_SECRETS = {"s3-access-key-id": "AWS_ACCESS_KEY_ID", "s3-secret-access-key": "AWS_SECRET_ACCESS_KEY"}
 #: Among a repository's variables: create it in the format that restic before 0.14 reads, which has no compression.
 FIRST_FORMAT = "ARGOSY_RESTIC_FIRST_FORMAT"
+#: Among a repository's variables: nothing may be written to it, not even a lock.
+READ_ONLY = "ARGOSY_RESTIC_READ_ONLY"
 #: The default number of backups that are kept of a volume.
 KEEP = backup_policy.KEEP
 #: The tag with the owner and mode of the volume's own directory, which restic does not store.
@@ -103,6 +105,11 @@ def opened(address: str, secrets: Mapping[str, bytes]) -> Repository:
     return Repository(
         address, {variable: secrets[name].decode(errors="replace").rstrip("\n") for name, variable in variables}
     )
+
+
+def read_only(repository: Repository) -> Repository:
+    """Return the same repository, marked with :data:`READ_ONLY`."""
+    return Repository(repository.address, repository.variables | {READ_ONLY: "1"})
 
 
 def without_password(text: str) -> str:

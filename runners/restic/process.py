@@ -22,7 +22,7 @@ from typing import IO, NamedTuple
 
 import msgspec
 
-from fleet.volumes.backups import PASSWORD
+from fleet.volumes.backups import PASSWORD, READ_ONLY
 from fleet.volumes.repository_addresses import scrubbed
 from kernel.ports import VolumeError
 
@@ -113,6 +113,7 @@ class Restic:
         self.has_passed_lock = False
         self._holders = base / locks.FOLDER if base is not None else None
         self._options = options
+        self._is_read_only = READ_ONLY in environment
 
     def version(self) -> tuple[int, int]:
         """The first two numbers of restic's version."""
@@ -177,10 +178,11 @@ class Restic:
     def reading(self, arguments: Sequence[str], check: Check = lambda: None) -> Iterator[Call]:
         """Run a command that only reads, until its first output.  Its lock keeps others from deleting data meanwhile.
 
-        It goes without a lock if the repository is read-only or full, or stays locked.
+        It goes without a lock if the repository is read-only or full, stays locked, or must not be written to.
         """
         deadline, attempts = time.monotonic() + self.reader_wait_s, 0
-        while True:
+        refusal = ""
+        while not self._is_read_only:
             with self._started(arguments, subprocess.DEVNULL, subprocess.PIPE) as call:
                 if not (refusal := _await_output(call, check)):
                     yield call
@@ -223,7 +225,7 @@ class Restic:
 
     def _unlock(self, name: str) -> bool:
         """Remove the locks of a dead process's host name, and those that nobody has renewed for 30 minutes."""
-        if not locks.can_name() and self._has_namesake():
+        if self._is_read_only or (not locks.can_name() and self._has_namesake()):
             return False
         return self._ask(locks.named(name, True) if locks.can_name() else [], "unlock") is not None
 
@@ -257,6 +259,8 @@ class Restic:
         *inherited: int,
     ) -> Iterator[Call]:
         require_restic()
+        if self._is_read_only and "--no-lock" not in arguments:
+            raise VolumeError(f"this cluster may only read the repository, so it does not run 'restic {arguments[0]}'")
         is_locking = "--no-lock" not in arguments and arguments[0] != "init"
         holder = locks.Holder(self._holders if is_locking else None, self.address)
         # it must not outlive this process: it would save a copy that is being deleted

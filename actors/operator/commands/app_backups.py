@@ -58,7 +58,7 @@ async def back_up(call: Call, args: BackupArguments) -> Task:
     leader = (await call.status()).leader
     listed = await read_snapshots(call, call.host.machine, address, True, leader if fleet.is_alive(leader) else "")
     texts = await files(_manifests(listed, name))
-    await _check_others(call, address, map(fleet.find_machine, inventory.volumes))
+    await check_others(call, address, map(fleet.find_machine, inventory.volumes))
     return await app_tasks.launch(call, texts, request=Request(Kind.BACKUP, (name,)))
 
 
@@ -147,7 +147,7 @@ async def restore(call: Call, args: RestoreArguments) -> Task:
     fleet, name, key, unit = call.fleet, args.name, key_of(RESTORES, args.name), tasks.restore_unit(args.name)
     machine = fleet.find_machine(args.machine) if args.machine else ""
     backup, address = (await plan_restore(call, args)).backup, await repository_of(call, args)
-    await _check_others(call, address, [machine] if machine else [])
+    await check_others(call, address, [machine] if machine else [])
     texts = await app_tasks.checked(call, {unit: tasks.restore_file(name, address)})
     item = await call.read(lambda store: store.live.get(key))
     await call.actor.events_taken()
@@ -182,7 +182,7 @@ async def repository_of(call: Call, args: RepositoryArguments) -> str:
     return address
 
 
-async def _check_others(call: Call, address: str, machines: Iterable[str]) -> None:
+async def check_others(call: Call, address: str, machines: Iterable[str]) -> None:
     """Open a repository on these machines, and on those that may run the service; this one has opened it."""
     fleet = call.fleet
     voters = [machine for machine, one in fleet.machines().items() if one.role != "agent" and fleet.is_alive(machine)]

@@ -12,6 +12,7 @@ from fleet.apps.backups.manifest import Inventory
 from fleet.apps.project import scoped
 from fleet.apps.records import APPS, AppRecord, Contents
 from fleet.images import names as image_names
+from fleet.rebuild.records import REBUILD, Rebuild, RebuildStage, unit_digest
 from fleet.unitfile import parser, secrets
 from fleet.unitfile.spec import UnitSpec
 
@@ -24,6 +25,7 @@ from .image_pins import find_pushed
 async def unconfined_units(call: Call, name: str, release: Contents) -> list[str]:
     """The files that are not confined, each with a reason, except for those of the releases that the cluster keeps."""
     fleet, pace, found, known = call.fleet, Pace(call.actor), [], set[tuple[str, str]]()
+    known.update(await _vouched_for(call, name, release))
     record = fleet.find(AppRecord, APPS, name)
     for number in record.kept if record is not None else ():
         known.update((unit, part.content) for unit, part in contents(fleet, name, number).parts.items())
@@ -36,6 +38,15 @@ async def unconfined_units(call: Call, name: str, release: Contents) -> list[str
                 found.append(f"{unit}: {why}")
             await pace.spend(8 * len(part.content))
     return found
+
+
+async def _vouched_for(call: Call, name: str, release: Contents) -> list[tuple[str, str]]:
+    """Return the files of a release that were in the authenticated backup from which this cluster is being rebuilt."""
+    item = await call.read(lambda store: store.live.get(REBUILD))
+    if item is None or (rebuild := Rebuild.load(item.value)).stage is RebuildStage.FINISHED:
+        return []
+    trusted = set(rebuild.trusted_units)
+    return [(unit, text) for unit, text in release.by_name().items() if unit_digest(name, unit, text) in trusted]
 
 
 async def foreign_names(call: Call, name: str, saved: Inventory, users: Sequence[UnitSpec]) -> list[str]:

@@ -31,6 +31,7 @@ from ..troubles.network import MEMBERS_MAX, Network
 from ..troubles.probes import probe_all
 from ..troubles.stopped import stopped_services
 from ..verbs.trouble import ProbeArguments, TroublesArguments
+from . import cluster_backups
 from .app_records import contents, rehearsals_of
 from .cluster import ClusterStatus, show_status
 from .ingress import config_of
@@ -149,6 +150,7 @@ async def _check_units(call: Call, findings: Findings) -> None:
     problems, spread = await precautions.without_backup(call, services)
     unsafe, unknown = await precautions.with_unsafe_backup(call, services)
     findings.made(Check.BACKUPS, problems + unsafe)
+    await cluster_backups.check(call, findings, services.scheduled)
     if unknown:
         findings.skip(
             Check.BACKUPS,

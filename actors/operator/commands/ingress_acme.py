@@ -44,6 +44,8 @@ async def with_credentials(
                 raise BadRequest(f"{_option(setting)} needs {_option(needed)}")
         if getattr(config, needed):
             config = replace(config, **{setting: getattr(kept, setting) if given is None else given})
+    if config.acme_dns:
+        config = replace(config, acme_dns_cluster=stored.acme_dns_cluster or call.host.cluster)
     if config.acme_eab_id and not config.acme_eab_secret:
         raise BadRequest("--acme-eab-id needs --acme-eab-secret, the name of the secret with its HMAC key")
     names = [name for name in (args.acme_eab_secret, args.acme_dns_secret) if name]

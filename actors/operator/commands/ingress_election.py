@@ -69,6 +69,8 @@ class Steering:
         self.dns_state = DnsState.load(values[DNS_STATE]) if DNS_STATE in values else DnsState()
         item = store.live.get(CONFIG)
         self.config = IngressConfig.load(item.value) if item is not None else None
+        if item is not None:
+            self.items[CONFIG] = item
         self.candidates: dict[str, Candidate] = {}
         if self.config is not None:
             serving = (key for key, _ in store.range(SERVING, prefix_end(SERVING)))
@@ -299,7 +301,10 @@ async def confirm(call: Call, _: Arguments) -> list[str]:
         steps.append(commands.put(DNS_SETTINGS, replace(stored.dns, cluster=cluster).dump()))
         steps.append(commands.put(DNS_STATE, DnsState().dump()))
         taken += stored.dns.zones
-    if steps and not await call.transaction(stored.unchanged(ELECTION, DNS_SETTINGS), steps):
+    if stored.config is not None and stored.config.acme_dns_cluster not in ("", cluster):
+        steps.append(commands.put(CONFIG, replace(stored.config, acme_dns_cluster=cluster).dump()))
+        taken.append("the DNS records of wildcard certificates")
+    if steps and not await call.transaction(stored.unchanged(ELECTION, DNS_SETTINGS, CONFIG), steps):
         raise Failed("the ingress was changed at the same time; try again")
     return taken
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 
 from brain import commands
@@ -12,7 +13,8 @@ from fleet.images import logins
 from fleet.images.logins import LOGINS_MAX, Login
 from fleet.ingress.certificates import SECRETS_PREFIX
 from fleet.notify.records import SECRETS_PREFIX as NOTIFY_PREFIX
-from fleet.records import SECRETS, key_of, name_in
+from fleet.rebuild.records import RECOVERY_KEY_SAVED
+from fleet.records import CURRENT_KEY, SECRETS, CurrentKey, key_of, name_in
 from fleet.steering.records import SECRETS_PREFIX as STEERING_PREFIX
 from fleet.storage.cluster import CLIENT_KEY, SERVER_SEED
 from fleet.unitfile import secrets
@@ -93,8 +95,13 @@ async def rotate(call: Call, _: Arguments) -> Any:
 
 
 async def show_recovery_key(call: Call, _: Arguments) -> Any:
-    """The keys that all secrets are encrypted with."""
-    return await call.ask(keys_actor(call), Export(), KEYS_S)
+    """The keys that all secrets are encrypted with.  The doctor learns that the current one has left the cluster."""
+    text = await call.ask(keys_actor(call), Export(), KEYS_S)
+    with suppress(ArgosyError):  # a store that is full must still give up its key
+        current = await call.read(lambda store: CurrentKey.load(store.live[CURRENT_KEY].value).key)
+        if current in Keyring(text).keys:
+            await call.transaction([], [commands.put(RECOVERY_KEY_SAVED, current.encode())])
+    return text
 
 
 async def recover(call: Call, args: RecoverArguments) -> Any:

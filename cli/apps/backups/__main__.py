@@ -16,6 +16,7 @@ from transport.local import SOCKET_NAME
 from ...session import FAILED
 from .backup import back_up
 from .clone import supply_clone
+from .cluster import back_up_cluster
 from .restore import restore
 from .session import PatientSession
 
@@ -35,6 +36,8 @@ def main() -> int:
         if args.action == "backup":
             policy = Policy.parse(text) if (text := os.environ.get(VARIABLE)) else None
             task = BackupTask(args.application, address, args.keep, args.max_pause, policy)
+            if task.is_of_cluster:
+                return back_up_cluster(session, task)
             return back_up(session, task, os.environ["ARGOSY_UNIT"])
         (supply_clone if args.action == "clone" else restore)(session, args.application, address)
     except (ArgosyError, ValueError, KeyboardInterrupt) as error:

@@ -17,6 +17,8 @@ def of_task(unit: str, content: str, phase: str, reason: str) -> Operation | Non
     cancel = f"argosy unit stop {quote(unit)}"
     if tasks.is_task(content) and unit.startswith(("backup.", "restore.")):
         kind, subject = unit.split(".")[:2]
+        if subject == tasks.WHOLE_CLUSTER:
+            return Operation(kind, "cluster", phase, reason, cancel=cancel)
         return Operation(kind, subject, phase, reason, cancel=cancel, application=subject)
     if f"\nExecStart={PROGRAM} " in content and unit.startswith("backup-") and (found := _VOLUMES.search(content)):
         return Operation("backup", found[1], phase, reason, cancel=cancel, volumes=tuple(found[1].split()))

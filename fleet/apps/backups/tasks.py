@@ -17,6 +17,8 @@ from ...volumes.backup_policy import Policy
 
 #: A command that is in no directory: the host replaces it with the program of its own version.
 PROGRAM = "argosy-app-backup"
+#: Stands in the place of an application in the backups of the cluster's own state.  No application has this name.
+WHOLE_CLUSTER = "_cluster"
 #: :class:`RestoreRecord` by application.
 RESTORES = b"/_argosy/app-restores/"
 #: Seconds within which an interrupted restore is resumed.  Later it could replace data that nobody wants to lose.
@@ -117,6 +119,16 @@ class BackupTask:
         """Its policy, however that was given."""
         return self.policy or Policy(self.keep)
 
+    @property
+    def is_of_cluster(self) -> bool:
+        """Whether it backs up the cluster's own state."""
+        return self.application == WHOLE_CLUSTER
+
+    @property
+    def subject(self) -> str:
+        """What it backs up, in words."""
+        return "the cluster" if self.is_of_cluster else f"the application {self.application}"
+
     @classmethod
     def of_unit(cls, text: str) -> BackupTask | None:
         """The reverse of :meth:`unit`; None for any other file."""
@@ -134,7 +146,7 @@ class BackupTask:
         arguments = f"backup {self.application} --keep={keep} --max-pause={round(self.max_pause, 3):g}"
         cleanup = f"# Removes the locks that a killed backup has left.\nExecStopPost=-{usage.BACKUP_PROGRAM}\n"
         more = f"{policy_line(self.rules)}{cleanup}SuccessExitStatus={SUCCESS_STATUSES}"
-        return _unit(f"Backup of the application {self.application}", self.repository, arguments, more)
+        return _unit(f"Backup of {self.subject}", self.repository, arguments, more)
 
     def timer(self, when: str) -> str:
         """The file of its timer; ``when`` is a value of OnCalendar=."""
@@ -150,9 +162,10 @@ def restore_file(application: str, repository: str) -> str:
     return _unit(description, repository, f"restore {application}", "Restart=on-abnormal") + "RemoveAfter=1d\n"
 
 
-def clone_file(clone: str, repository: str) -> str:
-    """The file of :func:`clone_unit`."""
-    return _unit(f"Backup for the clone {clone}", repository, f"clone {clone}", "Restart=on-abnormal")
+def clone_file(clone: str, repository: str, is_read_only: bool = False) -> str:
+    """The file of :func:`clone_unit`; with ``is_read_only`` it does not even lock the repository."""
+    more = f"Restart=on-abnormal\nEnvironment={backups.READ_ONLY}=1" if is_read_only else "Restart=on-abnormal"
+    return _unit(f"Backup for the clone {clone}", repository, f"clone {clone}", more)
 
 
 def _unit(description: str, repository: str, arguments: str, more: str) -> str:

@@ -9,6 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from actors.host_actors import Environment
 from actors.ingress.certificate_manager import PLAN_S_MAX
 from actors.operator.command import Command
 from actors.unit.messages import ReadSecrets
@@ -20,6 +21,7 @@ from fleet.records import SECRETS
 from kernel.sim import Faults, World
 
 from ... import pki
+from .. import fleet as simulated
 from ..acme import add_issuers
 from ..fleet import Fleet, FleetMachine
 from ..seeds import few_of
@@ -140,6 +142,23 @@ def test_a_wildcard_is_ordered_and_renewed_through_the_dns_and_serves_no_other_r
         s.expect({f"acme/{wildcard}": "valid"} | own)
         s.skip(61 * DAY_S)
         assert (s.server.requests["order by DNS"], s.server.requests["probe"]) == (3, 0)
+
+
+def test_a_restored_cluster_changes_no_dns_record_for_a_wildcard_until_that_is_confirmed(monkeypatch) -> None:
+    with scene() as s:
+        s.fleet.do("secret.set", name="dns", value=b"TOKEN=right")
+        s.fleet.do("secret.set", name="eab", value=b"binding")
+        s.fleet.do("ingress.enable", acme_eab_id="id", acme_eab_secret="eab", acme_dns="exec", acme_dns_secret="dns")
+        monkeypatch.setattr(simulated, "Environment", lambda _, *rest: Environment("restored", *rest))
+        s.machine("m1").crash()
+        s.machine("m1").start()
+        s.route(f"*.{HOST}")
+        s.fleet.do("ingress.enable", acme_dns="exec")
+        s.expect({f"internal/*.{HOST}": "provisional"})
+        s.wait(lambda: "argosy ingress confirm" in s.rows()[f"internal/*.{HOST}"]["problem"])
+        assert not s.server.requests["order by DNS"]
+        assert s.fleet.do("ingress.confirm") == ["the DNS records of wildcard certificates"]
+        s.expect({f"acme/*.{HOST}": "valid"})
 
 
 def test_an_acme_certificate_replaces_the_internal_one_renews_itself_and_outlives_its_route_by_a_week() -> None:

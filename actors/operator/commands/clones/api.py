@@ -20,6 +20,7 @@ from fleet.version import CLONES_APPLICATIONS
 from fleet.volumes import backups
 from kernel.errors import BadRequest, Failed, Missing
 
+from ....repositories import only_reads_backups
 from ....stored_units import new_record
 from ...access import Forbidden
 from ...call import Call
@@ -106,7 +107,8 @@ async def _of_backup(call: Call, clone: Clone, args: CloneArguments, guards: lis
     notes = tuple(filter(None, map(backups.warning, backup.volumes.values())))[:5]
     clone = Clone(clone.name, replace(clone.record, backup=backup.id, is_restricted=True, notes=notes))
     unit = tasks.clone_unit(clone.name)
-    text = (await app_tasks.checked(call, {unit: tasks.clone_file(clone.name, address)}))[unit]
+    file = tasks.clone_file(clone.name, address, await only_reads_backups(call.actor))
+    text = (await app_tasks.checked(call, {unit: file}))[unit]
     await _store(
         call,
         clone,

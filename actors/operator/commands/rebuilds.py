@@ -1,0 +1,202 @@
+"""The steps of ``argosy cluster rebuild`` in the new cluster.  Each can be repeated."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from brain import commands
+from brain.commands import Compare, Operation
+from brain.store import Item, Store
+from fleet.apps.records import APPS, AppRecord
+from fleet.cluster.keyring import Keyring
+from fleet.ingress.floating import INGRESS_UNITS
+from fleet.network.records import CONFIG as NETWORK_CONFIG
+from fleet.rebuild import contents
+from fleet.rebuild.capacity import NewMachine
+from fleet.rebuild.records import REBUILD, RECOVERY_KEY_SAVED, Rebuild, RebuildStage
+from fleet.records import CURRENT_KEY, SECRETS, UNITS, CurrentKey, MachineRecord, key_of, name_in
+from fleet.storage.cluster import CLUSTER
+from fleet.storage.daemons import STORAGE_UNITS
+from fleet.version import BACKS_UP_ITSELF
+from fleet.volumes import backups
+from fleet.volumes.usage import STATE_ROOT
+from kernel.backups import Repository, Snapshot
+from kernel.errors import BadRequest, Failed, code_of
+from kernel.ports import VolumeError
+
+from ...replica.messages import OVERLOADED, ReplicaError
+from ...repositories import open_repository
+from ...secret_keys import Encrypt
+from ...storage.access import cluster_of
+from ...volume_worker import Workers
+from ..arguments import Arguments
+from ..call import Call
+from ..verbs import backup as backup_verbs
+from ..verbs.backup import ReadDumpArguments
+from ..verbs.rebuild import AdvanceArguments, BeginArguments, CopyArguments, OpenArguments, SourceArguments, Target
+from ..verbs.secret import RecoverArguments
+from . import secrets
+from .app_backups import CHECKED_MAX
+from .cluster_backups import checked_address, key_problems
+
+#: A state directory, whose disk is the one on which restores are staged.  It is never created.
+_PROBED_VOLUME = f"{STATE_ROOT}/argosy-rebuild"
+
+
+async def examine(call: Call, _: Arguments) -> Target:
+    """Describe this cluster; raises :class:`Failed` if it is in use, and so cannot take the place of another."""
+    fleet = call.fleet
+    rebuild, _guard = await _stored_rebuild(call)
+    fleet.require(BACKS_UP_ITSELF)
+    if rebuild is None:
+        _require_unused(call)
+    storage = cluster_of(fleet.items(CLUSTER).get(CLUSTER))
+    applications = [name_in(APPS, key) for key, item in fleet.items(APPS).items() if AppRecord.load(item.value).current]
+    return Target(
+        cluster=call.host.cluster,
+        rebuild=rebuild,
+        machines=[await _describe(call, machine, record) for machine, record in _live_machines(call).items()],
+        has_network=await call.read(lambda store: NETWORK_CONFIG in store.live),
+        storage_room=storage.room if storage is not None and storage.is_ready else None,
+        applications=sorted(applications),
+        is_key_saved=not await call.read(key_problems),
+        time=call.wall(),
+    )
+
+
+def _require_unused(call: Call) -> None:
+    for key in call.fleet.items(UNITS):
+        if (unit := name_in(UNITS, key)) not in INGRESS_UNITS and unit not in STORAGE_UNITS:
+            raise Failed(
+                f"this cluster is in use: it has the unit {unit}. A rebuild needs a new cluster, as "
+                "'argosy machine add --bootstrap' creates it; check that --context names the new one"
+            )
+
+
+def _live_machines(call: Call) -> dict[str, MachineRecord]:
+    """Return the machines that are checked: the voters, and then as many agents as the limit allows."""
+    live = [(machine, record) for machine, record in call.fleet.machines().items() if call.fleet.is_alive(machine)]
+    live.sort(key=lambda entry: (entry[1].role == "agent", entry[1].name))
+    return dict(live[:CHECKED_MAX])
+
+
+def _workers(call: Call) -> Workers:
+    return Workers(call.actor, call.host.router, call.host.machine)
+
+
+async def _describe(call: Call, machine: str, record: MachineRecord) -> NewMachine:
+    inspection = await _workers(call).inspect(machine, _PROBED_VOLUME)
+    return NewMachine(
+        name=record.name,
+        is_voter=record.role != "agent",
+        free=inspection.space.free,
+        has_engine=record.engine and record.engine_version != "",
+        programs=tuple(record.distribution.programs) if record.distribution is not None else None,
+        cannot_mount=record.cannot_mount or "",
+    )
+
+
+async def _open_source(call: Call, args: SourceArguments) -> Repository:
+    await call.fleet.wait_until_ready()
+    return backups.read_only(await open_repository(call.actor, checked_address(args.repository), args.credentials))
+
+
+async def list_snapshots(call: Call, args: SourceArguments) -> list[Snapshot]:
+    """Return all snapshots in a repository.  Every machine that may have to restore one must see them."""
+    repository = await _open_source(call, args)
+    snapshots: list[Snapshot] = []
+    for machine, record in _live_machines(call).items():
+        try:
+            seen = await _workers(call).backups(machine, repository)
+        except Exception as error:
+            if code_of(error) != VolumeError.code:
+                raise
+            raise Failed(f"on {record.name}: {error}; every machine needs restic, and the repository") from None
+        if snapshots and {snapshot.id for snapshot in snapshots}.isdisjoint(snapshot.id for snapshot in seen):
+            shown = backups.without_password(args.repository)
+            raise Failed(f"{record.name} sees another repository at {shown}; a directory must be a network share")
+        snapshots = seen
+    return snapshots
+
+
+async def open_backup(call: Call, args: OpenArguments) -> ReadDumpArguments:
+    """Begin to read the backup of a cluster."""
+    try:
+        backups.check_snapshot(args.snapshot)
+    except ValueError:
+        raise BadRequest("--snapshot: expected 'latest', or the id of a backup of a cluster") from None
+    command = backup_verbs.OPEN_DUMP_HERE(await _open_source(call, args), args.snapshot)
+    return ReadDumpArguments(call.host.machine, await call.on(call.host.machine, command))
+
+
+async def begin(call: Call, args: BeginArguments) -> None:
+    """Put this cluster on hold, and store what it needs to read backups and to pull images."""
+    stored, guard = await _stored_rebuild(call)
+    call.fleet.require(BACKS_UP_ITSELF)
+    if args.rebuild.source == call.host.cluster:
+        raise Failed("this cluster has made that backup itself; check that --context names the new cluster")
+    if stored is None:
+        _require_unused(call)
+    elif stored.source != args.rebuild.source:
+        raise Failed(f"this cluster is a copy of the cluster {stored.source[:8]}; rebuild another one on new machines")
+    elif stored.stage is not RebuildStage.HELD:
+        return
+    await _adopt_keys(call, args.keys)
+    await _commit(call, [guard], [commands.put(REBUILD, replace(args.rebuild, stage=RebuildStage.HELD).dump())])
+    for name, value in args.secrets.items():
+        encrypted = await call.ask(secrets.keys_actor(call), Encrypt(name, value), secrets.KEYS_S)
+        await _commit(call, [], [commands.put(key_of(SECRETS, name), encrypted)])
+
+
+async def _adopt_keys(call: Call, text: str) -> None:
+    """Import a recovery key.  A cluster that has no key of its own continues with it, so that it stays sufficient."""
+    await secrets.recover(call, RecoverArguments(text))
+    newest = list(Keyring(text).keys)[-1]
+    steps = [commands.put(CURRENT_KEY, CurrentKey(newest).dump()), commands.put(RECOVERY_KEY_SAVED, newest.encode())]
+    await call.transaction([commands.absent(CURRENT_KEY)], steps)
+
+
+async def advance(call: Call, args: AdvanceArguments) -> None:
+    """Record that a rebuild has reached a stage.  Leaving the first one ends the hold."""
+    rebuild, guard = await _begun_rebuild(call)
+    if not rebuild.stage.has_reached(args.to):
+        await _commit(call, [guard], [commands.put(REBUILD, replace(rebuild, stage=args.to).dump())])
+
+
+async def copy(call: Call, args: CopyArguments) -> None:
+    """Store records of the lost cluster, except for those whose key exists here."""
+    rebuild, guard = await _begun_rebuild(call)
+    if rebuild.stage is not RebuildStage.CONFIRMED:
+        raise Failed("this rebuild has already copied the records of the lost cluster")
+    for key, _ in args.records:
+        if not contents.may_be_copied(key):
+            raise BadRequest(f"a rebuild does not copy the key {key[:100]!r}")
+
+    def absent(store: Store) -> list[tuple[bytes, bytes]]:
+        return [(key, value) for key, value in args.records if key not in store.live]
+
+    if new := await call.read(absent):
+        guards = [guard, *(commands.absent(key) for key, _ in new)]
+        await _commit(call, guards, [commands.put(key, value) for key, value in new])
+
+
+async def _stored_rebuild(call: Call) -> tuple[Rebuild | None, Compare]:
+    """Return the record, and the condition that it has not changed.  The mirrors are up to date afterwards."""
+    await call.fleet.wait_until_ready()
+    item: Item | None = await call.read(lambda store: store.live.get(REBUILD))
+    await call.actor.events_taken()
+    if item is None:
+        return None, commands.absent(REBUILD)
+    return Rebuild.load(item.value), commands.modified_at(REBUILD, item.mod)
+
+
+async def _begun_rebuild(call: Call) -> tuple[Rebuild, Compare]:
+    rebuild, guard = await _stored_rebuild(call)
+    if rebuild is None:
+        raise Failed("no rebuild has begun in this cluster")
+    return rebuild, guard
+
+
+async def _commit(call: Call, guards: list[Compare], steps: list[Operation]) -> None:
+    if not await call.transaction(guards, steps):
+        raise ReplicaError(OVERLOADED, "the cluster was changed at the same time; repeat the command")

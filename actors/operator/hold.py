@@ -1,0 +1,41 @@
+"""The hold on a rebuilt cluster whose original may still be running (docs/decisions/122-rebuild.md).
+
+Such a cluster has none of the original's units, addresses or targets.  The commands that would give it some, as
+``argosy cluster apply`` with production's file does, are refused here.
+"""
+
+from __future__ import annotations
+
+from fleet.rebuild.problems import rebuild_command
+from fleet.rebuild.records import REBUILD, Rebuild, is_held
+from kernel.errors import Failed
+
+from .call import Call
+from .verbs import app_backup, ingress, notify, rebuild, steering, storage, volume
+
+HELD_VERBS = frozenset(
+    verb.name
+    for verb in (
+        app_backup.BACKUP,
+        app_backup.RESTORE,
+        ingress.ENABLE,
+        ingress.ENABLE_WITH_PROVIDER,
+        notify.ADD,
+        rebuild.BACKUP,
+        rebuild.COPY,
+        steering.CONFIRM,
+        steering.ENABLE_DNS,
+        storage.CONNECT,
+        volume.INIT_REPOSITORY,
+    )
+)
+
+
+async def refuse_while_held(call: Call) -> None:
+    """Raise :class:`Failed` until an administrator has confirmed that the old machines are off."""
+    item = await call.read(lambda store: store.live.get(REBUILD))
+    if item is not None and is_held(item.value):
+        raise Failed(
+            "this cluster is a rebuilt copy of one that may still be running, and this command could interfere with "
+            f"that one; once the old machines are off, run '{rebuild_command(Rebuild.load(item.value))}'"
+        )

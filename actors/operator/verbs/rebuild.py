@@ -1,0 +1,103 @@
+"""Verbs about the backups of the cluster itself, and the steps of ``argosy cluster rebuild``."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from fleet.rebuild.capacity import NewMachine
+from fleet.rebuild.records import Rebuild, RebuildStage
+from fleet.volumes.backup_policy import PolicyChange, Takeover
+from kernel.backups import Snapshot
+
+from ..arguments import Arguments
+from ..verb import Verb
+from .app_backup import Task
+from .backup import ReadDumpArguments
+
+
+class RepositoryArguments(Arguments, frozen=True):
+    """``repository``: by default that of the cluster's backups."""
+
+    repository: str = ""
+
+
+class BackupArguments(RepositoryArguments, frozen=True):
+    """``every``: a value of OnCalendar=.  Settings that are not given stay as they are."""
+
+    every: str = ""
+    policy: PolicyChange = PolicyChange()
+
+
+class BackupBegun(Struct, frozen=True):
+    """The service that makes the backup, and what a rebuild from it would lack."""
+
+    task: Task
+    warnings: list[str]
+
+
+class BackupKey(Struct, frozen=True):
+    """The key that encrypts a backup, and the id of the key from which it is derived."""
+
+    id: str
+    value: bytes
+
+
+class SourceArguments(Arguments, frozen=True):
+    """A repository that is only read.  ``credentials``: secrets by name, which take the place of the stored ones."""
+
+    repository: str
+    credentials: dict[str, bytes] = {}
+
+
+class OpenArguments(SourceArguments, frozen=True):
+    """``snapshot``: the whole id of a cluster's backup."""
+
+    snapshot: str = ""
+
+
+class Target(Struct, frozen=True):
+    """The cluster in which a lost one is to be rebuilt."""
+
+    cluster: str
+    rebuild: Rebuild | None
+    machines: list[NewMachine]
+    has_network: bool
+    storage_room: int | None  # None without replicated storage
+    applications: list[str]  # those with a live release
+    is_key_saved: bool
+    time: float  # by its own clock
+
+
+class BeginArguments(Arguments, frozen=True):
+    """``keys``: the recovery key.  ``secrets``: the credentials of repositories and registries, by stored name."""
+
+    rebuild: Rebuild
+    keys: str
+    secrets: dict[str, bytes]
+
+
+class AdvanceArguments(Arguments, frozen=True):
+    """The stage that a rebuild has reached."""
+
+    to: RebuildStage
+
+
+class CopyArguments(Arguments, frozen=True):
+    """Keys of the lost cluster's store, with their values."""
+
+    records: list[tuple[bytes, bytes]]
+
+
+BACKUP = Verb("cluster.backup", BackupArguments).answering(BackupBegun)
+PLAN_TAKEOVER = Verb("cluster.plan-takeover", BackupArguments).answering(Takeover)
+BACKUPS = Verb("cluster.backups", RepositoryArguments).answering(list[Snapshot])
+#: Sent by the service of the backup.
+BACKUP_KEY = Verb("cluster.backup-key", Arguments).answering(BackupKey)
+
+#: These three change nothing.  ``volume.read-dump`` reads the backup that was opened.
+EXAMINE = Verb("cluster.rebuild-examine", Arguments).answering(Target)
+LIST = Verb("cluster.rebuild-list", SourceArguments).answering(list[Snapshot])
+OPEN = Verb("cluster.rebuild-open", OpenArguments).answering(ReadDumpArguments)
+BEGIN = Verb("cluster.rebuild", BeginArguments)
+ADVANCE = Verb("cluster.rebuild-advance", AdvanceArguments)
+COPY = Verb("cluster.rebuild-copy", CopyArguments)

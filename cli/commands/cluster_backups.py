@@ -1,0 +1,74 @@
+"""Commands that back up the cluster's own state, and rebuild a lost cluster."""
+
+from __future__ import annotations
+
+import click
+
+from actors.operator.verbs import rebuild as verbs
+from fleet.rebuild.catalog import key_of_backup
+from fleet.volumes.backup_policy import KEEP, PolicyChange
+
+from ..output import show
+from ..output.show import Answer, Table
+from ..session import ClientSession, warn
+from .app_backups import REPOSITORY_S, task_outcome, warn_of_password
+from .backup_options import cluster_cell, confirm_takeover, keep_option, repository_options
+from .options import answers, lists, no_block_option, pass_session
+
+_COLUMNS: show.Columns = [
+    ("SNAPSHOT", "snapshot"),
+    ("TIME", lambda row: show.stamp(row["time"])),
+    ("CLUSTER", cluster_cell),
+    ("KEY", "key"),
+    ("STATE", lambda row: "damaged" if row["damaged"] else "safe"),
+]
+
+
+@click.command("backup")
+@click.argument("repository", default="", required=False)
+@click.option("--every", default="", help="Back up on this schedule: daily, hourly, or any systemd OnCalendar= value.")
+@keep_option(None, f"as before, or {KEEP}")
+@repository_options
+@no_block_option
+@answers
+@pass_session
+def cluster_backup(
+    session: ClientSession, repository: str, every: str, change: PolicyChange, yes: bool, no_block: bool
+) -> Answer:
+    """Back up the cluster's state and settings, for `argosy cluster rebuild`.
+
+    REPOSITORY is a restic repository, usually that of the applications' backups. It defaults to the repository of the
+    last backup. The backup can be read only with the output of `argosy secret recovery-key`, so keep a copy of that.
+    """
+    warn_of_password(repository)
+    request = verbs.BackupArguments(repository, every, change)
+    if change.take_over:
+        confirm_takeover(session.fetch(verbs.PLAN_TAKEOVER.query_of(request), REPOSITORY_S), yes)
+    begun = session.fetch(verbs.BACKUP.query_of(request), REPOSITORY_S)
+    for warning in begun.warnings:
+        warn(f"warning: {warning}")
+    return task_outcome(session, begun.task, no_block, f"the cluster is {'being backed' if no_block else 'backed'} up")
+
+
+@click.command("backups")
+@click.argument("repository", default="", required=False)
+@lists
+@pass_session
+def cluster_backups(session: ClientSession, repository: str) -> Answer:
+    """List the backups of clusters in a repository, oldest first.
+
+    KEY is the ID of the line in the recovery key that opens a backup.
+    """
+    rows = [
+        {
+            "snapshot": backup.id[:8],
+            "id": backup.id,
+            "time": backup.time,
+            "cluster": backup.cluster,
+            "own": backup.is_own,
+            "key": key_of_backup(backup),
+            "damaged": backup.is_damaged,
+        }
+        for backup in session.fetch(verbs.BACKUPS.query(repository), REPOSITORY_S)
+    ]
+    return Answer(rows, Table(rows, _COLUMNS))

@@ -1,0 +1,1 @@
+"""The cluster's own backups, and its rebuild from them."""
