@@ -175,7 +175,7 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
     help="Also restore what needs access outside the application, such as bind mounts of host paths.",
 )
 @no_keep_option
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation before replacing data.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask before replacing data or giving up replication.")
 @no_block_option
 @answers
 @pass_session
@@ -204,8 +204,9 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
             warn(f"the present data is kept for {KEPT_S / 86400:g} days; the restore says how to bring it back")
         else:
             warn(f"this deletes all that was written since then to {volumes}; no copy is kept of local volumes")
-        if not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
-            die("nothing was restored", FAILED)
+    asks = bool(replaces or plan.loses_replication) and not yes and sys.stdin.isatty()
+    if asks and not click.confirm("Continue?", err=True):
+        die("nothing was restored", FAILED)
     task = session.fetch(verbs.RESTORE.query_of(replace(args, snapshot=backup.id)), REPOSITORY_S)
     can_undo = plan.keeps and plan.replaces and not args.data_only
     undo = f"argosy app rollback {args.name} --data" if can_undo else ""

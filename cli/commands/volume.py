@@ -318,6 +318,7 @@ def volume_backup(
         older = older_machines(session)
         policy = _stored_policy(session, backup, change, can_list=not older).changed(change, time.time())
         job = BackupJob((name,), repository, policy.keep, max_pause, policy=policy)
+        timer = backup.timer(every, _stored_file(session, f"{backup.name}.timer")) if every else ""
     except ValueError as error:
         die(backups.without_password(str(error)), USAGE)
     if change.take_over:
@@ -328,7 +329,7 @@ def volume_backup(
         warn(f"these backups read live files and are unsafe; repeat this command after upgrading {', '.join(older)}")
     files = {f"{backup.name}.service": backup.unit(policy.plain_keep or 10_000) if older else job.unit()}
     if every:
-        files[f"{backup.name}.timer"] = backup.timer(every)
+        files[f"{backup.name}.timer"] = timer
     session.call(unit_verbs.SUBMIT(files=[UnitFile(n, text, path=n) for n, text in files.items()], replace=True))
     if every:  # first, because the backup may outlast this command
         session.call(unit_verbs.START(units=[f"{backup.name}.timer"]))
@@ -481,10 +482,14 @@ def _backups(session: ClientSession, name: str, repository: str, machine: str) -
     return msgspec.convert(rows, list[Snapshot])
 
 
+def _stored_file(session: ClientSession, unit: str) -> str:
+    rows = session.call(unit_verbs.RECORDS(units=[unit]))
+    return str(rows[0]["content"]) if rows else ""
+
+
 def _stored_policy(session: ClientSession, backup: backups.Backup, change: PolicyChange, can_list: bool) -> Policy:
     """The settings of the last command, so that a backup by hand deletes nothing that the schedule keeps."""
-    rows = session.call(unit_verbs.RECORDS(units=[f"{backup.name}.service"]))
-    text = rows[0]["content"] if rows else ""
+    text = _stored_file(session, f"{backup.name}.service")
     keep = re.search(r"--keep(?:=|-last )(\d+)", text)
     policy = Policy.of_unit(text, int(keep[1]) if keep else backups.KEEP)
     policy = replace(policy, keep=policy.keep and max(policy.keep, backups.KEEP))

@@ -13,6 +13,7 @@ from fnmatch import fnmatchcase
 from typing import NamedTuple
 
 from ..container.powers import written_by
+from ..container.seal import time_zone_mounts
 from ..container.section import ContainerSpec, named_volumes
 from ..container.writer import Writer
 from ..files.layout import synced_versions
@@ -108,7 +109,7 @@ def problem(
     """Why only an administrator may write a valid file; empty if it is confined.
 
     ``stored``: the unit's file so far, whose names and ports it may keep.  ``units``: those of the application.
-    ``is_restored``: it is from a backup, which also brings back ports, routes and placement.
+    ``is_restored``: it is from a backup, which also brings back ports, routes, placement and time zone files.
     """
     if _keys_in(text, Dialect.LEGACY) != _keys_in(text, Dialect.CURRENT):  # one of them would not be checked
         return "its lines can be read in two ways; end them with a line feed, and continue them with one backslash"
@@ -259,10 +260,13 @@ def _of_unit(application: str, unit: str, text: str, stored: str, units: Collect
         spec = parser.load_shared(unit, text)
         if spec.application != application:
             return f"{unit} needs Application={application}"
-        for power in _powers(spec.container or ContainerSpec()):
+        inner = spec.container or ContainerSpec()
+        time_zones = time_zone_mounts(inner) if is_restored else set()
+        for power in _powers(inner, time_zones):
             return f"only administrators can give a container {power} of its machine"
         kept = set(_foreign(application, parser.load_shared(unit, stored), ())) if stored else set()
         kept.update((*_ports(spec), *_path_volumes(spec)) if is_restored else ())
+        kept.update(f"the volume {path}" for path in time_zones)
         found = [one for one in _foreign(application, spec, units) if one not in kept]
     return f"{found[0]} does not belong to {application}: an administrator deploys it" if found else ""
 
@@ -342,11 +346,11 @@ def named_resources(spec: UnitSpec, inner: ContainerSpec, with_aliases: bool = T
     yield from [("the container's name {}", inner.name)] if inner.name else []
 
 
-def _powers(inner: ContainerSpec) -> list[str]:
-    """What a container has of its machine."""
+def _powers(inner: ContainerSpec, harmless: Collection[str] = ()) -> list[str]:
+    """What a container has of its machine, apart from the ``harmless`` paths."""
     paths = [mount["Source"] for mount in inner.volumes] + [b.partition(":")[0] for b in inner.binds if b[0] == "/"]
     return [
-        *(f"the path {path}" for path in paths),
+        *(f"the path {path}" for path in paths if path not in harmless),
         *(f"the network {network}" for network in inner.networks if network not in ("none", "bridge")),
         *(["a privileged hook, and so control"] if inner.has_privileged_hook else []),
         *(f"a {key}= with a variable" for key in sorted(inner.late_keys & _NEEDED_EARLY)),

@@ -15,6 +15,13 @@ _TIME_ZONE = re.compile(r"/etc/(localtime|timezone)|/usr/share/zoneinfo(/[\w+-]+
 _DECISIVE = ("Volume", "Mount", "AddCapability", "AddDevice", "PublishPort", "Runtime", "SeccompProfile")
 
 
+def time_zone_mounts(spec: ContainerSpec) -> set[str]:
+    """Return the time zone files of the machine that a container mounts, and cannot change."""
+    paths = list(powers.machine_paths(spec))
+    written = {path for path, is_written in paths if is_written}
+    return {path for path, _ in paths if _TIME_ZONE.fullmatch(path)} - written
+
+
 def breaches(spec: ContainerSpec) -> list[tuple[str, str]]:
     """Why a container cannot be sealed, as pairs of a key and a reason; empty if it can."""
     found = dict(_breaches(spec))

@@ -99,10 +99,18 @@ def for_new(volume: str, users: Users, cluster: StorageCluster | None = None) ->
     return None if why_local(volume, users) else choose(volume, users[volume], cluster)
 
 
-def for_restored(volume: str, users: Users, sync: bool | None) -> StorageChoice | None:
-    """As :func:`for_new`, with the ``sync`` that a backup has recorded; one that has none is of the earlier default."""
-    choice = for_new(volume, users)
-    return choice if choice is None or sync is None else replace(choice, sync=sync)
+def for_restored(volume: str, users: Users, sync: bool | None, is_shared: bool = False) -> StorageChoice | None:
+    """As :func:`for_new`, for a volume of a backup.
+
+    A backup records ``sync`` for each replicated volume.  Such a volume is replicated again even if a new one would not
+    be, because ``volume replicate`` leaves no trace in the unit files.
+    """
+    if sync is None:
+        return for_new(volume, users)
+    if obstacle(volume, users):
+        return None
+    choice = choose(volume, users.get(volume, ()))
+    return replace(choice, kind="shared" if is_shared else choice.kind, sync=sync)
 
 
 def record_of(volume: str, unique: str, choice: StorageChoice, size: int) -> ReplicatedVolume:

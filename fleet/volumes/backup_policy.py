@@ -116,6 +116,11 @@ class PolicyChange(Struct, frozen=True, omit_defaults=True):
     check_days: int | None = None
     dump_s: int | None = None
 
+    @property
+    def has_retention(self) -> bool:
+        """Whether it says which backups to keep."""
+        return any(rule is not None for rule in (self.keep, self.daily, self.weekly, self.monthly))
+
 
 class Candidate(NamedTuple):
     """A backup, as retention sees it."""

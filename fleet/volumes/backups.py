@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from kernel.backups import Repository, Snapshot
 
 from ..unitfile.dialect import Dialect, dialect_of, marked
-from . import backup_policy, repository_addresses
+from . import backup_policy, backup_timers, repository_addresses
 from .backup_policy import Candidate, Policy
 
 #: The secret that encrypts all backups, and those with the credentials for S3.
@@ -259,9 +259,9 @@ class Backup:
         )
         return self._unit(f"Backup of volume {self.volume}", [_shell(script)])
 
-    def timer(self, when: str) -> str:
-        """The file of the timer that starts the service; ``when`` is a value of OnCalendar=."""
-        return f"[Unit]\nDescription=Backups of volume {self.volume}\n[Timer]\nOnCalendar={when}\nPersistent=yes\n"
+    def timer(self, when: str, stored: str = "") -> str:
+        """The file of its timer; ``when`` is a value of OnCalendar=, and ``stored`` the timer's present file."""
+        return backup_timers.timer_file(f"Backups of volume {self.volume}", when, stored)
 
     def restoring(self, snapshot: str) -> str:
         """The file of a service that replaces the data with a backup; whoever runs it stops the volume's units.

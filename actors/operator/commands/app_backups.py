@@ -9,11 +9,11 @@ from msgspec.structs import replace
 from brain import commands
 from fleet.apps.backups import catalog, tasks
 from fleet.apps.backups.catalog import MANIFEST, AppBackup
+from fleet.apps.backups.saved_settings import SavedSettings
 from fleet.apps.backups.tasks import RESTORES, BackupTask, RestoreRecord
 from fleet.apps.records import APPS, AppRecord
 from fleet.conflicts import Kind, Request
 from fleet.records import key_of
-from fleet.troubles.trouble import argosy
 from fleet.version import BACKS_UP_APPLICATIONS, HAS_BACKUP_POLICIES, UNDOES_RESTORES
 from fleet.volumes import backups
 from fleet.volumes.backup_policy import PolicyChange, Takeover
@@ -23,7 +23,7 @@ from kernel.errors import BadRequest, Failed, Missing
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs.app_backup import BackupArguments, RepositoryArguments, RestoreArguments, RestorePlan, Task
-from . import app_tasks
+from . import app_settings, app_tasks
 from .admission import cancellation_warnings
 from .app_exports import live_inventory
 from .app_records import catch_up
@@ -44,11 +44,13 @@ async def back_up(call: Call, args: BackupArguments) -> Task:
     if args.policy != PolicyChange():
         fleet.require(HAS_BACKUP_POLICIES)
     before, is_extra = _task_before(fleet, args, address)
+    stored_timer = fleet.unit(tasks.backup_timer(name))
+    timer_text = stored_timer.content if stored_timer is not None else ""
 
     async def files(earlier: list[Snapshot]) -> dict[str, str]:
         try:
-            task = _changed_task(args, address, before, earlier, call.wall())
-            timer = {tasks.backup_timer(name): task.timer(args.every)} if args.every else {}
+            task = _changed_task(call, args, address, before, earlier)
+            timer = {tasks.backup_timer(name): task.timer(args.every, timer_text)} if args.every else {}
         except ValueError as error:
             raise BadRequest(str(error)) from None
         return await app_tasks.checked(call, {tasks.backup_unit(name, is_extra): task.unit(), **timer})
@@ -68,7 +70,7 @@ async def plan_takeover(call: Call, args: BackupArguments) -> Takeover:
     listed = await read_snapshots(call, call.host.machine, address, False)
     before, _ = _task_before(call.fleet, args, address)
     try:
-        task = _changed_task(args, address, before, _manifests(listed, args.name), call.wall())
+        task = _changed_task(call, args, address, before, _manifests(listed, args.name))
     except ValueError as error:
         raise BadRequest(str(error)) from None
     return catalog.takeover(listed, args.name, task.rules, call.wall())
@@ -88,7 +90,7 @@ def _task_before(fleet: FleetMirror, args: BackupArguments, address: str) -> tup
 
 
 def _changed_task(
-    args: BackupArguments, address: str, before: BackupTask | None, earlier: list[Snapshot], now: float
+    call: Call, args: BackupArguments, address: str, before: BackupTask | None, earlier: list[Snapshot]
 ) -> BackupTask:
     """The settings after a command.  The rules of ``earlier`` backups outlast their service; raises ``ValueError``."""
     is_new, before = before is None or before.repository != address, before or BackupTask(args.name, address)
@@ -96,10 +98,20 @@ def _changed_task(
         raise ValueError(f"at least 1 backup must be kept, not {args.keep}")
     rules = replace(before.rules, taken_over=0) if is_new else before.rules
     rules = rules.continuing(earlier, is_new, args.policy.take_over)
-    rules = rules.changed(args.policy if args.keep is None else replace(args.policy, keep=args.keep), now)
+    change = args.policy if args.keep is None else replace(args.policy, keep=args.keep)
+    if is_new and not change.has_retention and not any(manifest.is_own for manifest in earlier):
+        rules = rules.continuing(_restored_from(call.fleet, args.name, earlier), is_new, takes_over=True)
+    rules = rules.changed(change, call.wall())
     return BackupTask(
         args.name, address, rules.keep, before.max_pause if args.max_pause is None else args.max_pause, rules
     )
+
+
+def _restored_from(fleet: FleetMirror, name: str, manifests: list[Snapshot]) -> list[Snapshot]:
+    """The manifests of the backups that the application was restored from."""
+    record = fleet.find(AppRecord, APPS, name)
+    restored = {release.backup for release in record.releases} if record is not None else set()
+    return [manifest for manifest in manifests if manifest.id in restored]
 
 
 async def list_backups(call: Call, args: RepositoryArguments) -> list[AppBackup]:
@@ -123,23 +135,25 @@ async def plan_restore(call: Call, args: RestoreArguments) -> RestorePlan:
     copies = all_copies(call.fleet).items()
     present = {volume: copy.machine for (volume, machine), copy in copies if call.fleet.is_alive(machine)}
     replaces = {volume: present[volume] for volume in backup.volumes if volume in present}
-    warnings = [*catalog.about_origin(snapshots, args.name, backup), *_warnings(call.fleet, args.name, backup, address)]
+    warnings = [*catalog.about_origin(snapshots, args.name, backup), *_about_lost_machines(call.fleet, backup)]
+    manifest = next(snapshot for snapshot in snapshots if snapshot.id == backup.id)
+    replicated = backup.volumes.keys() & SavedSettings.of_snapshot(manifest).replicated
+    made_local = set() if app_settings.has_storage(call.fleet) else replicated - replaces.keys()
+    if made_local:
+        warnings.append(app_settings.about_missing_storage(made_local))
+    warnings += app_settings.about_schedules(call.fleet, args.name, address, manifest)
     warnings += cancellation_warnings(call, Request(Kind.RESTORE, (args.name,)))
     keeps = not args.no_keep and not call.fleet.lacking(UNDOES_RESTORES)
-    return RestorePlan(backup, replaces, warnings, keeps)
+    return RestorePlan(backup, replaces, warnings, keeps, loses_replication=bool(made_local))
 
 
-def _warnings(fleet: FleetMirror, name: str, backup: AppBackup, address: str) -> Iterator[str]:
+def _about_lost_machines(fleet: FleetMirror, backup: AppBackup) -> Iterator[str]:
     volumes, lost = backup.volumes, dict[tuple[str, str], set[str]]()
     for (volume, machine), copy in all_copies(fleet).items():
         if volume in volumes and not fleet.is_alive(machine):
             lost.setdefault((machine, copy.machine), set()).update(copy.units)
     for (machine, machine_name), units in sorted(lost.items()):
         yield from cut_off_warnings(fleet, machine, machine_name, sorted(units))
-    if fleet.unit(tasks.backup_timer(name)) is None:
-        shown = address if backups.without_password(address) == address else "REPOSITORY"
-        command = argosy("app", "backup", name, shown, "--every", "daily")
-        yield f"no backups of {name} are scheduled here, and schedules are not restored: run '{command}' afterwards"
 
 
 async def restore(call: Call, args: RestoreArguments) -> Task:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import msgspec
+from msgspec.structs import replace
 
 from brain.store import Store, prefix_end
 from fleet.apps.backups import image_tags, storage
@@ -37,6 +38,7 @@ from ..verbs import blob
 from ..verbs import volume as volume_verbs
 from ..verbs.app import AppArguments
 from ..verbs.app_backup import FileArguments, LayerArguments, StoredSecretArguments
+from . import app_settings, app_trust
 from .admission import admit
 from .app_data import SEARCH_S
 from .app_records import catch_up, contents, find_app, unit_states, with_extras
@@ -49,7 +51,12 @@ from .volumes import all_copies
 async def show_inventory(call: Call, args: AppArguments) -> Inventory | None:
     """What a backup must hold; None during a deployment, when the data may fit neither release."""
     await catch_up(call, args.name)
-    return None if find_app(call.fleet, args.name).deployment else await live_inventory(call, args.name)
+    if find_app(call.fleet, args.name).deployment:
+        return None
+    saved = await live_inventory(call, args.name)
+    settings = app_settings.settings_of(call.fleet, args.name, saved.sync)
+    beyond = await app_trust.in_another_cluster(call, args.name, saved, await specs_of(call, saved.contents))
+    return replace(saved, settings=settings, beyond=beyond)
 
 
 async def live_inventory(call: Call, name: str) -> Inventory:

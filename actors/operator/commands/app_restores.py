@@ -8,14 +8,24 @@ from msgspec.structs import replace
 
 from brain import commands
 from fleet.apps.backups import storage
+from fleet.apps.backups.manifest import Inventory
 from fleet.apps.backups.tasks import RESTORES, RESUME_S, RestoreRecord
 from fleet.apps.project import scoped
 from fleet.apps.records import APPS, AppRecord, Contents
 from fleet.files.records import SECRET_VERSIONS, Offer
 from fleet.images import names as image_names
-from fleet.records import SECRETS, UNITS, VOLUME_OPERATIONS, VOLUMES, Desired, VolumeCopy, VolumeOperation, key_of
+from fleet.records import (
+    SECRETS,
+    UNITS,
+    VOLUME_OPERATIONS,
+    VOLUMES,
+    Desired,
+    StorageChoice,
+    VolumeCopy,
+    VolumeOperation,
+    key_of,
+)
 from fleet.storage import choices
-from fleet.storage.cluster import CLUSTER
 from fleet.unitfile import parser, secrets
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import operations
@@ -41,7 +51,7 @@ from ..verbs.app_backup import (
     SwitchArguments,
 )
 from ..verbs.volume import VolumeArguments
-from . import app_contents, app_releases, app_trust, volume_operations
+from . import app_contents, app_releases, app_settings, app_trust, volume_operations
 from .app_exports import known_volumes, read_secret, specs_of, stored_specs, stored_units
 from .app_records import catch_up, unit_states
 from .edits import change_units, want
@@ -154,10 +164,11 @@ async def check(call: Call, args: CheckArguments) -> Checked:
     restored = storage.with_inner(homes, [*specs, *present])
     kept = sorted(used - restored.keys() - storage.path_volumes(present))
     warnings = [f"the volume {volume} is not in the backup, and stays as it is" for volume in kept]
-    users = choices.users_of(specs or present) if CLUSTER in fleet.items(CLUSTER) else {}
-    chosen = {
-        volume: choice for volume in homes if (choice := choices.for_restored(volume, users, saved.sync.get(volume)))
-    }
+    chosen = _storage_choices(saved, specs or present) if app_settings.has_storage(fleet) else {}
+    replicated = app_settings.replicated_among(fleet, volumes)
+    for volume in sorted(volumes.intersection(saved.sync).difference(replicated)):
+        if volume not in chosen or known.copies(volume):  # a volume that exists keeps its kind
+            warnings.append(app_settings.about_local_volume(fleet, volume))
     if request.data_only:
         return Checked(homes, {}, warnings, chosen)
     for volume, machine in (restored | _homes_of_paths(fleet, specs, request)).items():
@@ -166,6 +177,17 @@ async def check(call: Call, args: CheckArguments) -> Checked:
         known.set(volume, machine, VolumeCopy(fleet.machine_name(machine), ()))
     machines, notes = await app_releases.check_restored(call, name, new, known)
     return Checked(homes, machines, warnings + notes, chosen)
+
+
+def _storage_choices(saved: Inventory, specs: list[UnitSpec]) -> dict[str, StorageChoice]:
+    """The settings of the volumes that become replicated if they are new."""
+    users = choices.users_of(specs)
+    found = {
+        volume: choices.for_restored(volume, users, saved.sync.get(volume), volume in saved.settings.shared)
+        for group in saved.volumes.values()
+        for volume in group
+    }
+    return {volume: choice for volume, choice in found.items() if choice is not None}
 
 
 def _homes_of_paths(fleet: FleetMirror, specs: list[UnitSpec], request: RestoreRecord) -> dict[str, str]:

@@ -5,14 +5,16 @@ Every machine whose volumes are backed up can write to the repository, so a back
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from fleet.apps import confinement
+from fleet.apps.backups import image_tags
 from fleet.apps.backups.manifest import Inventory
 from fleet.apps.project import scoped
 from fleet.apps.records import APPS, AppRecord, Contents
 from fleet.images import names as image_names
 from fleet.rebuild.records import REBUILD, Rebuild, RebuildStage, unit_digest
+from fleet.troubles.report import some
 from fleet.unitfile import parser, secrets
 from fleet.unitfile.spec import UnitSpec
 
@@ -24,20 +26,34 @@ from .image_pins import find_pushed
 
 async def unconfined_units(call: Call, name: str, release: Contents) -> list[str]:
     """The files that are not confined, each with a reason, except for those of the releases that the cluster keeps."""
-    fleet, pace, found, known = call.fleet, Pace(call.actor), [], set[tuple[str, str]]()
-    known.update(await _vouched_for(call, name, release))
+    fleet = call.fleet
+    known = set(await _vouched_for(call, name, release))
     record = fleet.find(AppRecord, APPS, name)
     for number in record.kept if record is not None else ():
         known.update((unit, part.content) for unit, part in contents(fleet, name, number).parts.items())
         await call.actor.sleep(0)
+    unknown = [unit for unit, part in release.parts.items() if (unit, part.content) not in known]
+    stored = {unit: found.content if (found := fleet.unit(unit)) else "" for unit in unknown}
+    return await _unconfined(call, name, release, stored)
+
+
+async def in_another_cluster(call: Call, name: str, saved: Inventory, specs: Sequence[UnitSpec]) -> list[str]:
+    """Return why a cluster that does not have the application will restore this backup only with ``--trust``."""
+    units = await _unconfined(call, name, saved.contents, dict.fromkeys(saved.contents.parts, ""))
+    return units + await foreign_names(call, name, image_tags.for_restore(name, saved, is_trusted=False), specs)
+
+
+async def _unconfined(call: Call, name: str, release: Contents, stored: Mapping[str, str]) -> list[str]:
+    """Check the files that ``stored`` names, each against its present text.  Each reason is given once."""
+    pace = Pace(call.actor)
     own = {unit for file, part in release.parts.items() for unit in (file, *part.units)}
-    for unit, part in release.parts.items():
-        if (unit, part.content) not in known:
-            stored = fleet.unit(unit)
-            if why := confinement.problem(name, unit, part.content, stored.content if stored else "", own, True):
-                found.append(f"{unit}: {why}")
-            await pace.spend(8 * len(part.content))
-    return found
+    units_by_reason: dict[str, list[str]] = {}
+    for unit, before in stored.items():
+        text = release.parts[unit].content
+        if reason := confinement.problem(name, unit, text, before, own, is_restored=True):
+            units_by_reason.setdefault(reason, []).append(unit)
+        await pace.spend(8 * len(text))
+    return [f"{some(units)}: {reason}" for reason, units in units_by_reason.items()]
 
 
 async def _vouched_for(call: Call, name: str, release: Contents) -> list[tuple[str, str]]:

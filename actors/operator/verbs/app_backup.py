@@ -52,6 +52,7 @@ class RestorePlan(Struct, frozen=True):
     replaces: dict[str, str]
     warnings: list[str] = []
     keeps: bool = False  # the data that is replaced stays for some days
+    loses_replication: bool = False  # replicated volumes become local ones, because the cluster has no storage
 
 
 class Task(Struct, frozen=True):

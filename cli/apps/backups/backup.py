@@ -93,9 +93,12 @@ class _Attempt:
             return None
         tags = catalog.manifest_tags(inventory.release, self._parts(inventory), bool(inventory.omitted))
         logger.info("saving release %d, with its files and secrets", inventory.release)
-        self._save(MANIFEST, lambda: [manifest], [*tags, f"{POLICY_TAG}{self._task.rules}"])
+        self._save(MANIFEST, lambda: [manifest], [*tags, f"{POLICY_TAG}{self._task.rules}", *inventory.settings.tags()])
         for text in inventory.omitted:
             logger.warning("warning: not in the backup: %s", text)
+        if inventory.beyond:
+            reasons = "; ".join(inventory.beyond)
+            logger.warning("warning: a restore in a new cluster will need --trust (%s)", reasons)
         for text in inventory.notes:
             logger.info("note: %s", text)
         snapshots = repository.snapshots()

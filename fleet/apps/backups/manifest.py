@@ -8,6 +8,7 @@ import msgspec
 from msgspec import Struct
 
 from ..records import Contents
+from .saved_settings import SavedSettings
 
 #: Raised with every change that an earlier version would restore wrongly.
 FORMAT = 1
@@ -37,6 +38,8 @@ class Inventory(Struct, frozen=True):
     omitted: list[str]  # data that no backup can hold, in words
     notes: list[str]
     sync: dict[str, bool] = {}  # that setting of its replicated volumes
+    settings: SavedSettings = SavedSettings()
+    beyond: list[str] = []  # why a restore in another cluster needs --trust; a restore does not rely on it
 
 
 class _Header(Struct, frozen=True):

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from ...records import Record
 from ...scheduling.placement import STORE_FACT
 from ...unitfile.spec import UnitSpec
-from ...volumes import backups, usage
+from ...volumes import backup_timers, backups, usage
 from ...volumes.backup_jobs import PAUSE_S, SUCCESS_STATUSES, BackupJob, policy_line
 from ...volumes.backup_policy import Policy
 
@@ -148,11 +148,9 @@ class BackupTask:
         more = f"{policy_line(self.rules)}{cleanup}SuccessExitStatus={SUCCESS_STATUSES}"
         return _unit(f"Backup of {self.subject}", self.repository, arguments, more)
 
-    def timer(self, when: str) -> str:
-        """The file of its timer; ``when`` is a value of OnCalendar=."""
-        if not when.isprintable() or "\\" in when:
-            raise ValueError(f"--every {when!r}: expected a value of OnCalendar=, such as daily")
-        return f"[Unit]\nDescription=Backups of {self.application}\n[Timer]\nOnCalendar={when}\nPersistent=yes\n"
+    def timer(self, when: str, stored: str = "") -> str:
+        """The file of its timer; ``when`` is a value of OnCalendar=, and ``stored`` the timer's present file."""
+        return backup_timers.timer_file(f"Backups of {self.application}", when, stored)
 
 
 def restore_file(application: str, repository: str) -> str:

@@ -10,12 +10,16 @@ import pytest
 from fleet.apps.backups import expiry
 from fleet.apps.backups.catalog import MANIFEST
 from fleet.apps.backups.tasks import BackupTask
+from fleet.records import TimerRecord
+from fleet.unitfile import parser, timer
 from fleet.volumes.backup_policy import KEEP_ALL, POLICY_TAG, Policy
 from kernel.backups import Snapshot
 
 from ..files.site import act_as, open_site, until
 from ..shell import Shell
 from .shop import arguments, service
+
+DAY_S = 24 * 3600
 
 
 @pytest.fixture
@@ -82,3 +86,30 @@ def test_a_running_backup_is_listed_and_ends_with_its_application(shell: Shell, 
     output = shell.ok("app", "remove", "shop")
     assert "example.com/ are kept" in output and "secret" not in output
     assert shell.units() == {"backup.shop.mine"}
+
+
+def test_daily_backups_start_at_different_times_of_the_night() -> None:
+    starts = set()
+    for name in ("shop", "wiki", "mail", "git"):
+        spec = parser.load_timer(f"backup.{name}.timer", BackupTask(name, "/backups").timer("daily"))
+        first = timer.next_elapse(spec, TimerRecord("", 1.0), timer.Target(), 1.0)
+        second = timer.next_elapse(spec, TimerRecord("", 1.0, last=first), timer.Target(), first)
+        assert second - first == pytest.approx(DAY_S) and DAY_S <= first < DAY_S + 4 * 3600
+        starts.add(first // 60)
+    assert len(starts) == 4
+
+
+@pytest.mark.parametrize(
+    ("command", "unit"),
+    [("app backup shop --no-block", "backup.shop.timer"), ("volume backup /var/lib/rows", "backup-var-lib-rows.timer")],
+)
+def test_only_a_new_daily_schedule_is_delayed(shell: Shell, command: str, unit: str) -> None:
+    def delay_after(every: str) -> float:
+        shell.run("--timeout=2", *command.split(), "/backups", f"--every={every}")
+        spec = parser.load_timer(unit, shell.ok("unit", "cat", unit))
+        assert len(spec.calendars) == 1
+        return spec.randomized_delay
+
+    earlier = "[Unit]\nDescription=Backups\n[Timer]\nOnCalendar=daily\nPersistent=yes\n"
+    shell.ask("unit.submit", {"files": [{"name": unit, "content": earlier}]})
+    assert [delay_after(every) for every in ("daily", "00:00", "daily", "daily")] == [0, 0, 4 * 3600, 4 * 3600]
