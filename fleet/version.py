@@ -95,6 +95,7 @@ RELEASES_CONTAINERS = Feature("0.6.0", Scope.CONCERNED, "moving containers off a
 STEERS_VISITORS = Feature("0.6.0", Scope.ALL, "--floating-provider, or DNS records that follow the ingress")
 HAS_MAINTENANCE = Feature("0.6.0", Scope.ALL, "a maintenance window")
 BACKS_UP_ITSELF = Feature("0.6.0", Scope.ALL, "'cluster backup' or 'cluster rebuild'")
+APPLIES_SETTINGS = Feature("0.6.0", Scope.VOTERS, "'cluster apply'")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

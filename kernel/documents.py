@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, TypeAlias
 
 #: What a document consists of.
-Value: TypeAlias = "bool | str | Sequence[Value] | Mapping[str, Value]"
+Value: TypeAlias = "bool | int | str | Sequence[Value] | Mapping[str, Value]"
 
 #: Keys that need no quotes in TOML.
 _BARE_KEY = re.compile(r"[A-Za-z][A-Za-z0-9_-]*")
@@ -73,6 +73,8 @@ def _inline(value: Value) -> str:
     """A value of TOML on one line."""
     if isinstance(value, bool):
         return "true" if value else "false"
+    if isinstance(value, int):
+        return str(value)
     if isinstance(value, str):
         return '"' + "".join(c if c.isprintable() and c not in '"\\' else f"\\U{ord(c):08x}" for c in value) + '"'
     if isinstance(value, Mapping):

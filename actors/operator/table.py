@@ -100,6 +100,7 @@ from .commands.clones import api as clones
 from .commands.clones import names as clone_names
 from .commands.clones import removal as clone_removal
 from .commands.clones import targets as clone_targets
+from .commands.settings import api as settings
 from .verb import A, Verb
 from .verbs import access as access_verbs
 from .verbs import (
@@ -132,6 +133,7 @@ from .verbs import name as name_verbs
 from .verbs import network as network_verbs
 from .verbs import notify as notify_verbs
 from .verbs import rebuild as rebuild_verbs
+from .verbs import settings as settings_verbs
 from .verbs import steering as steering_verbs
 from .verbs import storage as storage_verbs
 from .verbs import trouble as trouble_verbs
@@ -399,6 +401,8 @@ _ROWS = (
     _define(rebuild_verbs.BEGIN, ADMINISTER, rebuilds.begin),
     _define(rebuild_verbs.ADVANCE, ADMINISTER, rebuilds.advance),
     _define(rebuild_verbs.COPY, ADMINISTER, rebuilds.copy, is_logged=False),
+    _define(settings_verbs.EXPORT, ADMINISTER, settings.export, is_logged=False),
+    _define(settings_verbs.PLAN, ADMINISTER, settings.plan, is_logged=False),
     _define(identity_verbs.TOKEN, ADMINISTER, identity.make_token),
     _define(identity_verbs.JOIN, ADMINISTER, identity.join),
     _define(identity_verbs.AUTHORITY, LOOK, identity.show_authority),

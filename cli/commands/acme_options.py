@@ -9,16 +9,11 @@ from urllib.parse import urlsplit
 
 import click
 
-from fleet.ingress.settings import AUTHORITY_CHARS_MAX
+from fleet.ingress.settings import AUTHORITY_CHARS_MAX, DIRECTORIES
 from kernel.text_file import read_text
 
 from ..session import USAGE, die
 
-#: The directories that have a name.
-DIRECTORIES = {
-    "letsencrypt": "https://acme-v02.api.letsencrypt.org/directory",
-    "letsencrypt-staging": "https://acme-staging-v02.api.letsencrypt.org/directory",
-}
 _LETSENCRYPT_TERMS = "https://letsencrypt.org/repository/"
 
 

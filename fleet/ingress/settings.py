@@ -10,6 +10,11 @@ from .records import IngressConfig
 
 #: The most pairs of metadata, the characters of a URL or an address, and those of the authorities of an ACME server.
 METADATA_MAX, TEXT_CHARS_MAX, AUTHORITY_CHARS_MAX = 32, 500, 64 * 1024
+#: The ACME directories that have a name.
+DIRECTORIES = {
+    "letsencrypt": "https://acme-v02.api.letsencrypt.org/directory",
+    "letsencrypt-staging": "https://acme-staging-v02.api.letsencrypt.org/directory",
+}
 _PAIR = re.compile(r"[A-Za-z0-9_.-]{1,64}=[A-Za-z0-9_.:/@+-]{1,200}")
 _EMAIL = re.compile(r"[A-Za-z0-9._+=-]+@[A-Za-z0-9.-]+")
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----")

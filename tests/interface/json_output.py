@@ -36,6 +36,7 @@ from .commands import walk
 _SERVICE = "[Service]\nExecStart=/bin/serve {}\n"
 _WEB = "ExecReload=/bin/reload\n[X-Argosy]\nPort=http\nUpdate=parallel 2, monitor 1s\n"
 FILES = {
+    "settings.yaml": "cluster: {stall-grace: 70s}\napplications: {later: {}}\n",
     "web@.service": _SERVICE.format(1) + _WEB,
     "next/web@.service": _SERVICE.format(2) + _WEB,
     "db.service": _SERVICE.format(1) + "StateDirectory=db\n[X-Argosy]\nAffinity=zone=a\n",
@@ -152,6 +153,7 @@ image prune
 cluster status
 cluster voters
 cluster stall-grace 60
+cluster apply settings.yaml
 cluster history
 cluster format
 cluster token

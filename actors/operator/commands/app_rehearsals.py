@@ -62,7 +62,7 @@ async def rehearse(call: Call, args: RehearseArguments) -> Rehearsals:
         _require_backups(call, args.name)
     await plan(call, args)
     files, _ = await read_deployed(call, args)
-    tests = _checked(args.name, args.tests, files.texts)
+    tests = checked_tests(args.name, args.tests, files.texts)
     texts = {unit: as_submitted(text) for unit, text in files.texts.items()}
     new = Candidate(texts, args.replicas, args.reading, args.checkout, args.search, args.no_snapshot, args.backs_up)
     new = replace(new, maintenance=args.maintenance)
@@ -197,7 +197,8 @@ def _require_backups(call: Call, name: str) -> None:
         raise Missing(f"no backups of {name} are set up; first run 'argosy app backup {name} REPOSITORY'")
 
 
-def _checked(name: str, tests: tuple[Probe, ...], parts: Collection[str]) -> tuple[Probe, ...]:
+def checked_tests(name: str, tests: tuple[Probe, ...], parts: Collection[str]) -> tuple[Probe, ...]:
+    """Return the tests with the names that the application's parts have, or raise why one cannot run."""
     commands_ = ["".join(test.argv) for test in tests]
     if len(tests) > TESTS_MAX or any(not 0 < len(one) <= TEST_CHARS_MAX or "\0" in one for one in commands_):
         raise BadRequest(f"tests_max: --test takes up to {TESTS_MAX} commands of 1 to {TEST_CHARS_MAX} characters")
@@ -214,7 +215,7 @@ async def _request(call: Call, args: ScheduleArguments, purpose: Purpose) -> Reh
             f"the schedule's tests were set by {before.sponsor.name}, who has another role; give your own --test"
         )
     parts = contents(call.fleet, name, app.current).parts
-    tests = _checked(name, before.tests if args.tests is None else args.tests, parts)
+    tests = checked_tests(name, before.tests if args.tests is None else args.tests, parts)
     if not 0 <= (min_age := before.min_age if args.min_age is None else args.min_age) <= AGE_S_MAX:
         raise BadRequest("--min-age: expected a time span of up to a year, such as 72h")
     if compares := before.compares if args.compares is None else args.compares:

@@ -12,7 +12,7 @@ from brain import commands
 from brain.store import Item, Store, prefix_end
 from fleet.causes import Cause
 from fleet.ingress import keepalived
-from fleet.ingress.floating import FLOATING, FLOATING_UNIT, disagreement
+from fleet.ingress.floating import FLOATING, FLOATING_UNIT, Floating, disagreement
 from fleet.ingress.front import FRONT
 from fleet.ingress.records import CONFIG, SERVING, UNIT, IngressConfig
 from fleet.ingress.settings import check_settings, is_selected
@@ -30,8 +30,9 @@ from ..fleet_mirror import FleetMirror
 from ..verbs.ingress import DisableArguments, EnableArguments
 from .edits import EDIT_TRIES
 from .ingress_acme import with_credentials
-from .ingress_election import Steering, change_election
-from .ingress_front import floating_of, front_of, holdings
+from .ingress_election import Steering, change_election, refuse_unsuitable_options
+from .ingress_front import changed_floating, floating_of, front_of, holdings
+from .supplied_secrets import read_supplied
 
 #: Seconds between two looks at the machines, and that one must have had a problem before ``enable`` stops waiting.
 POLL_S, PATIENCE_S = 0.1, 3.0
@@ -63,6 +64,7 @@ async def enable(call: Call, args: EnableArguments) -> list[ProxyRow]:
     """Store the settings and HAProxy's unit, and wait until it serves or cannot start on each of its machines."""
     await call.fleet.wait_until_ready()
     call.fleet.require(HAS_INGRESS)
+    args = await _with_token(call, args)
     config, deadline = await _store(call, args), call.actor.now() + args.within
     last, since = list[ProxyRow](), call.actor.now()
     while True:
@@ -82,6 +84,28 @@ async def enable(call: Call, args: EnableArguments) -> list[ProxyRow]:
                 raise ReplicaError(TIMED_OUT, f"the floating address has not settled; see 'argosy {details}'")
             raise ReplicaError(TIMED_OUT, f"HAProxy does not serve on {waiting} yet; see 'argosy unit status {UNIT}'")
         await call.actor.sleep(POLL_S)
+
+
+async def _with_token(call: Call, args: EnableArguments) -> EnableArguments:
+    if not args.floating_token_secret:
+        return args
+    return replace(args, floating_token=await read_supplied(call, args.floating_token_secret))
+
+
+async def check_options(call: Call, args: EnableArguments, provider: str, command: str) -> None:
+    """Raise what :func:`enable` would raise about the options themselves.  No machine and no provider is asked.
+
+    ``provider`` and ``command`` are those that the floating address would have.
+    """
+    config_item, front_item = await call.read(lambda store: (store.live.get(CONFIG), store.live.get(FRONT)))
+    stored = config_of(config_item) or IngressConfig()
+    await with_credentials(call, _settings(stored, args), stored, args)
+    front_of(call, front_item, args)
+    refuse_unsuitable_options(provider, await _with_token(call, args))
+    try:
+        changed_floating(Floating("", command=command), args)
+    except ValueError as error:
+        raise BadRequest(str(error)) from None
 
 
 def _settled_after_s(rows: list[ProxyRow]) -> float:

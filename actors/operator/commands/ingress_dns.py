@@ -19,12 +19,14 @@ from ..arguments import Arguments
 from ..call import Call
 from ..verbs.steering import DnsArguments, DnsChange
 from .ingress_election import Steering, providers_of, secret_step
+from .supplied_secrets import read_supplied
 
 #: The most characters of the credentials.
 _CREDENTIALS_CHARS_MAX = 16_384
 
 
-def _settings(call: Call, args: DnsArguments) -> DnsSettings:
+def checked_settings(call: Call, args: DnsArguments) -> DnsSettings:
+    """Return the settings to store, or raise :class:`BadRequest`."""
     if not dns.TTL_S_MIN <= args.ttl <= dns.TTL_S_MAX:
         raise BadRequest(f"--ttl: from {dns.TTL_S_MIN} to {dns.TTL_S_MAX} seconds")
     if len(args.credentials) > _CREDENTIALS_CHARS_MAX:
@@ -36,6 +38,8 @@ def _settings(call: Call, args: DnsArguments) -> DnsSettings:
 
 
 async def _credentials(call: Call, stored: DnsSettings | None, args: DnsArguments) -> str:
+    if args.credentials_secret:
+        return await read_supplied(call, args.credentials_secret)
     if args.credentials:
         return args.credentials
     if stored is None or stored.provider != args.provider:
@@ -51,7 +55,7 @@ async def enable(call: Call, args: DnsArguments) -> DnsChange:
     """Show how the records change, and unless it is a dry run, hand them to the leader and wait for its update."""
     await call.fleet.wait_until_ready()
     call.fleet.require(STEERS_VISITORS)
-    settings, stored = _settings(call, args), await call.read(Steering)
+    settings, stored = checked_settings(call, args), await call.read(Steering)
     healthy = {machine: stored.candidates[machine] for machine in staying(stored.candidates)}
     if not healthy:
         raise Failed("no machine serves the ingress; run 'argosy ingress enable' first")

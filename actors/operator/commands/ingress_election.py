@@ -135,7 +135,7 @@ async def change_election(
     provider = args.floating_provider or (before.provider if before is not None else _VRRP)
     if provider not in (*Provider, _VRRP):
         raise BadRequest(f"--floating-provider: expected {', '.join(Provider)} or {_VRRP}")
-    _refuse_unsuitable_options(provider, args)
+    refuse_unsuitable_options(provider, args)
     if provider == _VRRP and before is None:
         return ElectionChange(args)
     without_vrrp = replace(args, floating_addresses=[], floating_command="", floating_secret="")
@@ -165,7 +165,8 @@ async def change_election(
     return ElectionChange(without_vrrp, await _steps(call, stored, election, config, args))
 
 
-def _refuse_unsuitable_options(provider: str, args: EnableArguments) -> None:
+def refuse_unsuitable_options(provider: str, args: EnableArguments) -> None:
+    """Raise :class:`BadRequest` for an option that is invalid, or that the provider does not take."""
     is_cloud = provider in (Provider.HETZNER, Provider.DIGITALOCEAN)
     if not is_cloud and (args.floating_token or args.floating_endpoint or args.floating_take_over):
         options = "--floating-token-file, --floating-endpoint and --floating-take-over"

@@ -224,11 +224,9 @@ async def remove(call: Call, args: RemoveArguments) -> bool:
     return True
 
 
-async def set_metadata(call: Call, args: MetadataArguments) -> dict[str, str]:
-    """Change a machine's metadata, and return all of it."""
-    fleet = call.fleet
-    machine = fleet.find_machine(args.machine)
-    for key, value in args.metadata.items():
+def check_metadata(metadata: dict[str, str]) -> None:
+    """Raise :class:`BadRequest` unless an administrator may set these keys and values."""
+    for key, value in metadata.items():
         if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9_./-]{0,127}", key):
             raise BadRequest(
                 f"metadata key {key!r}: use letters and digits, and also _ . / - after the first character"
@@ -237,8 +235,15 @@ async def set_metadata(call: Call, args: MetadataArguments) -> dict[str, str]:
             raise BadRequest(
                 f"metadata {key}: a value can have at most {METADATA_VALUE_MAX} printable characters, and no '='"
             )
-    if ROLE_KEY in args.metadata:
+    if ROLE_KEY in metadata:
         raise BadRequest(f"metadata {ROLE_KEY}: only 'argosy storage enable' and 'disable' change it")
+
+
+async def set_metadata(call: Call, args: MetadataArguments) -> dict[str, str]:
+    """Change a machine's metadata, and return all of it."""
+    fleet = call.fleet
+    machine = fleet.find_machine(args.machine)
+    check_metadata(args.metadata)
     own = fleet.machines()[machine].metadata
 
     def change(orders: Orders) -> Orders:

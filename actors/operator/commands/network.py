@@ -125,7 +125,7 @@ async def enable(call: Call, args: EnableArguments) -> list[NetworkRow]:
     await call.fleet.wait_until_ready()
     item = await call.read(lambda store: store.live.get(CONFIG))
     before = NetworkConfig.load(item.value) if item is not None else None
-    config = await _checked_config(call, args, before)
+    config = await checked_config(call, args, before)
     if config != before:
         guard = commands.modified_at(CONFIG, item.mod if item is not None else 0)
         if not await call.transaction([guard], [commands.put(CONFIG, config.dump())]):
@@ -143,7 +143,7 @@ async def enable(call: Call, args: EnableArguments) -> list[NetworkRow]:
         await call.actor.sleep(POLL_S + len(rows) * POLL_S_PER_MACHINE)
 
 
-async def _checked_config(call: Call, args: EnableArguments, before: NetworkConfig | None) -> NetworkConfig:
+async def checked_config(call: Call, args: EnableArguments, before: NetworkConfig | None) -> NetworkConfig:
     """The configuration to store; a new one has the first default ranges that are free on all machines."""
     given = {name: value for name in NetworkConfig.__struct_fields__ if (value := getattr(args, name)) is not None}
     hosts = {record.name: host_of(record.address) for record in call.fleet.machines().values()}

@@ -7,6 +7,7 @@ from functools import partial
 from itertools import count
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from brain import commands
 from brain.commands import Compare, Operation
@@ -37,6 +38,7 @@ from ..arguments import Arguments
 from ..call import Call
 from ..verbs.notify import AddArguments, TargetArguments, TrialArguments
 from .secrets import KEYS_S, keys_actor
+from .supplied_secrets import read_supplied
 
 #: Attempts at a transaction that conflicts with the notifier's writes.
 ATTEMPTS = 5
@@ -94,6 +96,8 @@ class Added(Struct):
 
 async def add(call: Call, args: AddArguments) -> Added:
     """Store a target after its URL has been checked; nothing is sent."""
+    if args.url_secret:
+        args = replace(args, url=await read_supplied(call, args.url_secret))
     try:
         service_of(args.url)
     except ValueError as error:

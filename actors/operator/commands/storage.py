@@ -34,6 +34,7 @@ from ..arguments import Arguments
 from ..call import Call
 from ..verbs.storage import ConfigureArguments, ConnectArguments, DisableArguments, EnableArguments
 from .storage_guards import own_storage
+from .supplied_secrets import read_supplied
 
 #: Seconds between two looks at a change that is under way.
 POLL_S = 0.2
@@ -110,7 +111,7 @@ async def enable(call: Call, args: EnableArguments) -> StorageReport:
     cluster = cluster_of(item) or StorageCluster(_fsid(draw()), default_sync=_first_sync(call))
     if cluster.is_external:
         raise Failed("this cluster uses an external Ceph; disconnect it with 'argosy storage disable'")
-    devices = _new_members(call, cluster, args)
+    devices = new_members(call, cluster, args)
     if item is not None and membership.is_changing(cluster) and (devices or cluster.phase is Phase.REMOVING):
         raise Failed("the storage's machines are being changed; 'argosy storage status' shows the progress")
     if devices:
@@ -124,7 +125,7 @@ async def enable(call: Call, args: EnableArguments) -> StorageReport:
     return report
 
 
-def _new_members(call: Call, cluster: StorageCluster, args: EnableArguments) -> dict[str, str]:
+def new_members(call: Call, cluster: StorageCluster, args: EnableArguments) -> dict[str, str]:
     """The device of each machine to add, by id; empty for a file."""
     fleet, common = call.fleet, args.devices.get("", "")
     if not all(path.startswith("/") and path.isprintable() for path in args.devices.values()):
@@ -182,7 +183,13 @@ async def _all_have_aes256k(call: Call, members: list[Applicant]) -> bool:
 
 async def connect(call: Call, args: ConnectArguments) -> StorageReport:
     """Keep volumes in a Ceph that the operator runs; given again, it changes the monitors and the room."""
-    item, (cluster, key) = await _begin(call), _external(args)
+    item, cluster = await _begin(call), external_cluster(args)
+    value = (await read_supplied(call, args.value_secret)).encode() if args.value_secret else args.value.strip()
+    if not re.fullmatch(rb"[A-Za-z0-9+/=]{20,200}", value):
+        raise BadRequest(
+            f"--key-file: it must hold only the key, as 'ceph auth get-key client.{cluster.user}' prints it"
+        )
+    key = value.decode()
     cluster = replace(cluster, fsid=await call.actor.outcome(partial(_servers(call).check_external, cluster, key)))
     old = cluster_of(item)
     cluster = replace(cluster, default_sync=_first_sync(call) if old is None else old.default_sync)
@@ -194,8 +201,8 @@ async def connect(call: Call, args: ConnectArguments) -> StorageReport:
     return await status(call, args)
 
 
-def _external(args: ConnectArguments) -> tuple[StorageCluster, str]:
-    """The record without its fsid, and the key."""
+def external_cluster(args: ConnectArguments) -> StorageCluster:
+    """Return the record of an external Ceph without its fsid, or raise :class:`BadRequest`."""
     user, found = args.user.removeprefix("client."), [_MONITOR.fullmatch(text) for text in args.monitors]
     if not 0 < len(found) <= membership.MEMBERS_MAX or not all(found):
         raise BadRequest(
@@ -203,13 +210,11 @@ def _external(args: ConnectArguments) -> tuple[StorageCluster, str]:
         )
     if not all(_NAME.fullmatch(name) for name in (user, args.pool, args.file_system or "none")):
         raise BadRequest("--user, --pool and --file-system: use at most 64 letters, digits and _ . -")
-    if not re.fullmatch(rb"[A-Za-z0-9+/=]{20,200}", args.value.strip()):
-        raise BadRequest(f"--key-file: it must hold only the key, as 'ceph auth get-key client.{user}' prints it")
     if args.size < membership.GIB:
         raise BadRequest("--size: at least 1G")
     monitors = tuple(match[1] + (match[2] or f":{MONITOR_PORT}") for match in found if match)
     cluster = StorageCluster(_fsid("0" * 32), Phase.READY, user, args.pool, args.file_system)
-    return replace(cluster, external_monitors=monitors, external_room=args.size), args.value.strip().decode()
+    return replace(cluster, external_monitors=monitors, external_room=args.size)
 
 
 def _first_sync(call: Call) -> bool | None:

@@ -39,6 +39,7 @@ class EnableArguments(DisableArguments, frozen=True):
     floating_endpoint: str | None = None
     floating_take_over: bool | None = None
     floating_timeout_s: int | None = None
+    floating_token_secret: str | None = None  # the secret that has the token, instead of ``floating_token``
 
 
 class LogsArguments(Arguments, frozen=True):

@@ -11,6 +11,7 @@ class AddArguments(Arguments, frozen=True):
 
     url: str
     name: str = ""
+    url_secret: str = ""  # the secret that has the URL, instead of ``url``
 
 
 class TargetArguments(Arguments, frozen=True):

@@ -47,6 +47,7 @@ class DnsArguments(Arguments, frozen=True):
     credentials: str = ""
     ttl: int = TTL_S
     dry_run: bool = False
+    credentials_secret: str = ""  # the secret that has them, instead of ``credentials``
 
 
 class DnsChange(Struct, frozen=True):

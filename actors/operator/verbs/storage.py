@@ -31,6 +31,7 @@ class ConnectArguments(Arguments, frozen=True):
     pool: str
     size: int
     file_system: str = ""
+    value_secret: str = ""  # the secret that has the key, instead of ``value``
 
 
 class ConfigureArguments(Arguments, frozen=True):

@@ -1,0 +1,82 @@
+"""The handlers of ``cluster.settings`` and ``cluster.plan-settings``."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from fleet.apps.records import APPS_MAX
+from fleet.settings import model
+from fleet.settings.spelling import masked
+from fleet.version import APPLIES_SETTINGS
+from kernel.errors import BadRequest
+
+from ....pace import Pace
+from ...arguments import Arguments
+from ...call import Call
+from ...verbs.settings import PlanArguments, SettingsPlan
+from ..volumes import all_copies
+from . import cluster_steps, ingress_steps
+from .app_steps import AppPlanner
+from .planner import Planner
+from .stored import StoredSettings
+
+#: What one application costs, in the characters that :class:`Pace` counts.
+_APPLICATION_CHARS = 20_000
+
+
+async def export(call: Call, _: Arguments) -> model.Settings:
+    """Return the settings, without any secret."""
+    stored, pace, applications = await call.read(StoredSettings), Pace(call.actor), {}
+    for name in stored.application_names():
+        if (app := stored.application(name)) is not None:
+            if app.backup is not None:
+                app = replace(app, backup=replace(app.backup, repository=masked(app.backup.repository or "")))
+            applications[name] = app
+        await pace.spend(_APPLICATION_CHARS)
+    return replace(stored.without_applications(), applications=applications)
+
+
+async def plan(call: Call, args: PlanArguments) -> SettingsPlan:
+    """Return the commands that give the cluster these settings, after the checks that need no change."""
+    await call.fleet.wait_until_ready()
+    call.fleet.require(APPLIES_SETTINGS)
+    wanted, planner = args.settings, Planner(call)
+    if len(wanted.applications) > APPS_MAX:
+        raise BadRequest(f"apps_max: a cluster has at most {APPS_MAX} applications")
+    stored = await call.read(StoredSettings)
+    await call.actor.events_taken()
+    current = stored.without_applications()
+    await _plan_cluster(planner, current, wanted)
+    has_storage = current.storage is not None or wanted.storage is not None
+    volumes, known, pace = {name for name, _ in all_copies(call.fleet)}, {*stored.application_names()}, Pace(call.actor)
+    for name, app in wanted.applications.items():
+        live = stored.application(name) if name in known else None
+        await AppPlanner(planner, name, live).plan(app, has_storage, volumes)
+        await pace.spend(_APPLICATION_CHARS)
+    return planner.plan
+
+
+async def _plan_cluster(planner: Planner, current: model.Settings, wanted: model.Settings) -> None:
+    """Plan all but the applications.  Each section comes after those that it may depend on."""
+    section, pace = planner.section, Pace(planner.call.actor)
+    if wanted.cluster is not None:
+        before = current.cluster or model.ClusterSettings()
+        await section("cluster", cluster_steps.plan_cluster(planner, before, wanted.cluster))
+    ids = {record.name: machine for machine, record in planner.call.fleet.machines().items()}
+    for name, machine in wanted.machines.items():
+        await section(f"machines.{name}", cluster_steps.plan_machine(planner, name, ids.get(name), machine))
+        await pace.count()
+    if wanted.network is not None:
+        await section("network", cluster_steps.plan_network(planner, current.network, wanted.network))
+    if wanted.storage is not None:
+        has_network = current.network is not None or wanted.network is not None
+        await section("storage", cluster_steps.plan_storage(planner, current.storage, wanted.storage, has_network))
+    if wanted.ingress is not None:
+        await section("ingress", ingress_steps.plan_ingress(planner, current.ingress, wanted.ingress))
+        if wanted.ingress.dns is not None:
+            records = current.ingress.dns if current.ingress is not None else None
+            await section("ingress.dns", ingress_steps.plan_records(planner, records, wanted.ingress.dns))
+    if (rules := wanted.system_updates) is not None:
+        await section("system-updates", cluster_steps.plan_system_updates(planner, current.system_updates, rules))
+    for name in wanted.notifications:
+        await section(f"notifications.{name}", cluster_steps.plan_target(planner, name, current, wanted))

@@ -1,0 +1,238 @@
+"""Plans the settings of one application."""
+
+from __future__ import annotations
+
+from datetime import UTC
+
+from msgspec.structs import replace
+
+from fleet.apps import path_volumes, stored_routes
+from fleet.apps.backups import tasks
+from fleet.apps.project import check_name, scoped
+from fleet.apps.rehearsals.records import Probe
+from fleet.ingress.maintenance_page import MaintenancePage, problem_of
+from fleet.settings import model
+from fleet.settings.spelling import MASK, masked
+from fleet.sizes import format_size
+from fleet.storage.volumes import REPLICATED, ReplicatedVolume
+from fleet.troubles.trouble import argosy
+from fleet.unitfile import calendar
+from fleet.volumes import backups, host_paths
+from fleet.volumes.backup_policy import KEEP_ALL, Policy, PolicyChange
+from fleet.volumes.repository_addresses import password_in
+from kernel.errors import BadRequest, Failed, Missing
+
+from ...verbs import app as app_verbs
+from ...verbs import app_backup as backup_verbs
+from ...verbs import app_rehearsal as rehearsal_verbs
+from ...verbs import unit as unit_verbs
+from ...verbs import volume as volume_verbs
+from ...verbs.app_rehearsal import NEVER
+from ...verbs.settings import Risk
+from .. import app_backups, app_rehearsals
+from ..app_records import contents, find_app
+from .planner import Planner, differences, merged
+from .stored import SHELL, tests_of
+
+_RETENTION = ("keep_daily", "keep_weekly", "keep_monthly")
+
+
+class AppPlanner:
+    """Plans an application.  ``current`` is None while it has no live release."""
+
+    def __init__(self, planner: Planner, name: str, current: model.AppSettings | None) -> None:
+        self._planner = planner
+        self._fleet = planner.call.fleet
+        self._name = name
+        self._current = current or model.AppSettings()
+        self._is_live = current is not None
+
+    async def plan(self, wanted: model.AppSettings, has_storage: bool, local_volumes: set[str]) -> None:
+        """Plan all settings.  Volumes come first, because a conversion would disturb a backup."""
+        section, subject = self._planner.section, f"applications.{self._name}"
+        await section(subject, self._plan_own(wanted))
+        if not self._is_live:
+            return
+        for name, volume in wanted.volumes.items():
+            await section(f"{subject}.volumes.{name}", self._plan_volume(name, volume, has_storage, local_volumes))
+        if wanted.backup is not None:
+            await section(f"{subject}.backup", self._plan_backup(wanted.backup))
+        if wanted.verify is not None:
+            has_backup = wanted.backup is not None or self._current.backup is not None
+            await section(f"{subject}.verify", self._plan_drills(wanted.verify, has_backup))
+        if wanted.updates is not None:
+            await section(f"{subject}.updates", self._plan_schedule(self._current.updates, wanted.updates))
+
+    async def _plan_own(self, wanted: model.AppSettings) -> None:
+        planner, name, current = self._planner, check_name(self._name), self._current
+        if problem := problem_of(MaintenancePage(wanted.maintenance_page or "")):
+            raise BadRequest(problem)
+        for schedule in (wanted.backup, wanted.verify, wanted.updates):
+            if schedule is not None and schedule.every not in (None, NEVER):
+                _check_calendar(schedule.every or "", planner.call.wall())
+        if wanted.backup is not None and wanted.backup.repository is not None:
+            backups.check_repository(wanted.backup.repository)
+        options = self._deploy_options(wanted)
+        deployment = argosy("app", "deploy", "PATH", "--name", name, *options)
+        if not self._is_live:
+            planner.postpone("it is not deployed; deploy it, and apply the file again", deployment)
+            return
+        if options:
+            planner.postpone("routes and omitted services change only with a deployment", deployment)
+        if wanted.keep_releases is not None and (changes := differences(current, wanted, "keep_releases")):
+            command = app_verbs.KEEP(name, wanted.keep_releases)
+            if wanted.keep_releases < (current.keep_releases or 0):
+                planner.step(changes.values(), command, Risk.RETENTION, "older releases and their images are deleted")
+            else:
+                planner.step(changes.values(), command)
+        if changes := differences(current, wanted, "maintenance_page", "retry_after"):
+            command = app_verbs.MAINTENANCE(name, html=wanted.maintenance_page, retry_after_s=wanted.retry_after)
+            planner.step(changes.values(), command)
+
+    def _deploy_options(self, wanted: model.AppSettings) -> list[str]:
+        """Return the options of the deployment that would store the wanted routes and omissions."""
+        options = []
+        if wanted.routes is not None:
+            old = {stored_routes.choice_of(text) for text in self._current.routes or ()}
+            new = {stored_routes.choice_of(text): text for text in wanted.routes}
+            options += [("--route", text) for choice, text in new.items() if choice not in old]
+            dropped = {choice.subject for choice in old} - {choice.subject for choice in new}
+            options += [("--no-route", route) for route in sorted(dropped)]
+        if wanted.omit is not None:
+            omitted = set(self._current.omit or ())
+            options += [("--omit", service) for service in wanted.omit if service not in omitted]
+            options += [("--no-omit", service) for service in sorted(omitted.difference(wanted.omit))]
+        return [word for option in options for word in option]
+
+    async def _plan_volume(self, name: str, wanted: model.VolumeSettings, has_storage: bool, local: set[str]) -> None:
+        planner, path = self._planner, host_paths.normalized(name) if name.startswith("/") else ""
+        volume = host_paths.volume_of(self._name, path) if path else name
+        if not volume.startswith(scoped(self._name, "")):
+            raise BadRequest(f"expected a host path, or a name from 'argosy volume list' like {self._name}.data")
+        if wanted.storage != "local" and not has_storage:
+            raise Failed("replicated storage is not enabled; add 'storage: {}' to the file")
+        record = self._fleet.find(ReplicatedVolume, REPLICATED, volume)
+        if record is not None and record.is_active:
+            self._plan_replicated(volume, record, wanted)
+            return
+        exists = volume in local
+        if exists and wanted.storage == "local":
+            return
+        if not exists and not (path and self._mounts(path)):
+            planner.postpone(f"{self._name} {'does not mount this path' if path else 'has no such volume yet'}")
+            return
+        if path and (why := host_paths.refusal(self._name, path)):
+            raise BadRequest(why)
+        command = volume_verbs.REPLICATE(volume, wanted.storage == "shared", wanted.size or 0)
+        change = f"storage: {'local' if exists else 'host path'} -> {wanted.storage}"
+        stopped = "its services are" if exists else "the whole application is"
+        planner.step([change], command, Risk.CONVERSION, f"{stopped} stopped for the last pass of the copy")
+        if wanted.storage == "local" and has_storage:  # there, a host path always becomes a replicated volume
+            self._localize(volume, "block")
+
+    def _plan_replicated(self, volume: str, record: ReplicatedVolume, wanted: model.VolumeSettings) -> None:
+        if wanted.storage == "local":
+            self._localize(volume, record.kind)
+        elif wanted.storage != record.kind:
+            reason = f"a {record.kind} volume must become a local one first"
+            self._planner.postpone(reason, argosy("volume", "localize", volume))
+        elif wanted.size is not None and wanted.size > record.size:
+            change = f"size: {format_size(record.size)} -> {format_size(wanted.size)}"
+            self._planner.step([change], volume_verbs.RESIZE(volume, wanted.size))
+
+    def _localize(self, volume: str, kind: str) -> None:
+        warning = "its services are stopped for the copy; it loses its snapshots, and will not survive its machine"
+        self._planner.step([f"storage: {kind} -> local"], volume_verbs.LOCALIZE(volume), Risk.CONVERSION, warning)
+
+    def _parts(self) -> dict[str, str]:
+        return contents(self._fleet, self._name, find_app(self._fleet, self._name).current).by_name()
+
+    def _mounts(self, path: str) -> bool:
+        return bool(path_volumes.PathRewriter(self._name, {path}, self._parts().values()).volumes)
+
+    async def _plan_backup(self, wanted: model.BackupSettings) -> None:
+        planner, current = self._planner, self._current.backup
+        if current is not None and wanted.repository == masked(current.repository or ""):
+            wanted = replace(wanted, repository=current.repository)
+        new = merged(current or model.BackupSettings(every=NEVER), wanted)
+        if not new.repository:
+            raise BadRequest("repository is required")
+        if password_in(new.repository) == MASK:
+            remedy = argosy("app", "backup", self._name, "REPOSITORY")
+            raise Missing(f"the password in the repository's address is missing; give it once with '{remedy}'")
+        await planner.require_secrets(*backups.secrets_of(new.repository))
+        changes, timer = differences(current, wanted), tasks.backup_timer(self._name)
+        if new.every == NEVER and changes.keys() & {"every", "repository"} and self._fleet.unit(timer) is not None:
+            planner.step([changes.pop("every", "remove the stopped timer")], unit_verbs.DESTROY([timer]))
+        if not changes:
+            return
+        policy = PolicyChange(
+            keep=wanted.keep,
+            daily=wanted.keep_daily,
+            weekly=wanted.keep_weekly,
+            monthly=wanted.keep_monthly,
+            check_days=wanted.check_days,
+            dump_s=wanted.dump_timeout,
+        )
+        Policy(new.keep if new.keep is not None else Policy().keep).changed(policy, 0.0)
+        every = "" if new.every == NEVER else new.every or ""
+        args = backup_verbs.BackupArguments(self._name, new.repository, every, None, wanted.max_pause, policy)
+        command = backup_verbs.BACKUP.of(args)
+        if current is not None and _keeps_less(current, new):
+            warning = "a backup starts at once, and deletes those that the new rules do not keep"
+            planner.step(changes.values(), command, Risk.RETENTION, warning)
+        elif "repository" in changes and (deleted := await self._deleted_by(args)):
+            warning = f"a backup starts at once, and deletes {deleted} of those that this cluster has made there before"
+            planner.step(changes.values(), command, Risk.RETENTION, warning)
+        else:
+            planner.step(changes.values(), command, warning="a backup starts at once")
+
+    async def _deleted_by(self, args: backup_verbs.BackupArguments) -> int:
+        """Count the backups that an earlier schedule has left in a repository, and that these rules would delete."""
+        try:
+            return (await app_backups.plan_takeover(self._planner.call, args)).deleted
+        except Failed:  # there is no repository yet, or the step will fail to open it too
+            return 0
+
+    async def _plan_drills(self, wanted: model.DrillSettings, has_backup: bool) -> None:
+        if not has_backup and wanted.every != NEVER:
+            raise BadRequest("there are no backups to verify; add backup to the application")
+        await self._plan_schedule(self._current.verify, wanted)
+
+    async def _plan_schedule(self, current: model.DrillSettings | None, wanted: model.DrillSettings) -> None:
+        verb = rehearsal_verbs.UPDATE if isinstance(wanted, model.UpdateSettings) else rehearsal_verbs.VERIFY
+        if wanted.every == NEVER:
+            if current is not None:
+                self._planner.step([f"every: {current.every} -> {NEVER}"], verb(self._name, NEVER))
+            return
+        if not (every := wanted.every or (current.every if current is not None else None)):
+            raise BadRequest("every is required")
+        args = rehearsal_verbs.ScheduleArguments(self._name, every)
+        if wanted.tests is not None:
+            probes = app_rehearsals.checked_tests(self._name, tuple(map(_probe, wanted.tests)), self._parts())
+            args, wanted = replace(args, tests=probes), replace(wanted, tests=tests_of(probes))
+        if isinstance(wanted, model.UpdateSettings):
+            args = replace(args, min_age=wanted.min_age, compares=wanted.compare, maintenance=wanted.maintenance)
+        if changes := differences(current, wanted):
+            self._planner.step(changes.values(), verb.of(args))
+
+
+def _check_calendar(text: str, now: float) -> None:
+    try:
+        is_due = calendar.parse(text).next_after(now, UTC) is not None
+    except ValueError as error:
+        raise BadRequest(f"every: {error}; expected daily, weekly, another value of OnCalendar=, or {NEVER}") from None
+    if not is_due:
+        raise BadRequest(f"every: the calendar {text!r} has no time in the future")
+
+
+def _keeps_less(old: model.BackupSettings, new: model.BackupSettings) -> bool:
+    if new.keep == KEEP_ALL or old.keep == KEEP_ALL:
+        return new.keep != KEEP_ALL
+    return any(getattr(new, rule) < getattr(old, rule) for rule in ("keep", *_RETENTION))
+
+
+def _probe(test: model.CheckSettings) -> Probe:
+    if not "".join(test.command).strip():
+        raise BadRequest("tests: a command is empty, so it would always pass")
+    return Probe(test.service, (*SHELL, test.command) if isinstance(test.command, str) else test.command)

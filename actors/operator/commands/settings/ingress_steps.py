@@ -1,0 +1,126 @@
+"""Plans the settings of the ingress, its floating address and its DNS records."""
+
+from __future__ import annotations
+
+from msgspec import convert
+from msgspec.structs import replace
+
+from fleet.ingress import floating, front
+from fleet.ingress.settings import DIRECTORIES
+from fleet.settings import model
+from fleet.steering import dns
+from fleet.steering.records import DNS_SECRET, TOKEN_SECRET, Provider
+from kernel.errors import BadRequest
+
+from ...verbs import ingress as ingress_verbs
+from ...verbs import steering as steering_verbs
+from ...verbs.settings import Risk
+from .. import ingress, ingress_dns
+from .planner import Planner, differences, mentioned, merged
+
+_CLOUDS = (Provider.HETZNER, Provider.DIGITALOCEAN)
+#: The arguments of ``ingress enable`` whose names do not follow from those of their settings.
+_ARGUMENTS = {"stop_notice": "stop_notice_s", "acme_url": "acme", "floating_timeout": "floating_timeout_s"}
+_OWN = ("machine_metadata", "trusted_proxies", "proxy_protocol", "stop_notice")
+
+
+async def plan_ingress(planner: Planner, current: model.IngressSettings | None, wanted: model.IngressSettings) -> None:
+    """Plan one ``ingress enable`` with everything but the DNS records."""
+    wanted = _canonical(wanted)
+    own = differences(current, wanted, *_OWN)
+    changes = [*own.values()] if current is not None else ["enable", *own.values()]
+    options: dict[str, object] = {name: getattr(wanted, name) for name in own}
+    current = current or model.IngressSettings()
+    risk, warnings = None, []
+
+    acme = wanted.acme or model.AcmeSettings()
+    shared = wanted.floating or model.FloatingSettings()
+    await planner.require_secrets(acme.eab_secret, acme.dns_secret, shared.secret)
+    if changed := differences(current.acme, acme):
+        changes += (f"acme.{change}" for change in changed.values())
+        options |= {f"acme_{name}": value for name, value in mentioned(acme).items()}
+        if "url" in changed and acme.url:
+            warnings.append("this accepts the terms of service of the ACME server")
+
+    before = current.floating or model.FloatingSettings((), "vrrp")
+    shared, changed = await _floating(planner, before, shared)
+    after = merged(before, shared)
+    if changed:
+        changes += (f"floating.{change}" for change in changed.values())
+        options |= {f"floating_{name}": value for name, value in mentioned(shared).items()}
+        is_added = not set(after.addresses or ()) <= set(before.addresses or ())
+        if is_added or ((after.addresses or after.command) and changed.keys() - {"addresses", "timeout"}):
+            risk = Risk.TAKEOVER
+            what = ", ".join(after.addresses or ()) or "whatever the floating command moves"
+            warnings.append(f"this cluster takes over {what}, even if another server has it")
+            if after.provider in _CLOUDS:
+                options["floating_take_over"] = True
+
+    if changes:
+        given = {_ARGUMENTS.get(name, name): value for name, value in options.items()}
+        args = convert(given, ingress_verbs.EnableArguments)
+        await ingress.check_options(planner.call, args, after.provider or "", after.command or "")
+        planner.step(changes, ingress_verbs.ENABLE_WITH_PROVIDER.of(args), risk, "; ".join(warnings))
+
+
+def _canonical(wanted: model.IngressSettings) -> model.IngressSettings:
+    """Return the settings as the command stores them, so that another spelling is no change."""
+    if wanted.trusted_proxies:
+        wanted = replace(wanted, trusted_proxies=front.ranges("trusted-proxies", wanted.trusted_proxies))
+    if wanted.proxy_protocol:
+        wanted = replace(wanted, proxy_protocol=front.ranges("proxy-protocol", wanted.proxy_protocol))
+    if wanted.acme is not None and wanted.acme.url in DIRECTORIES:
+        wanted = replace(wanted, acme=replace(wanted.acme, url=DIRECTORIES[wanted.acme.url]))
+    return wanted
+
+
+async def _floating(
+    planner: Planner, before: model.FloatingSettings, wanted: model.FloatingSettings
+) -> tuple[model.FloatingSettings, dict[str, str]]:
+    """Return the settings to send, which name the token only if it is a new one, and the changes."""
+    if wanted.addresses:
+        wanted = replace(wanted, addresses=floating.parse_addresses(wanted.addresses))
+    if wanted.endpoint:
+        wanted = replace(wanted, endpoint=wanted.endpoint.rstrip("/"))
+    changed, after = differences(before, wanted), merged(before, wanted)
+    if after.provider not in (*Provider, "vrrp"):
+        raise BadRequest(f"floating.provider: expected {', '.join(Provider)} or vrrp")
+    if after.provider == Provider.COMMAND and wanted.provider and not after.command:
+        raise BadRequest("floating.provider command needs floating.command")
+    if after.provider not in _CLOUDS:
+        if wanted.token_secret:
+            raise BadRequest(f"floating.token-secret needs the provider {' or '.join(_CLOUDS)}")
+        return wanted, changed
+    if not after.addresses:
+        if wanted.provider:
+            raise BadRequest(f"floating.provider {wanted.provider} needs floating.addresses")
+        return replace(wanted, token_secret=None), changed
+    if await planner.new_credential(TOKEN_SECRET, wanted.token_secret, not changed.keys() & {"provider", "endpoint"}):
+        return wanted, changed | {"token": f"token: from the secret {wanted.token_secret}"}
+    return replace(wanted, token_secret=None), changed
+
+
+async def plan_records(planner: Planner, current: model.RecordSettings | None, wanted: model.RecordSettings) -> None:
+    """Plan the DNS records.  An empty list of names ends their maintenance."""
+    if wanted.names == ():
+        if current is not None:
+            planner.step(["stop maintaining the records, which stay as they are"], steering_verbs.DISABLE_DNS())
+        return
+    new = merged(current or model.RecordSettings(ttl=dns.TTL_S), wanted)
+    if not (new.names and new.zones and new.provider and new.ttl):
+        raise BadRequest("names, zones and provider are required")
+    args = steering_verbs.DnsArguments(list(new.names), list(new.zones), new.provider, ttl=new.ttl)
+    zones = ingress_dns.checked_settings(planner.call, args).zones
+    changed = differences(current, replace(new, names=tuple(sorted(zones)), zones=tuple(sorted({*zones.values()}))))
+    if await planner.new_credential(DNS_SECRET, wanted.credentials_secret, "provider" not in changed):
+        changed["credentials"] = f"credentials: from the secret {wanted.credentials_secret}"
+        args = replace(args, credentials_secret=wanted.credentials_secret or "")
+    if not changed:
+        return
+    kept = (current.names or ()) if current is not None and changed.keys() <= {"names", "zones", "ttl"} else ()
+    command = steering_verbs.ENABLE_DNS.of(args)
+    if taken := sorted(zones.keys() - set(kept)):
+        warning = f"this cluster replaces the A and AAAA records of {', '.join(taken)}"
+        planner.step(changed.values(), command, Risk.TAKEOVER, warning)
+    else:
+        planner.step(changed.values(), command)

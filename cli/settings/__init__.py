@@ -1,0 +1,1 @@
+"""Reads, writes and applies a file with the settings of a cluster."""

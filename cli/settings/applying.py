@@ -1,0 +1,123 @@
+"""Fetches the cluster's settings and plans, and takes the steps of a plan."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TypeVar
+
+import click
+import msgspec
+
+from actors.operator.verb import Query
+from actors.operator.verbs import app_backup as backup_verbs
+from actors.operator.verbs import app_rehearsal as rehearsal_verbs
+from actors.operator.verbs import ingress as ingress_verbs
+from actors.operator.verbs import network as network_verbs
+from actors.operator.verbs import settings as settings_verbs
+from actors.operator.verbs import volume as volume_verbs
+from actors.operator.verbs.settings import PendingSetting, SettingsPlan, SettingsStep
+from fleet.apps.rehearsals.records import Purpose
+from fleet.settings.model import Settings
+from fleet.version import APPLIES_SETTINGS, refusal
+
+from ..apps import progress, rehearsals
+from ..machine_versions import machines_lacking
+from ..output import volume_progress
+from ..output.show import PROBLEMS_SHOWN, cell
+from ..session import FAILED, USAGE, ClientSession, die, warn
+
+_Answer = TypeVar("_Answer")
+#: Seconds that a plan or a step may take at least.  Repositories, providers and a new storage take minutes.
+_STEP_S = 330.0
+_PURPOSES = {rehearsal_verbs.UPDATE.name: Purpose.UPDATE, rehearsal_verbs.VERIFY.name: Purpose.DRILL}
+
+
+def _fetch(session: ClientSession, query: Query[_Answer]) -> _Answer:
+    try:
+        return session.fetch(query, max(session.timeout, _STEP_S))
+    except msgspec.ValidationError as error:
+        die(f"the cluster has a setting that this client does not know ({error}); upgrade the client", FAILED)
+    except SystemExit as ended:
+        if ended.code == USAGE and (older := machines_lacking(session, APPLIES_SETTINGS)):
+            warn(refusal(APPLIES_SETTINGS, older))
+        raise
+
+
+def export_settings(session: ClientSession) -> Settings:
+    """Return the cluster's settings."""
+    return _fetch(session, settings_verbs.EXPORT.query())
+
+
+def plan_settings(session: ClientSession, settings: Settings) -> SettingsPlan:
+    """Return the plan that leads to these settings, or exit with all that is wrong with them."""
+    plan = _fetch(session, settings_verbs.PLAN.query(settings))
+    for problem in plan.problems:
+        warn(cell(problem))
+    if plan.problems:
+        die("nothing was changed", USAGE)
+    return plan
+
+
+def show_plan(plan: SettingsPlan, err: bool = False) -> None:
+    """Print the steps and the pending settings."""
+    for step in plan.steps:
+        click.echo(f"{cell(step.subject)}:", err=err)
+        for change in step.changes:
+            click.echo(f"  {cell(change)}", err=err)
+        if step.warning:
+            consent = f" (needs --allow {step.risk})" if step.risk is not None else ""
+            click.echo(f"  ! {cell(step.warning)}{consent}", err=err)
+    for pending in plan.pending:
+        click.echo(_pending_text(pending), err=err)
+
+
+def _pending_text(pending: PendingSetting) -> str:
+    text = cell(f"{pending.subject}: pending: {pending.reason}")
+    return f"{text}\n  {cell(pending.remedy)}" if pending.remedy else text
+
+
+def apply_steps(session: ClientSession, steps: Sequence[SettingsStep]) -> None:
+    """Take the steps in order, without any question.  Exit at the first failure, and say what is left."""
+    for done, step in enumerate(steps):
+        try:
+            _take(session, step)
+        except (SystemExit, KeyboardInterrupt):
+            warn(
+                f"stopped at {cell(step.subject)}, after {done} of {len(steps)} steps; "
+                "repeating the command continues from there"
+            )
+            raise
+        click.echo(f"{cell(step.subject)}: applied", err=True)
+
+
+def _take(session: ClientSession, step: SettingsStep) -> None:
+    """Send a command, and check its answer as the command line does for that command."""
+    verb = step.command.verb
+    answer = session.call(step.command, max(session.timeout, _STEP_S))
+    problems: list[str] = []
+    if verb == network_verbs.ENABLE.name:
+        problems = [f"{row['machine']}: {row['detail']}" for row in answer if row["state"] == "failed"]
+    elif verb == ingress_verbs.ENABLE_WITH_PROVIDER.name:
+        problems = [f"{row['machine']}: {row['problem']}" for row in answer if row["problem"]]
+    elif verb in (volume_verbs.REPLICATE.name, volume_verbs.LOCALIZE.name):
+        problems = _follow_conversion(session, volume_progress.read(answer))
+    elif verb == backup_verbs.BACKUP.name:
+        warn(f"a backup has started; 'argosy unit logs {msgspec.convert(answer, backup_verbs.Task).unit}' shows it")
+    elif verb in _PURPOSES:
+        args = msgspec.convert(step.command.args, rehearsal_verbs.ScheduleArguments)
+        if args.every != rehearsal_verbs.NEVER:
+            rehearsals.warn_of_obstacles(session, _PURPOSES[verb], args)
+    if problems:
+        die(cell("; ".join(problems[:PROBLEMS_SHOWN])), FAILED)
+
+
+def _follow_conversion(session: ClientSession, row: volume_verbs.OperationRow) -> list[str]:
+    """Wait until a volume is converted and its services run; return what went wrong."""
+    row = volume_progress.follow(session, row)
+    if row.path:
+        release = progress.follow(session, row.volume.partition(".")[0], row.release, is_quiet=True)
+        if release["state"] == "failed":
+            return [f"{row.path}: {release['reason']}"]
+    if row.phase == "failed":
+        return [f"{row.volume}: {row.summary}; the data is unchanged"]
+    return [f"not running: {unit}" for unit in row.failing or row.starting]
