@@ -28,8 +28,8 @@ _CONSEQUENCES = {
 def cluster_export(session: ClientSession) -> None:
     """Print the cluster's settings as YAML, to keep them in Git.
 
-    These are the settings of the network, storage, ingress, notifications and system updates, and each application's
-    stored routes, replicated volumes, backups and updates. Secrets appear by name only.
+    These are the settings of the network, storage, ingress, notifications, system updates and backups, and each
+    application's stored routes, replicated volumes, backups and updates. Secrets appear by name only.
     """
     click.echo(file.dump(applying.export_settings(session)).encode(), nl=False)
 

@@ -13,6 +13,7 @@ from actors.operator.verbs import app_backup as backup_verbs
 from actors.operator.verbs import app_rehearsal as rehearsal_verbs
 from actors.operator.verbs import ingress as ingress_verbs
 from actors.operator.verbs import network as network_verbs
+from actors.operator.verbs import rebuild as rebuild_verbs
 from actors.operator.verbs import settings as settings_verbs
 from actors.operator.verbs import volume as volume_verbs
 from actors.operator.verbs.settings import PendingSetting, SettingsPlan, SettingsStep
@@ -103,6 +104,10 @@ def _take(session: ClientSession, step: SettingsStep) -> None:
         problems = _follow_conversion(session, volume_progress.read(answer))
     elif verb == backup_verbs.BACKUP.name:
         warn(f"a backup has started; 'argosy unit logs {msgspec.convert(answer, backup_verbs.Task).unit}' shows it")
+    elif verb == rebuild_verbs.BACKUP.name:
+        begun = msgspec.convert(answer, rebuild_verbs.BackupBegun)
+        for text in (f"a backup has started; 'argosy unit logs {begun.task.unit}' shows it", *begun.warnings):
+            warn(cell(text))
     elif verb in _PURPOSES:
         args = msgspec.convert(step.command.args, rehearsal_verbs.ScheduleArguments)
         if args.every != rehearsal_verbs.NEVER:

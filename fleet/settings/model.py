@@ -156,7 +156,7 @@ class TargetSettings(_Section, frozen=True):
 
 
 class BackupSettings(_Section, frozen=True):
-    """The options of ``app backup``.  ``keep`` is 0 if all backups are kept."""
+    """The options of ``app backup`` or ``cluster backup``.  ``keep`` is 0 if all backups are kept."""
 
     repository: str | None = None
     every: str | None = None
@@ -224,6 +224,7 @@ class Settings(_Section, frozen=True):
     ingress: IngressSettings | None = None
     system_updates: SystemUpdateSettings | None = None
     notifications: dict[_Target, TargetSettings] = {}
+    backup: BackupSettings | None = None
     applications: dict[str, AppSettings] = {}
 
 

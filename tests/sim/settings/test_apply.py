@@ -37,6 +37,7 @@ volume replicate shop.data --size 1536M
 app releases shop --keep 12
 app maintenance set shop --retry-after 5min
 app backup shop /backups --every daily --keep 7 --keep-daily 14 --max-pause 2.5 --check-days 0 --no-block
+cluster backup /backups --every hourly --keep 5 --keep-weekly 8 --no-block
 app backup shop --verify weekly --test web check_--all
 app update shop --every 3:00 --min-age 72h --compare --maintenance --test web ["check","on"]
 """
@@ -54,6 +55,7 @@ def test_a_new_cluster_gets_the_settings_that_were_typed_into_the_old_one(tmp_pa
     assert "s3cret" not in text and "127.0.0.1" not in text
     assert settings["machines"] == {"m2": {"metadata": {"zone": "no"}}}
     assert settings["notifications"] == {"ops": {"url-secret": "notify-ops"}}
+    assert (settings["backup"]["every"], settings["backup"]["keep-weekly"]) == ("hourly", 8)
     shop = settings["applications"]["shop"]
     assert shop["volumes"] == {"shop.data": {"storage": "block", "size": "1536M"}}
     assert (shop["backup"]["keep-daily"], shop["backup"]["max-pause"]) == (14, "2.5s")
@@ -112,6 +114,8 @@ def test_an_invalid_setting_is_refused_before_the_first_change(estate):
         "system-updates: {windows: [Saturday]}": "CALENDAR for TIME",
         "notifications: {ops: {url-secret: junk}}": "notifications.ops",
         "notifications: {a: {url-secret: url}, b: {url-secret: copy}}": "the same URL",
+        "backup: {repository: /backups, max-pause: 1s}": "only to the backups of applications",
+        "backup: {repository: relative}": "neither an absolute path",
         BACKUP % "every: sometimes": "OnCalendar",
         BACKUP % "keep: all, keep-daily: 3": "has no effect",
         "applications: {shop: {backup: {repository: 's3:https://s3.test/b'}}}": "secret set s3-access-key-id",
@@ -154,6 +158,8 @@ def test_a_shorter_retention_needs_consent_and_a_longer_one_does_not(estate):
     for text in (BACKUP % "keep: 6", BACKUP % "keep: 9, keep-weekly: 0", "applications: {shop: {keep-releases: 3}}"):
         estate.assert_refused(text, "add --allow retention", "--yes", "--allow", "takeover")
     assert "add --allow retention" in estate.apply("cluster: {history-age: 10min}", status=2)
+    estate.assert_converges("backup: {repository: /backups, every: daily}")
+    estate.assert_refused("backup: {keep: 29}", "add --allow retention")
     estate.assert_converges(BACKUP % "keep: all")
     estate.assert_refused(BACKUP % "keep: 1000", "add --allow retention")
     estate.assert_converges(BACKUP % "keep: 2", "--allow", "retention")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from fleet.apps.backups.tasks import WHOLE_CLUSTER
 from fleet.apps.records import APPS_MAX
 from fleet.settings import model
 from fleet.settings.spelling import masked
@@ -17,6 +18,7 @@ from ...verbs.settings import PlanArguments, SettingsPlan
 from ..volumes import all_copies
 from . import cluster_steps, ingress_steps
 from .app_steps import AppPlanner
+from .backup_steps import plan_backup
 from .planner import Planner
 from .stored import StoredSettings
 
@@ -29,11 +31,14 @@ async def export(call: Call, _: Arguments) -> model.Settings:
     stored, pace, applications = await call.read(StoredSettings), Pace(call.actor), {}
     for name in stored.application_names():
         if (app := stored.application(name)) is not None:
-            if app.backup is not None:
-                app = replace(app, backup=replace(app.backup, repository=masked(app.backup.repository or "")))
-            applications[name] = app
+            applications[name] = replace(app, backup=_without_password(app.backup))
         await pace.spend(_APPLICATION_CHARS)
-    return replace(stored.without_applications(), applications=applications)
+    others = stored.without_applications()
+    return replace(others, backup=_without_password(others.backup), applications=applications)
+
+
+def _without_password(backup: model.BackupSettings | None) -> model.BackupSettings | None:
+    return replace(backup, repository=masked(backup.repository or "")) if backup is not None else None
 
 
 async def plan(call: Call, args: PlanArguments) -> SettingsPlan:
@@ -53,6 +58,8 @@ async def plan(call: Call, args: PlanArguments) -> SettingsPlan:
         live = stored.application(name) if name in known else None
         await AppPlanner(planner, name, live).plan(app, has_storage, volumes)
         await pace.spend(_APPLICATION_CHARS)
+    if wanted.backup is not None:  # last, so that its first backup has all other settings
+        await planner.section("backup", plan_backup(planner, WHOLE_CLUSTER, current.backup, wanted.backup))
     return planner.plan
 
 

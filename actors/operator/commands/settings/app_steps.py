@@ -2,39 +2,29 @@
 
 from __future__ import annotations
 
-from datetime import UTC
-
 from msgspec.structs import replace
 
 from fleet.apps import path_volumes, stored_routes
-from fleet.apps.backups import tasks
 from fleet.apps.project import check_name, scoped
 from fleet.apps.rehearsals.records import Probe
 from fleet.ingress.maintenance_page import MaintenancePage, problem_of
 from fleet.settings import model
-from fleet.settings.spelling import MASK, masked
 from fleet.sizes import format_size
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.troubles.trouble import argosy
-from fleet.unitfile import calendar
 from fleet.volumes import backups, host_paths
-from fleet.volumes.backup_policy import KEEP_ALL, Policy, PolicyChange
-from fleet.volumes.repository_addresses import password_in
-from kernel.errors import BadRequest, Failed, Missing
+from kernel.errors import BadRequest, Failed
 
 from ...verbs import app as app_verbs
-from ...verbs import app_backup as backup_verbs
 from ...verbs import app_rehearsal as rehearsal_verbs
-from ...verbs import unit as unit_verbs
 from ...verbs import volume as volume_verbs
 from ...verbs.app_rehearsal import NEVER
 from ...verbs.settings import Risk
-from .. import app_backups, app_rehearsals
+from .. import app_rehearsals
 from ..app_records import contents, find_app
-from .planner import Planner, differences, merged
+from .backup_steps import plan_backup
+from .planner import Planner, check_calendar, differences
 from .stored import SHELL, tests_of
-
-_RETENTION = ("keep_daily", "keep_weekly", "keep_monthly")
 
 
 class AppPlanner:
@@ -56,7 +46,9 @@ class AppPlanner:
         for name, volume in wanted.volumes.items():
             await section(f"{subject}.volumes.{name}", self._plan_volume(name, volume, has_storage, local_volumes))
         if wanted.backup is not None:
-            await section(f"{subject}.backup", self._plan_backup(wanted.backup))
+            await section(
+                f"{subject}.backup", plan_backup(self._planner, self._name, self._current.backup, wanted.backup)
+            )
         if wanted.verify is not None:
             has_backup = wanted.backup is not None or self._current.backup is not None
             await section(f"{subject}.verify", self._plan_drills(wanted.verify, has_backup))
@@ -68,8 +60,8 @@ class AppPlanner:
         if problem := problem_of(MaintenancePage(wanted.maintenance_page or "")):
             raise BadRequest(problem)
         for schedule in (wanted.backup, wanted.verify, wanted.updates):
-            if schedule is not None and schedule.every not in (None, NEVER):
-                _check_calendar(schedule.every or "", planner.call.wall())
+            if schedule is not None:
+                check_calendar(schedule.every, planner.call.wall())
         if wanted.backup is not None and wanted.backup.repository is not None:
             backups.check_repository(wanted.backup.repository)
         options = self._deploy_options(wanted)
@@ -150,50 +142,6 @@ class AppPlanner:
     def _mounts(self, path: str) -> bool:
         return bool(path_volumes.PathRewriter(self._name, {path}, self._parts().values()).volumes)
 
-    async def _plan_backup(self, wanted: model.BackupSettings) -> None:
-        planner, current = self._planner, self._current.backup
-        if current is not None and wanted.repository == masked(current.repository or ""):
-            wanted = replace(wanted, repository=current.repository)
-        new = merged(current or model.BackupSettings(every=NEVER), wanted)
-        if not new.repository:
-            raise BadRequest("repository is required")
-        if password_in(new.repository) == MASK:
-            remedy = argosy("app", "backup", self._name, "REPOSITORY")
-            raise Missing(f"the password in the repository's address is missing; give it once with '{remedy}'")
-        await planner.require_secrets(*backups.secrets_of(new.repository))
-        changes, timer = differences(current, wanted), tasks.backup_timer(self._name)
-        if new.every == NEVER and changes.keys() & {"every", "repository"} and self._fleet.unit(timer) is not None:
-            planner.step([changes.pop("every", "remove the stopped timer")], unit_verbs.DESTROY([timer]))
-        if not changes:
-            return
-        policy = PolicyChange(
-            keep=wanted.keep,
-            daily=wanted.keep_daily,
-            weekly=wanted.keep_weekly,
-            monthly=wanted.keep_monthly,
-            check_days=wanted.check_days,
-            dump_s=wanted.dump_timeout,
-        )
-        Policy(new.keep if new.keep is not None else Policy().keep).changed(policy, 0.0)
-        every = "" if new.every == NEVER else new.every or ""
-        args = backup_verbs.BackupArguments(self._name, new.repository, every, None, wanted.max_pause, policy)
-        command = backup_verbs.BACKUP.of(args)
-        if current is not None and _keeps_less(current, new):
-            warning = "a backup starts at once, and deletes those that the new rules do not keep"
-            planner.step(changes.values(), command, Risk.RETENTION, warning)
-        elif "repository" in changes and (deleted := await self._deleted_by(args)):
-            warning = f"a backup starts at once, and deletes {deleted} of those that this cluster has made there before"
-            planner.step(changes.values(), command, Risk.RETENTION, warning)
-        else:
-            planner.step(changes.values(), command, warning="a backup starts at once")
-
-    async def _deleted_by(self, args: backup_verbs.BackupArguments) -> int:
-        """Count the backups that an earlier schedule has left in a repository, and that these rules would delete."""
-        try:
-            return (await app_backups.plan_takeover(self._planner.call, args)).deleted
-        except Failed:  # there is no repository yet, or the step will fail to open it too
-            return 0
-
     async def _plan_drills(self, wanted: model.DrillSettings, has_backup: bool) -> None:
         if not has_backup and wanted.every != NEVER:
             raise BadRequest("there are no backups to verify; add backup to the application")
@@ -215,21 +163,6 @@ class AppPlanner:
             args = replace(args, min_age=wanted.min_age, compares=wanted.compare, maintenance=wanted.maintenance)
         if changes := differences(current, wanted):
             self._planner.step(changes.values(), verb.of(args))
-
-
-def _check_calendar(text: str, now: float) -> None:
-    try:
-        is_due = calendar.parse(text).next_after(now, UTC) is not None
-    except ValueError as error:
-        raise BadRequest(f"every: {error}; expected daily, weekly, another value of OnCalendar=, or {NEVER}") from None
-    if not is_due:
-        raise BadRequest(f"every: the calendar {text!r} has no time in the future")
-
-
-def _keeps_less(old: model.BackupSettings, new: model.BackupSettings) -> bool:
-    if new.keep == KEEP_ALL or old.keep == KEEP_ALL:
-        return new.keep != KEEP_ALL
-    return any(getattr(new, rule) < getattr(old, rule) for rule in ("keep", *_RETENTION))
 
 
 def _probe(test: model.CheckSettings) -> Probe:

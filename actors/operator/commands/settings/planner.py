@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Awaitable, Iterable
+from datetime import UTC
 from typing import TypeVar
 
 from msgspec import Struct
@@ -12,10 +13,12 @@ from msgspec.structs import asdict, replace
 from fleet.records import SECRETS, key_of
 from fleet.settings.model import exported_name
 from fleet.settings.spelling import Shape, fields_of, masked, shape_of, spelled
+from fleet.unitfile import calendar
 from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 
 from ...call import Call
 from ...command import Command
+from ...verbs.app_rehearsal import NEVER
 from ...verbs.settings import PendingSetting, Risk, SettingsPlan, SettingsStep
 from ..supplied_secrets import read_credential, read_supplied
 
@@ -81,6 +84,18 @@ class Planner:
             if error.code not in ("missing_key", "damaged_secret"):
                 raise
             return False
+
+
+def check_calendar(text: str | None, now: float) -> None:
+    """Raise :class:`BadRequest` if this value of ``every`` is invalid."""
+    if text is None or text == NEVER:
+        return
+    try:
+        is_due = calendar.parse(text).next_after(now, UTC) is not None
+    except ValueError as error:
+        raise BadRequest(f"every: {error}; expected daily, weekly, another value of OnCalendar=, or {NEVER}") from None
+    if not is_due:
+        raise BadRequest(f"every: the calendar {text!r} has no time in the future")
 
 
 def mentioned(section: Struct) -> dict[str, object]:

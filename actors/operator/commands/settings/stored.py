@@ -106,7 +106,7 @@ class StoredSettings:
     def without_applications(self) -> model.Settings:
         """Return all other settings."""
         network = self._find(network_records.NetworkConfig, network_records.CONFIG)
-        policy = self._find(Policy, UPDATE_POLICY)
+        policy, backup = self._find(Policy, UPDATE_POLICY), self._backup(tasks.WHOLE_CLUSTER)
         return model.Settings(
             cluster=self._cluster(),
             machines=self._machines(),
@@ -117,6 +117,7 @@ class StoredSettings:
             notifications={
                 name: model.TargetSettings(exported_name(SECRETS_PREFIX + name)) for name in self._names[TARGETS]
             },
+            backup=replace(backup, dump_timeout=None, max_pause=None) if backup is not None else None,
         )
 
     def _cluster(self) -> model.ClusterSettings:
@@ -167,7 +168,7 @@ class StoredSettings:
         if (config := self._find(ingress_records.IngressConfig, ingress_records.CONFIG)) is None:
             return None
         front = self._find(Front, FRONT) or Front()
-        acme = {name.removeprefix("acme_"): value for name, value in asdict(config).items() if name.startswith("acme_")}
+        acme = {name: getattr(config, f"acme_{name}") for name in model.AcmeSettings.__struct_fields__ if name != "url"}
         return model.IngressSettings(
             machine_metadata=config.machine_metadata,
             trusted_proxies=front.trusted_proxies,
