@@ -13,7 +13,7 @@ from kernel.replicated import Replicated, Stored
 
 from .storage.messages import MOUNTER, UsersOf
 
-#: Seconds after which paused units go on, whatever has happened to the leader or to this host.
+#: The default of the seconds after which paused units go on, whatever has happened to the leader or to this host.
 PAUSE_S = 10.0
 
 
@@ -22,6 +22,7 @@ class Quiesce(Struct, frozen=True, tag=True):
 
     volumes: dict[str, Stored]
     pause: str = ""
+    seconds: float = PAUSE_S  # the limit of the pause; hosts before 0.6.0 ignore it
 
 
 class Resume(Struct, frozen=True, tag=True):
@@ -43,7 +44,7 @@ async def answer(actor: Actor, storage: Replicated | None, pauses: Pauses | None
 
     def quiesce() -> None:
         if request.pause:
-            pauses.begin(request.pause, units or [], PAUSE_S)
+            pauses.begin(request.pause, units or [], request.seconds)
         for stored in request.volumes.values():
             storage.flush(stored)
 

@@ -96,6 +96,7 @@ STEERS_VISITORS = Feature("0.6.0", Scope.ALL, "--floating-provider, or DNS recor
 HAS_MAINTENANCE = Feature("0.6.0", Scope.ALL, "a maintenance window")
 BACKS_UP_ITSELF = Feature("0.6.0", Scope.ALL, "'cluster backup' or 'cluster rebuild'")
 APPLIES_SETTINGS = Feature("0.6.0", Scope.VOTERS, "'cluster apply'")
+BACKS_UP_ONE_MOMENT = Feature("0.6.0", Scope.ALL, "backing up replicated volumes from one moment")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

@@ -20,7 +20,7 @@ from actors.operator.command import Command
 from actors.operator.verbs import backup as backup_verbs
 from actors.operator.verbs import unit as unit_verbs
 from fleet.storage import snapshots
-from fleet.volumes.backup_jobs import PAUSE_S, PROGRAM, BackupJob
+from fleet.volumes.backup_jobs import MOMENT_VARIABLE, PAUSE_S, PROGRAM, BackupJob
 from fleet.volumes.backup_policy import DUMP_S, VARIABLE, Policy
 from fleet.volumes.backups import KEEP, without_password
 from fleet.volumes.usage import STATE_ROOT
@@ -67,8 +67,19 @@ class LocalHost:
         """Take this run's snapshot of each volume, unless it exists."""
         for volume in (one for one in volumes if one not in self._loans):
             self._shortage = self._loan(volume, "take", str)
-            self._loans[volume] = "keep"
-            threading.Thread(target=self._renew, args=(volume,), daemon=True).start()
+            self._keep(volume)
+
+    def adopt(self, volumes: list[str], name: str) -> None:
+        """Make the existing snapshots with this name this run's.  If any is missing, fail and adopt none."""
+        for volume in volumes:
+            self._ask(backup_verbs.LOAN_HERE(volume, name, "adopt"), str)
+        self._snapshot = name
+        for volume in volumes:
+            self._keep(volume)
+
+    def _keep(self, volume: str) -> None:
+        self._loans[volume] = "keep"
+        threading.Thread(target=self._renew, args=(volume,), daemon=True).start()
 
     def mount(self, volume: str) -> str:
         """The folder with the files of a snapshot."""
@@ -187,7 +198,8 @@ def main(
     try:
         address, text = os.environ.get("RESTIC_REPOSITORY", ""), os.environ.get(VARIABLE)
         policy = Policy.parse(text) if text else Policy(keep)
-        job = BackupJob(volumes, address, keep, max_pause, series, tags, with_files, policy)
+        moment = os.environ.get(MOMENT_VARIABLE, "")
+        job = BackupJob(volumes, address, keep, max_pause, series, tags, with_files, policy, moment)
         host = LocalHost(base, policy.dump_s)
         sys.exit(BackupRun(job, base, VolumeLocator(Engine(engine), STATE_ROOT), host, host).run())
     except (VolumeError, EngineUnavailable, Refused, OSError, ValueError) as error:

@@ -191,6 +191,10 @@ class Replicated(Protocol):
     def snapshots(self, volume: Stored) -> list[StoredSnapshot]:
         """The snapshots of a volume, by name."""
 
+    def has_snapshot(self, volume: Stored, name: str) -> bool:
+        """Whether a volume has this snapshot.  A storage may answer that faster than it measures them all."""
+        return any(found == name for found, _ in self.snapshots(volume))
+
     def delete_snapshot(self, volume: Stored, name: str) -> None:
         """Delete a snapshot, if it exists; its mounts break."""
 

@@ -56,6 +56,10 @@ class SnapshotLender(StoreClient):
             usage = await self._value(key_of(USAGE, record.name))
             if why := await self._shortage(VolumeUsage.load(usage).used if usage else 0):
                 raise Failed(f"{volume} was not backed up, because {why}")
+        if request.action == "adopt":
+            if not await self._link.call(self._port.has_snapshot, record.stored, name):
+                raise Missing(f"{volume} no longer has the snapshot {name}")
+            self.start_task(self._announce(record.stored))
         self._ends[volume, name] = self.now() + LOAN_S
         self.start_task(self._expire(volume, snapshot, self._ends[volume, name]))
         if request.action == "mount":

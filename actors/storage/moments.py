@@ -1,4 +1,4 @@
-"""Takes snapshots of several replicated volumes that are of one moment, for the leader.
+"""Takes snapshots of several replicated volumes that are of one moment, for releases, clones and backups.
 
 Their units are paused on all machines before the first snapshot, and go on after the last.  So no snapshot has an
 effect whose cause another one lacks.  A single volume needs no pause.
@@ -24,6 +24,11 @@ def users_of(items: Callable[[bytes], Mapping[bytes, Item]], records: Iterable[R
     return {machine: MachineRecord.load(items(MACHINES)[key_of(MACHINES, machine)].value).name for machine in alive}
 
 
+def longest_s(limit: float) -> float:
+    """Return the seconds that :func:`take` can need with this limit of the pause."""
+    return 2 * max(limit, PAUSE_S) + LIST_S + PAUSE_S
+
+
 async def take(
     workers: Workers,
     taker: str,
@@ -31,17 +36,20 @@ async def take(
     records: Mapping[str, ReplicatedVolume],
     users: Mapping[str, str],
     may_pause: bool = True,
+    limit: float = PAUSE_S,
 ) -> str:
     """Have the machine ``taker`` take the snapshots; raises its error.  Returns why they may not fit each other.
 
-    ``users``: the names of the machines that have any of the volumes mounted, by their ids.
+    ``users``: the names of the machines that have any of the volumes mounted, by their ids.  ``limit``: the seconds
+    after which paused units go on.
     """
+    answer_s = max(limit, PAUSE_S)
     volumes = {volume: record.stored for volume, record in records.items()}
     takes = [(taker, ChangeSnapshots(stored, name, lists=False)) for stored in volumes.values()]
     # This keeps the pause short.  It also spares the units a pause while the storage does not answer.
-    unready = await workers.ask_all([(machine, Quiesce(volumes)) for machine in users], PAUSE_S)
+    unready = await workers.ask_all([(machine, Quiesce(volumes)) for machine in users], answer_s)
     paused = list(users) if len(volumes) > 1 and may_pause and not unready else []
-    unready += await workers.ask_all([(machine, Quiesce(volumes, name)) for machine in paused], PAUSE_S)
+    unready += await workers.ask_all([(machine, Quiesce(volumes, name, limit)) for machine in paused], answer_s)
     failed = await workers.ask_all(takes, LIST_S)  # on slow storage, the pause ends by itself meanwhile
     unready += await workers.ask_all([(machine, Resume(name)) for machine in paused], PAUSE_S)
     for _, error in failed:

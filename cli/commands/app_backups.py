@@ -37,6 +37,10 @@ from .options import answers, lists, no_block_option, no_keep_option, pass_sessi
 REPOSITORY_S, ANSWER_S, POLL_S = 300.0, 10.0, 0.5
 #: The lines of a service's log that one poll reads.
 _LOG_LINES = 1000
+_DETAILS = {
+    "partial": "data is left out, such as paths of a machine",
+    "apart": "its replicated volumes are not of one moment",
+}
 _COLUMNS: show.Columns = [
     ("SNAPSHOT", "snapshot"),
     ("TIME", lambda row: show.stamp(row["data_time"])),
@@ -44,7 +48,7 @@ _COLUMNS: show.Columns = [
     ("VOLUMES", lambda row: len(row["volumes"])),
     ("CLUSTER", cluster_cell),
     ("STATE", lambda row: f"unsafe: {row['unsafe']}" if row["unsafe"] else "partial" if row["partial"] else "safe"),
-    ("DETAIL", lambda row: "data is left out, such as paths of a machine" if row["partial"] else ""),
+    ("DETAIL", lambda row: "; ".join(text for key, text in _DETAILS.items() if row[key])),
     (
         "VERIFIED",
         lambda row: "failed" if row["failed_verification"] else row["verified"] and show.stamp(row["verified"]),
@@ -141,6 +145,7 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
             "safe": not one.unsafe,
             "unsafe": one.unsafe,
             "partial": one.omits_data,
+            "apart": one.is_apart,
             "cluster": one.cluster,
             "own": one.is_own,
             "damaged": one.is_damaged,
@@ -195,6 +200,8 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
         warn(f"it is unsafe ({backup.unsafe}): a database in it may start with wrong data, so check it")
     if backup.omits_data:
         warn("it is partial: the data that it leaves out, such as paths of a machine, is not restored")
+    if backup.is_apart:
+        warn(f"{_DETAILS['apart']}, so a database may not match the files that it refers to")
     for warning in plan.warnings:
         warn(warning)
     if replaces := (dict.fromkeys(backup.volumes, "its new machine") if args.overwrite else {}) | plan.replaces:

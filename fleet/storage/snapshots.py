@@ -106,10 +106,14 @@ def of_storage(found: Iterable[StoredSnapshot]) -> Snapshots:
     entries = []
     for name, size in found:
         if match := _NAME.fullmatch(name):
-            time = datetime.strptime(match["time"], _TIME).replace(tzinfo=UTC).timestamp()
             label = match["label"].removesuffix(_YIELDS) if match["cause"] == RELEASE else match["label"]
-            entries.append(VolumeSnapshot(name, label, match["cause"], time, size))
+            entries.append(VolumeSnapshot(name, label, match["cause"], time_of(name), size))
     return Snapshots(tuple(sorted(entries, key=lambda one: (one.time, len(one.name), one.name))))
+
+
+def time_of(name: str) -> float:
+    """When the snapshot with this name was taken, in seconds since 1970; raises ``ValueError``."""
+    return datetime.strptime(name.rpartition("-")[2], _TIME).replace(tzinfo=UTC).timestamp()
 
 
 def label_of(name: str) -> str:

@@ -23,6 +23,10 @@ PAUSE_S, PAUSE_S_MAX = 10.0, 600.0
 SAFE_TAG, UNSAFE_TAG, RUN_TAG, DUMP_TAG = "argosy-safe", "argosy-unsafe=", "argosy-run=", "argosy-dump="
 #: The prefix of the tag with the id of the cluster that made a backup.
 CLUSTER_TAG = "argosy-cluster="
+#: The variable of a backup's service with the name of snapshots that were taken for it.  Version 0.5.0 ignores it.
+MOMENT_VARIABLE = "ARGOSY_BACKUP_MOMENT"
+#: The prefix of the tag with that name, on each backup that was read from such a snapshot.
+MOMENT_TAG = "argosy-moment="
 #: The only file in the backup of a dump.
 DUMP_FILE = "dump"
 _WORD = re.compile(r"[^\s\"'`%\\$]+")
@@ -32,7 +36,7 @@ Description=Backup of {volumes}
 [Service]
 Type=oneshot
 Environment=RESTIC_REPOSITORY={repository} RESTIC_CACHE_DIR=/var/cache/restic
-{policy}KillSignal=SIGINT
+{policy}{moment}KillSignal=SIGINT
 ExecStart={program} {options} {volumes}
 # Without volumes, it only removes the copies and locks that a killed backup has left.
 ExecStopPost=-{program}
@@ -151,12 +155,13 @@ class BackupJob:
     tags: tuple[str, ...] = ()
     with_files: bool = False  # a dump does not replace the files of its volume
     policy: Policy | None = None  # replaces ``keep``
+    moment: str = ""  # the snapshots from which its replicated volumes are read, if they all still exist
 
     def __post_init__(self) -> None:
         backups.check_repository(self.repository)
         for volume in self.volumes:
             usage.check_name(volume)
-        for word in filter(None, (*self.volumes, self.series, *self.tags)):
+        for word in filter(None, (*self.volumes, self.series, self.moment, *self.tags)):
             if not _WORD.fullmatch(word):
                 raise ValueError(f"{word!r} cannot be in a backup: it has white space, quotes or one of % \\ $")
         if not 0 <= self.max_pause <= PAUSE_S_MAX:
@@ -179,6 +184,7 @@ class BackupJob:
             program=PROGRAM,
             options=" ".join(options),
             policy=policy_line(self.rules),
+            moment=f"Environment={MOMENT_VARIABLE}={self.moment}\n" if self.moment else "",
             statuses=SUCCESS_STATUSES,
             secrets="\n".join(f"Secret={name},type=env,target={variable}" for name, variable in secrets),
         )

@@ -15,9 +15,11 @@ from typing import Protocol
 from uuid import uuid4
 
 from fleet.apps.backups import catalog
+from fleet.storage.snapshots import time_of
 from fleet.volumes import backups, presence
 from fleet.volumes.backup_jobs import (
     DUMP_TAG,
+    MOMENT_TAG,
     RUN_TAG,
     SAFE_TAG,
     UNSAFE_TAG,
@@ -74,6 +76,7 @@ class BackupRun:
         self._host = host
         self._snapshots = snapshots
         self._replicated: dict[str, int] = {}  # their sizes
+        self._moment = ""  # the snapshots that they are read from, if those were taken for the whole application
         self._id = uuid4().hex
         self._writers: dict[str, list[Writer]] = {}
         self._unsafe: list[Unsafe] = []
@@ -101,9 +104,21 @@ class BackupRun:
         self._failed.clear()
         self._writers = self._host.writers(job.volumes, HOST_S)
         self._replicated = self._snapshots.sizes(job.volumes) if self._snapshots else {}
+        self._moment = self._adopt_moment()  # first, because the dumps may take hours
         volumes = [volume for volume in job.volumes if not self._save_dumps(volume) or job.with_files]
         with self._saving_snapshots([volume for volume in volumes if volume in self._replicated]):
             self._save_files([volume for volume in volumes if volume not in self._replicated])
+
+    def _adopt_moment(self) -> str:
+        """Return the job's moment if its snapshots exist.  An earlier run of the service may have deleted them."""
+        if not self._job.moment or self._snapshots is None or not self._replicated:
+            return ""
+        try:
+            self._snapshots.adopt(list(self._replicated), self._job.moment)
+        except VolumeError as error:
+            logger.warning("taking new snapshots: %s", error)
+            return ""
+        return self._job.moment
 
     def _save_dumps(self, volume: str) -> bool:
         """Save the dumps of a volume; returns whether they replace its files, because no other unit writes to it."""
@@ -124,6 +139,8 @@ class BackupRun:
         for piece in self._host.dump(writer):
             if (left := left - len(piece)) < 0:
                 raise VolumeError(f"the dump of {writer.unit} is over {DUMP_FACTOR} times as large as the volume")
+            if self._moment and self._snapshots is not None:
+                self._snapshots.check_room()
             yield piece
 
     @contextmanager
@@ -133,8 +150,9 @@ class BackupRun:
             yield
             return
         try:
-            began = time.time()
-            apart = take(self._base, self._snapshots, {one: self._writers[one] for one in volumes}, self._job.max_pause)
+            began = time_of(self._moment) if self._moment else time.time()
+            writers = {volume: self._writers[volume] for volume in volumes}
+            apart = {} if self._moment else take(self._base, self._snapshots, writers, self._job.max_pause)
             yield
             for volume in volumes:
                 with self._reporting(volume):
@@ -237,6 +255,8 @@ class BackupRun:
     def _options(self, volume: str, *tags: str, is_dump: bool = False) -> list[str]:
         host = host_name(volume, self._job.series, is_dump)
         tags += (RUN_TAG + self._id, f"{POLICY_TAG}{self._job.rules}", *self._job.tags)
+        if self._moment and volume in self._replicated and not is_dump:
+            tags += (MOMENT_TAG + self._moment,)
         return [f"--host={host}", *(f"--tag={tag}" for tag in tags)]
 
     def _open(self, volume: str, cleanup: ExitStack) -> VolumeDirectory:

@@ -23,6 +23,9 @@ class Snapshots(Protocol):
     def take(self, volumes: list[str]) -> None:
         """Take this run's snapshot of each volume, unless it exists."""
 
+    def adopt(self, volumes: list[str], name: str) -> None:
+        """Make the existing snapshots with this name this run's.  If any is missing, fail and adopt none."""
+
     def mount(self, volume: str) -> str:
         """The folder with the files of a snapshot."""
 

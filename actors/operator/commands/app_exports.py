@@ -89,6 +89,9 @@ async def live_inventory(call: Call, name: str) -> Inventory:
         {spec.container.image for spec in specs if spec.container is not None and not spec.container.is_pod}
     )
     ledger, _ = await call.read(storage_ledger.read)
+    volumes = [volume for own in created.values() for volume in own]
+    sync = {volume: record.sync for volume in volumes if (record := ledger.active(volume))}
+    machines_apart = len(created) if len(sync) < len(volumes) else 0  # replicated volumes are of one moment
     return Inventory(
         number,
         live,
@@ -97,8 +100,8 @@ async def live_inventory(call: Call, name: str) -> Inventory:
         sorted(files),
         await call.read(lambda store: _secrets(store, name, needed)),
         covered.omitted,
-        list(_notes(fleet, name, live, pulled, len(created))),
-        {volume: record.sync for own in created.values() for volume in own if (record := ledger.active(volume))},
+        list(_notes(fleet, name, live, pulled, machines_apart)),
+        sync,
     )
 
 
@@ -181,7 +184,7 @@ def _notes(fleet: FleetMirror, name: str, live: Contents, images: list[str], mac
     if pulled := [image_names.shortened(image) for image in images if not image_names.is_reserved(image)]:
         yield f"these images were not pushed, so a restore needs them in a registry or an engine: {', '.join(pulled)}"
     if machines > 1:
-        yield f"the volumes are on {machines} machines, and those of different machines are of different instants"
+        yield f"the volumes are on {machines} machines, and local volumes of different machines are of different instants"
     for unit, seen in unit_states(fleet).seen(name, live.parts).items():
         if seen.differs(live.parts[unit]) or seen.replicas != live.parts[unit].replicas:
             yield f"{unit} was changed by hand; the backup has it as it was deployed"

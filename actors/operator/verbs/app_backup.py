@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Annotated, Literal
 
-from msgspec import Struct
+from msgspec import Meta, Struct
 
 from fleet.apps.backups.catalog import AppBackup
 from fleet.apps.backups.manifest import Inventory
 from fleet.apps.records import Contents
 from fleet.records import StorageChoice
+from fleet.volumes.backup_jobs import PAUSE_S_MAX
 from fleet.volumes.backup_policy import PolicyChange, Takeover
 
 from ...blobs.pieces import Position
@@ -83,6 +84,27 @@ class LayerArguments(Arguments, frozen=True):
     position: Position
 
 
+class TakeMomentArguments(Arguments, frozen=True):
+    """Replicated volumes, and the seconds for which their units may be paused."""
+
+    volumes: tuple[str, ...]
+    max_pause: Annotated[float, Meta(ge=0, le=PAUSE_S_MAX)]
+
+
+class BackupMoment(Struct, frozen=True):
+    """The name of snapshots that are of one moment, or else why there are none."""
+
+    snapshot: str = ""
+    problem: str = ""
+
+
+class DropMomentArguments(Arguments, frozen=True):
+    """Replicated volumes, and the name of their snapshots."""
+
+    volumes: tuple[str, ...]
+    snapshot: str
+
+
 class StoredSecretArguments(Arguments, frozen=True):
     """A secret, a version of one or a login, by the name under which it is stored."""
 
@@ -148,6 +170,8 @@ INVENTORY = Verb("app.backup-inventory", AppArguments)
 READ_FILE = Verb("app.backup-file", FileArguments)
 READ_LAYER = Verb("app.backup-layer", LayerArguments)
 READ_SECRET = Verb("app.backup-secret", StoredSecretArguments)
+TAKE_MOMENT = Verb("app.backup-moment", TakeMomentArguments).answering(BackupMoment)
+DROP_MOMENT = Verb("app.backup-drop-moment", DropMomentArguments)
 
 RENEW = Verb("app.restore-renew", AppArguments)
 PUT_SECRET = Verb("app.restore-secret", StoredSecretArguments)

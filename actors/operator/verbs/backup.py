@@ -12,11 +12,14 @@ from .volume import BackupArguments
 
 #: Seconds for which a backup's snapshot is kept after its last request.
 LOAN_S = 180.0
-LoanAction = Literal["size", "take", "keep", "mount", "return"]
+LoanAction = Literal["size", "take", "adopt", "keep", "mount", "return"]
 
 
 class LoanArguments(Arguments, frozen=True):
-    """A backup's snapshot.  ``size`` answers with the volume's, or 0 for a local one; ``mount`` with a folder."""
+    """A backup's snapshot.  ``size`` answers with the volume's, or 0 for a local one; ``mount`` with a folder.
+
+    ``adopt`` begins the loan of a snapshot that another machine has taken, and fails if there is no such snapshot.
+    """
 
     volume: str
     snapshot: str

@@ -14,14 +14,15 @@ import msgspec
 from actors.operator.arguments import UnitFile
 from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import unit as unit_verbs
-from actors.operator.verbs.app_backup import Task
+from actors.operator.verbs.app_backup import BackupMoment, Task
+from actors.storage import moments
 from fleet.apps.backups import catalog, tasks
 from fleet.apps.backups.catalog import IMAGE, MANIFEST, AppBackup
 from fleet.apps.backups.manifest import FORMAT, Inventory, Manifest
 from fleet.apps.backups.tasks import BackupTask
 from fleet.files.archive import PIECE_BYTES
 from fleet.version import VERSION
-from fleet.volumes.backup_jobs import RUN_TAG, SAFE_TAG, BackupJob, Flaw, Unsafe, exit_status, host_name
+from fleet.volumes.backup_jobs import MOMENT_TAG, RUN_TAG, SAFE_TAG, BackupJob, Flaw, Unsafe, exit_status, host_name
 from fleet.volumes.backup_policy import KEEP_ALL, POLICY_TAG, Policy
 from kernel.backups import Snapshot
 from kernel.errors import Failed
@@ -88,10 +89,10 @@ class _Attempt:
             return None
         manifest = self._manifest(inventory).dump()
         self._save_images(inventory)
-        self._save_volumes(inventory)
+        is_apart = self._save_volumes(inventory)
         if (later := self._inventory()) is None or later.release != inventory.release:
             return None
-        tags = catalog.manifest_tags(inventory.release, self._parts(inventory), bool(inventory.omitted))
+        tags = catalog.manifest_tags(inventory.release, self._parts(inventory), bool(inventory.omitted), is_apart)
         logger.info("saving release %d, with its files and secrets", inventory.release)
         self._save(MANIFEST, lambda: [manifest], [*tags, f"{POLICY_TAG}{self._task.rules}", *inventory.settings.tags()])
         for text in inventory.omitted:
@@ -137,16 +138,52 @@ class _Attempt:
                 logger.info("saving the image %s", image.tag)
                 self._save(IMAGE, partial(read_image, self._session, image), [tag])
 
-    def _save_volumes(self, inventory: Inventory) -> None:
+    def _save_volumes(self, inventory: Inventory) -> bool:
+        """Save all volumes; returns whether the replicated ones have failed to be of one moment."""
+        self._destroy_captures()  # of a run that was killed
+        replicated = inventory.settings.replicated
+        if len(replicated) < 2:
+            self._capture(inventory)
+            return False
+        moment, unused = self._take_moment(replicated), replicated
+        try:
+            self._capture(inventory, moment.snapshot)
+            unused = self._saved_otherwise(replicated, moment.snapshot)
+        finally:
+            if moment.snapshot and unused:
+                with suppress(Failed):  # the leader deletes them later
+                    self._session.call(verbs.DROP_MOMENT(unused, moment.snapshot))
+        if not unused:
+            logger.info("the replicated volumes are of one moment: %s", ", ".join(replicated))
+            return False
+        problem = moment.problem or f"the snapshot of {unused[0]} could not be used"
+        logger.warning("warning: each machine took its own snapshots, which may not fit each other (%s)", problem)
+        return True
+
+    def _take_moment(self, volumes: tuple[str, ...]) -> BackupMoment:
+        limit = self._task.max_pause
+        try:
+            return answer(self._session, verbs.TAKE_MOMENT(volumes, limit), BackupMoment, moments.longest_s(limit) + 30)
+        except Failed as error:
+            return BackupMoment(problem=str(error))
+
+    def _saved_otherwise(self, volumes: tuple[str, ...], moment: str) -> tuple[str, ...]:
+        """The volumes whose files were not read from the snapshots of a moment; the last run of a capture counts."""
+        made = (snapshot for snapshot in self._own_snapshots() if self._tag in snapshot.tags and not snapshot.dump)
+        tags = {snapshot.volume: snapshot.tags for snapshot in made}
+        return tuple(volume for volume in volumes if MOMENT_TAG + moment not in tags.get(volume, ()))
+
+    def _capture(self, inventory: Inventory, moment: str = "") -> None:
         """Have each machine capture its volumes, all at the same time."""
         task, files = self._task, list[UnitFile]()
         policy = Policy(KEEP_ALL, dump_s=task.rules.dump_s)
         tags = (self._tag, *repository.cluster_tags())  # a machine of version 0.4.0 does not add the second
         for number, (machine, volumes) in enumerate(sorted(inventory.volumes.items()), 1):
             logger.info("saving %s on %s", ", ".join(volumes), machine)
-            job = BackupJob(tuple(volumes), task.repository, 0, task.max_pause, self._series, tags, True, policy)
+            job = BackupJob(
+                tuple(volumes), task.repository, 0, task.max_pause, self._series, tags, True, policy, moment
+            )
             files.append(UnitFile(tasks.capture_unit(self._unit, number), job.unit()))
-        self._destroy_captures()  # of a run that was killed
         if not files:
             return
         began = time.time()

@@ -19,6 +19,7 @@ from ...volumes.backups import origin
 #: In the place of a volume's name; no volume can have these.
 MANIFEST, IMAGE = ":manifest", ":image"
 _PART_TAG, _RELEASE_TAG, _OMITS_TAG = "argosy-part=", "argosy-release=", "argosy-omits-data"
+_APART_TAG = "argosy-apart"
 #: Seconds after which a snapshot without a manifest cannot belong to a backup that is still being made.
 ORPHAN_S = 2 * 24 * 3600.0
 
@@ -36,6 +37,7 @@ class AppBackup(Struct, frozen=True):
     is_own: bool = False  # this cluster made it
     is_damaged: bool = False  # a check of the repository has found that some of its data is lost
     missing: tuple[str, ...] = ()  # the volumes whose snapshots were deleted
+    is_apart: bool = False  # its replicated volumes are known not to be of one moment
 
     @property
     def volumes(self) -> dict[str, Snapshot]:
@@ -67,9 +69,10 @@ def image_tag(digest: str) -> str:
     return f"argosy-image={digest}"
 
 
-def manifest_tags(release: int, parts: Iterable[Snapshot], omits_data: bool) -> list[str]:
+def manifest_tags(release: int, parts: Iterable[Snapshot], omits_data: bool, is_apart: bool = False) -> list[str]:
     """The tags of a manifest's snapshot."""
-    return [f"{_RELEASE_TAG}{release}", *[_OMITS_TAG] * omits_data, *(_PART_TAG + _key(one) for one in parts)]
+    flags = [tag for tag, is_set in ((_OMITS_TAG, omits_data), (_APART_TAG, is_apart)) if is_set]
+    return [f"{_RELEASE_TAG}{release}", *flags, *(_PART_TAG + _key(part) for part in parts)]
 
 
 def _key(part: Snapshot) -> str:
@@ -99,6 +102,7 @@ def _backup(manifest: Snapshot, parts: Mapping[str, Snapshot]) -> AppBackup:
         is_own=manifest.is_own,
         is_damaged=any(one.is_damaged for one in (manifest, *found) if not one.dump),  # a restore does not read dumps
         missing=tuple(key.partition("/")[2].rstrip("/") for key in keys if key not in parts),
+        is_apart=_APART_TAG in manifest.tags,
     )
 
 

@@ -237,6 +237,13 @@ class CephVolumes(Replicated):
                 for one in self._helper.ask(list[StoredSnapshot], volume.kind, "snapshots", name, timeout_s=PROGRAM_S)
             )
 
+    def has_snapshot(self, volume: Stored, name: str) -> bool:
+        if volume.kind != "block":
+            return super().has_snapshot(volume, name)
+        with self._about(volume, "read"):
+            holder = self._holder(volume._replace(snapshot=name))
+            return name in self._helper.ask(list[str], "block", "snapshot_names", holder)
+
     def delete_snapshot(self, volume: Stored, name: str) -> None:
         snapshot = volume._replace(snapshot=_checked(name))
         with self._about(snapshot, "deleted"):

@@ -31,6 +31,16 @@ services:
     volumes:
       - data:/var/lib/postgresql/data
       - {type: bind, source: ./uploads, target: /uploads, x-argosy: {storage: shared, size: 64m}}
+    deploy: {placement: {constraints: [node.hostname == h1]}}
+  web:
+    image: postgres:15
+    pull_policy: never
+    init: true
+    environment: {PGPASSWORD: secret}
+    command: [sh, -c, "until mv /tmp/job /tmp/taken 2>/dev/null; do sleep 1; done; sh /tmp/taken; sleep 1d"]
+    volumes: [scans:/scans]
+    tmpfs: [/var/lib/postgresql/data]
+    deploy: {placement: {constraints: [node.hostname == h2]}}
   migrate:
     image: postgres:15
     pull_policy: never
@@ -40,7 +50,17 @@ services:
     deploy: {mode: replicated-job}
 volumes:
   data: {x-argosy: {storage: local}}
+  scans: {x-argosy: {storage: block, size: 64m}}
 """
+#: Stores a file on one machine, then its row on another, and so on.
+UPLOADER = r"""
+n=0
+while n=$((n + 1)); do
+  printf '\\! : > /scans/%s; sleep 0.05\ninsert into scans values (%s);\n' $n $n
+done | psql -q -h db -U postgres &
+echo $! > /tmp/pid
+"""
+WEB, SCANS = "bank-web.service", "bank.scans"
 DB, DATA, UPLOADS = "bank-db.service", "bank.data", "bank.uploads-dir"
 
 
@@ -56,8 +76,20 @@ def shell(site: Site, script: str) -> str:
     return done.stdout.strip()
 
 
-def rows(site: Site) -> int:
-    return int(shell(site, "psql -Atc 'select count(*) from t'"))
+def rows(site: Site, table: str = "t") -> int:
+    return int(shell(site, f"psql -Atc 'select count(*) from {table}'"))
+
+
+def back_up_during_uploads(site: Site, repository: str) -> int:
+    """Returns the number of uploads by the end of the backup."""
+    shell(site, "psql -c 'create table scans (n int)'")
+    site.inside(WEB, "sh", "-c", 'printf %s "$1" > /tmp/new; mv /tmp/new /tmp/job', "sh", UPLOADER)
+    wait_until("the first uploads", lambda: rows(site, "scans") >= 3)
+    done = site.argosy("app", "backup", "bank", repository, "--max-pause", "120")
+    site.inside(WEB, "sh", "-c", "kill $(cat /tmp/pid)")
+    assert done.returncode == 0 and f"are of one moment: {DATA}, {SCANS}, {UPLOADS}" in done.stderr, done.stderr
+    assert f"saving {SCANS} on h2" in done.stderr, "the two are read on different machines"
+    return rows(site, "scans")
 
 
 @pytest.fixture(scope="module")
@@ -93,10 +125,12 @@ def test_a_database_is_converted_migrated_backed_up_and_converted_back(site: Sit
     repository = str(site.folder / "repository")
     site.ok("volume", "backup", DATA, repository, "--max-pause", "0")
     assert [row["safe"] for row in site.json("volume", "backups", DATA)] == [True]
-    site.ok("app", "backup", "bank", repository)
+    uploads = back_up_during_uploads(site, repository)
     shell(site, "psql -c 'delete from t'; rm /uploads/picture")
     site.ok("app", "restore", "bank", repository, "--yes")
     assert (rows(site), shell(site, "cat /uploads/picture")) == (1000, "imported")
+    scans = [name for name in site.inside(WEB, "ls", "/scans").stdout.split() if name.isdigit()]
+    assert 3 <= rows(site, "scans") < uploads and len(scans) - rows(site, "scans") in (0, 1)
     (site.folder / "bank/uploads/picture").write_text("edited")  # the backup knows that the service has not written it
     deploy(site, "delete from t")
     assert shell(site, "cat /uploads/picture") == "edited"
@@ -105,7 +139,7 @@ def test_a_database_is_converted_migrated_backed_up_and_converted_back(site: Sit
     shell(site, "pg_amcheck --install-missing postgres")
     assert rows(site) == 1000
     site.ok("unit", "destroy", f"backup-{DATA}.service")
-    assert site.json("app", "remove", "bank", "--volumes")["deleted_volumes"] == [DATA, UPLOADS]
+    assert site.json("app", "remove", "bank", "--volumes")["deleted_volumes"] == [DATA, SCANS, UPLOADS]
 
 
 def test_edits_arrive_in_replicated_volumes_and_roll_back_on_another_machine(site: Site) -> None:

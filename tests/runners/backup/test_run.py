@@ -13,7 +13,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from fleet.volumes.backup_jobs import BackupJob, Unsafe
+from fleet.volumes.backup_jobs import MOMENT_TAG, BackupJob, Unsafe
 from fleet.volumes.backup_policy import Policy
 from kernel.backups import UNKNOWN_INSTANT
 from kernel.ports import VolumeError
@@ -177,6 +177,23 @@ def test_a_backup_returns_its_snapshot_when_the_storage_is_about_to_fill_up(mach
     )
     snapshots.release.assert_called_once_with(["db"])
     assert saved() == []
+
+
+@pytest.mark.parametrize("exists", [True, False])
+def test_a_backup_reads_the_snapshots_of_its_moment_if_they_still_exist(machine: Machine, exists: bool) -> None:
+    moment = "backup-abc-20200102T030405Z"
+    (machine.lib / "a/table").write_bytes(b"rows")
+    snapshots = Mock(sizes=lambda volumes: dict.fromkeys(volumes, MIB), mount=lambda _: str(machine.lib / "a"))
+    snapshots.adopt.side_effect = None if exists else VolumeError("no such snapshot")
+    job = BackupJob(("db",), machine.repository.address, series="app-shop", moment=moment)
+    assert BackupRun(job, machine.folder, None, machine, snapshots).run() == 0
+    (made,) = saved()
+    assert (MOMENT_TAG + moment in made.tags, made.time == 1577934245, snapshots.take.called) == (
+        exists,
+        exists,
+        not exists,
+    )
+    snapshots.release.assert_called_once_with(["db"])
 
 
 def test_a_file_that_cannot_be_read_fails_the_backup(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import io
 import re
+from collections.abc import Callable
 from contextlib import nullcontext
 from typing import Any
 from uuid import uuid4
@@ -22,6 +23,7 @@ from cli.apps.backups.session import PatientSession
 from fleet.apps.backups.tasks import BackupTask
 from fleet.records import key_of
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume
+from fleet.volumes.backup_jobs import MOMENT_TAG, MOMENT_VARIABLE
 from kernel.backups import Snapshot
 from kernel.errors import Missing
 from runners.sim.replicated import SimVolume
@@ -38,6 +40,7 @@ class Repository:
 
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         self.saved: list[tuple[Snapshot, bytes]] = []
+        self.before_capture: Callable[[], object] = lambda: None
         patch.setattr("cli.apps.backups.session.POLL_S", 0)
         patch.setattr("runners.backup.upkeep.after_backup", lambda *_: None)
         patch.setattr("runners.restic.process.Restic.remove_dead_locks", lambda _: None)
@@ -103,9 +106,21 @@ class Repository:
 
     def _capture(self, unit_file: str) -> None:
         tags = re.findall(r"--tag=(\S+)", unit_file)
+        moment = "".join(re.findall(rf"^Environment={MOMENT_VARIABLE}=(.+)", unit_file, re.MULTILINE))
+        self.before_capture()
         for volume in re.search(r"^WithVolumes=(.+)", unit_file, re.MULTILINE)[1].split():
             if (replicated := self.replicated(volume)) is None:
                 local = (data[volume] for data in self.shell.fleet.data.values() if volume in data)
                 self._add(volume, tags, next(local, b""))
+            elif moment and self._borrows(volume, moment, "adopt"):
+                self._add(volume, [*tags, MOMENT_TAG + moment], replicated.snapshots[moment])
+                assert self._borrows(volume, moment, "return")
             else:
                 self._add(volume, tags, replicated.data)
+
+    def _borrows(self, volume: str, snapshot: str, action: str) -> bool:
+        try:
+            self.shell.ask("host.volume-snapshot", {"volume": volume, "snapshot": snapshot, "action": action})
+        except Missing:
+            return False
+        return True
