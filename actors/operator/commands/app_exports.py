@@ -184,7 +184,7 @@ def _notes(fleet: FleetMirror, name: str, live: Contents, images: list[str], mac
     if pulled := [image_names.shortened(image) for image in images if not image_names.is_reserved(image)]:
         yield f"these images were not pushed, so a restore needs them in a registry or an engine: {', '.join(pulled)}"
     if machines > 1:
-        yield f"the volumes are on {machines} machines, and local volumes of different machines are of different instants"
+        yield f"the volumes are on {machines} machines, and local ones on different machines are of different instants"
     for unit, seen in unit_states(fleet).seen(name, live.parts).items():
         if seen.differs(live.parts[unit]) or seen.replicas != live.parts[unit].replicas:
             yield f"{unit} was changed by hand; the backup has it as it was deployed"
