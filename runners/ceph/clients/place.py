@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -14,6 +15,10 @@ from kernel.replicated import StorageError, Stored
 
 from .mount_table import mount_at, mount_table
 from .programs import FORCED_S, Programs
+
+#: Seconds for which a failed unmount is repeated, and between two attempts.
+_BUSY_S = 2.0
+_AGAIN_S = 0.25
 
 
 class ClientRecord(msgspec.Struct):
@@ -79,15 +84,25 @@ class Place:
             return
         same = [one.folder for one in mount_table().values() if one.device == own.device]
         for path in (*(one for one in reversed(same) if one not in (own.folder, str(self.source))), own.folder):
-            command = ("umount", "--internal-only", "--no-canonicalize", path)
+            self._unmount_path(path, force)
+
+    def _unmount_path(self, path: str, force: bool) -> None:
+        """A mount is busy for a moment whenever anything looks at it, such as the measurement of its usage."""
+        command = ("umount", "--internal-only", "--no-canonicalize", path)
+        deadline = time.monotonic() + _BUSY_S
+        while True:
             try:
                 if force:
                     self.programs.run(*command, "--lazy", timeout_s=FORCED_S)
                 else:
                     self.programs.run(*command)
+                return
             except StorageError:
-                if mount_at(Path(path)):  # else it went with a peer, or only its last writes hang
+                if not mount_at(Path(path)):  # it went with a peer, or only its last writes hang
+                    return
+                if force or time.monotonic() > deadline:
                     raise
+            time.sleep(_AGAIN_S)
 
     def drop_copies(self) -> None:
         """Unmount the copies that other mount namespaces have inherited, by replacing the unused mount point."""
