@@ -15,9 +15,9 @@ import msgspec
 
 from brain import commands
 from brain.commands import Operation
-from brain.store import Item
+from brain.store import Item, Store
 from fleet.notify import delivery, messages
-from fleet.notify.damping import Damper
+from fleet.notify.damping import Damper, Departures
 from fleet.notify.port import SEND_S, Message, Outcome, Sender
 from fleet.notify.records import (
     NOTICES,
@@ -33,7 +33,7 @@ from fleet.notify.records import (
     notice_key,
 )
 from fleet.notify.services import stored_service
-from fleet.records import key_of, name_in
+from fleet.records import DONE, MACHINES, UNITS, JobEnd, MachineRecord, UnitRecord, key_of, name_in
 from fleet.troubles.trouble import Kind, Troubles
 from kernel.errors import Missing
 from metrics.sample import Sample
@@ -41,6 +41,7 @@ from metrics.sample import Sample
 from ..notify_urls import read_url
 from ..operator.verbs import trouble as trouble_verbs
 from ..ports import Ports
+from ..replica.messages import Query
 from .leader_actor import LeaderActor, Round
 
 logger = logging.getLogger("argosy.notify")
@@ -50,6 +51,32 @@ POLL_S = 2.0
 #: Seconds that the host which began an attempt has to store its result, before another repeats it.
 TAKE_OVER_S = SEND_S + 10.0
 _KINDS = tuple(map(Kind, messages.NOUNS))
+#: The kinds of troubles whose ids have that of a machine in the second place, if the machine is their subject.
+_OF_MACHINES = (Kind.MACHINE_LOST, Kind.DISK_FULL, Kind.CERTIFICATE)
+
+
+def _departures(reported: Reported, store: Store) -> Departures:
+    removed, moved = set[str](), set[str]()
+    for key, trouble in reported.open.items():
+        if trouble.kind in _OF_MACHINES and trouble.machine and trouble.name == trouble.machine:
+            if key_of(MACHINES, key.split("/")[1]) not in store.live:
+                removed.add(key)
+        elif trouble.unit and _last_success(store, trouble.unit) not in ("", trouble.machine):
+            moved.add(key)
+    return Departures(frozenset(removed), frozenset(moved))
+
+
+def _last_success(store: Store, unit: str) -> str:
+    """Return the name of the machine on which a job has completed its current run; empty if it has not."""
+    stored, done = store.live.get(key_of(UNITS, unit)), store.live.get(key_of(DONE, unit))
+    if (
+        stored is None
+        or done is None
+        or (end := JobEnd.load(done.value)).run_id != UnitRecord.load(stored.value).run_id
+    ):
+        return ""
+    machine = store.live.get(key_of(MACHINES, end.machine))
+    return MachineRecord.load(machine.value).name if machine is not None else ""
 
 
 class Notifier(LeaderActor):
@@ -104,6 +131,7 @@ class Notifier(LeaderActor):
         term = self.term
         try:
             answer = await self.ask(self.system.find("control"), trouble_verbs.LIST_HERE(kinds=_KINDS), 6.0)
+            departures = await self._read_departures()
         except Exception:
             self._damper = Damper()  # time without an answer does not count as absence
             raise
@@ -112,11 +140,18 @@ class Notifier(LeaderActor):
         item = self.items(NOTIFY)[REPORTED]
         reported, troubles = Reported.load(item.value), msgspec.convert(answer, Troubles)
         changes = self._removals(reported)
-        if change := self._damper.observe(troubles, reported, self.now(), self._ports.clock.wall()):
+        if change := self._damper.observe(troubles, reported, self.now(), self._ports.clock.wall(), departures):
             notice = commands.put(notice_key(change.notice.number), change.notice.dump())
             changes += [notice, commands.put(REPORTED, change.reported.dump())]
         if changes:
             await self.decide([commands.modified_at(REPORTED, item.mod)], changes)
+
+    async def _read_departures(self) -> Departures:
+        item = self.items(NOTIFY).get(REPORTED)
+        if item is None or not (reported := Reported.load(item.value)).open:
+            return Departures()
+        found: Departures = await self.ask(self.raft_ref, Query(partial(_departures, reported), False), 6.0)
+        return found
 
     def _removals(self, reported: Reported) -> list[Operation]:
         """Of the notices that every target has, and of those beyond the limit."""

@@ -35,6 +35,13 @@ class Change(NamedTuple):
     reported: Reported
 
 
+class Departures(NamedTuple):
+    """The open troubles, by id, that no longer have to do with the machine on which they began."""
+
+    removed: frozenset[str] = frozenset()  # of machines that have left the cluster
+    moved: frozenset[str] = frozenset()  # of backups that have since succeeded on another machine
+
+
 class _Seen(NamedTuple):
     trouble: Open
     entry: Entry
@@ -47,10 +54,12 @@ class Damper:
         self._first_seen: dict[str, float] = {}
         self._last_seen: dict[str, float] = {}  # or when it was last impossible to tell
 
-    def observe(self, troubles: Troubles, reported: Reported, now: float, wall: float) -> Change | None:
+    def observe(
+        self, troubles: Troubles, reported: Reported, now: float, wall: float, departures: Departures = Departures()
+    ) -> Change | None:
         """The change that is due, if any; the caller stores it.  ``now`` is monotonic."""
         present = _present(troubles)
-        self._note(troubles, present, reported, now)
+        self._note(troubles, present, reported, now, departures.moved)
         room = Counter(one.kind for one in reported.open.values())
         due: dict[str, float] = {}
         for key, seen in present.items():
@@ -65,9 +74,11 @@ class Damper:
             return None
         if any(now < at <= first + GROUP_S for at in due.values()):
             return None
-        return _change(reported, present, [key for key, at in due.items() if at <= now], wall)
+        return _change(reported, present, [key for key, at in due.items() if at <= now], wall, departures.removed)
 
-    def _note(self, troubles: Troubles, present: dict[str, _Seen], reported: Reported, now: float) -> None:
+    def _note(
+        self, troubles: Troubles, present: dict[str, _Seen], reported: Reported, now: float, moved: frozenset[str]
+    ) -> None:
         """A short absence does not restart the wait for a beginning, or a trouble that flickers would stay unknown."""
         self._last_seen = {k: at for k, at in self._last_seen.items() if k in reported.open or now - at < END_S}
         self._first_seen = {key: at for key, at in self._first_seen.items() if key in self._last_seen}
@@ -77,7 +88,7 @@ class Damper:
         lost = {one.name for one in troubles.troubles if one.kind is Kind.MACHINE_LOST}
         lasting = {_matter(seen.trouble) for seen in present.values()}
         for key, one in reported.open.items():
-            is_hidden = one.kind != Kind.MACHINE_LOST and one.machine in lost
+            is_hidden = one.kind != Kind.MACHINE_LOST and one.machine in lost and key not in moved
             is_known = one.kind not in NOUNS or troubles.is_complete(Kind(one.kind))
             if key not in self._last_seen or is_hidden or not is_known or _matter(one) in lasting:
                 self._last_seen[key] = now
@@ -110,10 +121,13 @@ def _seen(trouble: Trouble) -> _Seen:
     fix = f"{trouble.fix} (on {trouble.fix_on})" if trouble.fix_on else trouble.fix
     remedy = ": ".join(filter(None, (one_line(trouble.remedy).rstrip(".:"), one_line(fix))))
     entry = Entry(summary, one_line(trouble.reason), remedy, one_line(trouble.details))
-    return _Seen(Open(trouble.kind.value, name, summary, machine), entry)
+    unit = one_line(trouble.unit) if trouble.kind is Kind.BACKUP_FAILED else ""
+    return _Seen(Open(trouble.kind.value, name, summary, machine, unit=unit), entry)
 
 
-def _change(reported: Reported, present: dict[str, _Seen], ripe: list[str], wall: float) -> Change:
+def _change(
+    reported: Reported, present: dict[str, _Seen], ripe: list[str], wall: float, removed: frozenset[str]
+) -> Change:
     begun = {key: present[key] for key in ripe if key in present}
     ended = {key: _Seen(one, Entry(one.summary)) for key in ripe if (one := reported.open.get(key)) is not None}
     recent = {key: at for key, at in reported.ended.items() if abs(wall - at) < FLAP_S}
@@ -125,9 +139,20 @@ def _change(reported: Reported, present: dict[str, _Seen], ripe: list[str], wall
     replaced = {key for key, one in reported.open.items() if key not in present and _matter(one) in matters}
     still = {key: one for key, one in reported.open.items() if key not in ended and key not in replaced}
     number = reported.number + 1
-    notice = Notice(number, wall, (*_groups(begun, False), *_groups(ended, True)))
+    resolved = {key: seen for key, seen in ended.items() if key not in removed}
+    machines = {ended[key].trouble.machine for key in ended.keys() & removed}
+    notice = Notice(number, wall, (*_groups(begun, False), *_groups(resolved, True), *_removals(machines)))
     newest = dict(sorted(recent.items(), key=lambda pair: pair[1])[-ENDED_MAX:])
     return Change(notice, Reported(number, wall, still | {key: seen.trouble for key, seen in begun.items()}, newest))
+
+
+def _removals(machines: set[str]) -> list[Group]:
+    """Announce each machine once, however many troubles it has taken along."""
+    troubles = {
+        name: _Seen(Open(Kind.MACHINE_LOST.value, name, ""), Entry(f"{name} is no longer part of the cluster"))
+        for name in machines
+    }
+    return [replace(group, is_removed=True) for group in _groups(troubles, True)]
 
 
 def _groups(troubles: dict[str, _Seen], have_ended: bool) -> list[Group]:

@@ -38,6 +38,8 @@ _NOT_IN_TITLE = re.compile(r"[^A-Za-z0-9._@:/-]")
 #: The first character of a mention or a link.  The @ of an instance's name is none, unless Discord would think so.
 _MENTION = re.compile(r"(?<![A-Za-z0-9])@|@(?=everyone|here)|<(?=[!@#]|[a-z]+:)", re.IGNORECASE)
 _ZERO_WIDTH_SPACE = "\u200b"
+#: Stands for the id of the cluster, where that is the subject of a trouble.
+_CLUSTER = "the cluster"
 _CUT = "\n[cut; argosy doctor shows all]"
 _REPEAT = "This may repeat an earlier message, whose delivery was not confirmed."
 
@@ -66,7 +68,7 @@ def compose(
         parts.append(text)
         taken.append(notice)
     groups = [group for notice in taken for group in notice.groups]
-    title = _cut("Argosy: " + "; ".join(map(_heading, groups)), TITLE_CHARS_MAX, "...")
+    title = _cut("Argosy: " + "; ".join(_heading(group, cluster) for group in groups), TITLE_CHARS_MAX, "...")
     title, body = _disarmed(title, service), _cut("\n\n".join(parts), service.chars_max, _CUT)
     if service.needs_fence:
         body = "```\n" + body.replace("`", "'") + "\n```"
@@ -81,11 +83,15 @@ def trial(target: str, cluster: str) -> Message:
     )
 
 
-def _heading(group: Group) -> str:
+def _heading(group: Group, cluster: str) -> str:
     one, several = (NOUNS | _NEWS).get(group.kind, (group.kind, group.kind))  # a later version may have written it
-    is_single = group.count == 1 and group.names
-    text = f"{one} {_NOT_IN_TITLE.sub('?', group.names[0])}" if is_single else f"{group.count} {several}"
-    return f"resolved: {text}" if group.has_ended else text
+    if group.is_removed:
+        one, several = "removed machine", "removed machines"
+    if group.count != 1 or not group.names:
+        text = f"{group.count} {several}"
+    else:
+        text = f"{one} {_CLUSTER if group.names[0] == cluster else _NOT_IN_TITLE.sub('?', group.names[0])}"
+    return f"resolved: {text}" if group.has_ended and not group.is_removed else text
 
 
 def _lines(notice: Notice, cluster: str) -> Iterator[str]:
@@ -93,6 +99,8 @@ def _lines(notice: Notice, cluster: str) -> Iterator[str]:
     yield f"Cluster {cluster[:8]}, notice {notice.number}, {moment:%Y-%m-%d %H:%M:%S} UTC"
     for group in notice.groups:
         label = "Resolved" if group.has_ended else "Updated" if group.kind == UPDATE_LIVE else "Trouble"
+        if group.is_removed:
+            label = "Removed"
         for entry in group.entries:
             yield ""
             yield f"{label}: {entry.summary}"  # receivers match these labels
@@ -100,7 +108,7 @@ def _lines(notice: Notice, cluster: str) -> Iterator[str]:
             yield from (f"{label}: {text}" for label, text in labelled.items() if text)
             if entry.is_flapping:
                 yield "It has come back, so its end is reported only after a longer calm."
-        if others := group.names[len(group.entries) :]:
+        if others := [_CLUSTER if name == cluster else name for name in group.names[len(group.entries) :]]:
             unnamed = group.count - len(group.names)
             yield ""
             yield f"Likewise: {', '.join(others)}" + (f", and {unnamed} more" if unnamed else "")

@@ -58,6 +58,7 @@ class Group(Record, frozen=True):
     count: int
     entries: tuple[Entry, ...]  # of the first ones
     names: tuple[str, ...]  # of their subjects, and of further ones
+    is_removed: bool = False  # they have ended because their machines have left the cluster
 
 
 class Notice(Record, frozen=True):
@@ -77,6 +78,7 @@ class Open(Record, frozen=True, omit_defaults=True):
     machine: str = ""
     count: int = 1  # more: it stands for too many troubles to list
     is_flapping: bool = False
+    unit: str = ""  # of a failed backup; hosts before 0.6.0 drop it
 
 
 class Reported(Record, frozen=True, omit_defaults=True):

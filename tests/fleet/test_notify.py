@@ -179,3 +179,10 @@ def test_malformed_urls_are_refused_without_being_repeated(url: str) -> None:
     with pytest.raises(ValueError, match="URL") as refusal:
         service_of(url)
     assert "secret" not in str(refusal.value).lower()
+
+
+@pytest.mark.parametrize("kind", [Kind.STORAGE, Kind.REBOOTS_HALTED])
+def test_a_title_does_not_name_the_cluster_by_its_id(kind: Kind) -> None:
+    leader = Leader()
+    assert leader.see(60, trouble("c1", kind)) == [f"{NOUNS[kind][0]} the cluster"]
+    assert leader.see(60) == [f"resolved: {NOUNS[kind][0]} the cluster"]

@@ -12,13 +12,14 @@ from brain import commands
 from fleet.apps import way_back
 from fleet.apps.backups import catalog, storage
 from fleet.apps.backups.parts import oldest_data
+from fleet.apps.backups.parts import warnings as backup_warnings
 from fleet.apps.project import scoped
 from fleet.apps.records import AppRecord, Moment, Release
 from fleet.conflicts import Kind, Request
 from fleet.records import LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VolumeOperation, key_of
 from fleet.storage.ledger import Ledger
 from fleet.version import UNDOES_RESTORES
-from fleet.volumes import backups, kept
+from fleet.volumes import kept
 from fleet.volumes.usage import contains, mounted
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -170,7 +171,7 @@ async def _from_backup(call: Call, found: DataRollback, wanted: str, volumes: li
     if lacking := [one for one in volumes if one not in backup.volumes]:
         raise Failed(f"backup {backup.id[:8]} lacks {', '.join(lacking[:5])}; --leave VOLUME keeps its present data")
     parts = {volume: backup.volumes[volume] for volume in volumes}
-    warnings = list(filter(None, map(backups.warning, parts.values())))
+    warnings = backup_warnings(backup, volumes)
     copies = {volume: part.id for volume, part in parts.items()}
     return replace(found, time=oldest_data(backup), copies=copies, backup=backup.id, warnings=warnings)
 

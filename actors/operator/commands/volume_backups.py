@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from fleet.apps.backups import tasks
+from fleet.apps.backups.parts import dump_for
 from fleet.programs import RESTIC
 from fleet.records import MACHINES, MachineRecord
 from fleet.version import LISTS_BACKUPS, OPERATES_VOLUMES, READS_DUMPS, is_older, lacking, refusal
@@ -113,7 +114,7 @@ async def open_dump(call: Call, args: DumpArguments) -> ReadDumpArguments:
         raise Failed(f"{refusal(READS_DUMPS, older)}, or choose another with --machine")
     try:
         backups.check_snapshot(args.snapshot)
-        found = backups.choose_dump(await read_snapshots(call, machine, address, False), args.volume, args.snapshot)
+        found = dump_for(await read_snapshots(call, machine, address, False), args.volume, args.snapshot)
     except ValueError as error:
         raise Missing(str(error)) from None
     repository = await open_repository(call.actor, address)

@@ -106,9 +106,9 @@ class _Restore:
         checked = answer(self._session, verbs.CHECK(self._name, self._saved), Checked)
         for text in (*checked.warnings, *(f"not in the backup: {one}" for one in self._saved.omitted)):
             logger.warning("warning: %s", text)
-        for dump in (one for one in self._backup.parts if one.dump):
+        for volume in dict.fromkeys(part.volume for part in self._backup.parts if part.dump):
             logger.info(
-                "note: 'argosy volume dump %s REPOSITORY --snapshot %s' prints a dump", dump.volume, dump.id[:8]
+                "note: 'argosy volume dump %s REPOSITORY --snapshot %s' prints a dump", volume, self._backup.id[:8]
             )
         return checked
 
@@ -170,7 +170,9 @@ class _Restore:
                 how = f"argosy volume restore {row.volume} --snapshot {row.kept_as}"
                 logger.info("%s is restored; '%s' brings its former data back", row.volume, how)
             for note in row.notes if row.phase == VolumePhase.DONE else ():
-                logger.warning("warning: %s: %s", row.volume, note)
+                # The operation knows only the id of its own part, which 'argosy app backups' does not list.
+                part = self._backup.volumes[row.volume].id
+                logger.warning("warning: %s: %s", row.volume, note.replace(part[:8], self._backup.id[:8]))
             return "" if row.is_waiting or row.phase == VolumePhase.DONE else row.activity
 
         wait(activity)

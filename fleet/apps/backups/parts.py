@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+
+from msgspec.structs import replace
 
 from kernel.backups import Snapshot
 
@@ -29,6 +31,30 @@ def files_for(snapshots: Sequence[Snapshot], volume: str, wanted: str) -> Snapsh
             )
         wanted = volumes[volume].id
     return backups.choose_files(snapshots, volume, wanted)
+
+
+def dump_for(snapshots: Sequence[Snapshot], volume: str, wanted: str) -> Snapshot:
+    """As :func:`files_for`, for the dump of a volume."""
+    for manifest in (found for found in snapshots if found.volume == catalog.MANIFEST and found.id.startswith(wanted)):
+        whole = catalog.backups_of(snapshots, manifest.series.removeprefix(catalog.series_of("")))
+        dumps = [dump for backup in whole if backup.id == manifest.id for dump in dumps_of(backup, volume)]
+        if len(dumps) > 1:
+            choices = ", ".join(f"{dump.id[:8]} ({dump.dump})" for dump in dumps)
+            raise ValueError(f"backup {manifest.id[:8]} has several dumps of {volume}; choose one of {choices}")
+        if dumps:
+            return dumps[0]
+    return backups.choose_dump(snapshots, volume, wanted)
+
+
+def dumps_of(backup: catalog.AppBackup, volume: str) -> list[Snapshot]:
+    """Return the dumps of one volume in an application's backup."""
+    return [part for part in backup.parts if part.dump and part.volume == volume]
+
+
+def warnings(backup: catalog.AppBackup, volumes: Iterable[str]) -> list[str]:
+    """Return what to tell whoever restores these volumes, with the id that ``app backups`` lists."""
+    texts = {volume: backups.warning(replace(backup.volumes[volume], id=backup.id)) for volume in volumes}
+    return [f"{volume}: {text}" for volume, text in texts.items() if text]
 
 
 def oldest_data(backup: catalog.AppBackup) -> float:

@@ -268,3 +268,17 @@ def test_stored_routes_and_followed_ports_come_back_and_survive_the_next_deploym
     assert (shop.run(0, "routes", "--json"), shop.published()) == (routes, published)
     assert "PublishPort" not in shop.yard.ok("unit", "cat", "shop-web") + shop.yard.ok("unit", "cat", "shop-db")
     assert "nothing to change" in shop.run(0, "deploy")
+
+
+def test_a_restore_names_only_the_id_that_app_backups_lists(clusters, caplog) -> None:
+    repository = clusters.repository
+    with clusters.new() as old:
+        old.write(web="data:/data")
+        old.deploy()
+        repository.back_up()
+    with clusters.new() as new, caplog.at_level("INFO", "argosy.backup"):
+        caplog.clear()
+        said = repository.restore() + caplog.text
+        (listed,) = json.loads(new.shell.ok("app", "backups", "shop", ADDRESS, "--json"))
+    assert f"{DATA}: backup {listed['snapshot']} was made by another cluster" in said
+    assert listed["volumes"][DATA][:8] not in said

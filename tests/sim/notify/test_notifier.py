@@ -268,3 +268,14 @@ def test_no_target_is_added_while_a_voter_could_not_send() -> None:
         s.leader().host.raft.tell(Propose(commands.put(key_of(MACHINES, "m2"), old.dump())))
         s.wait(lambda: key_of(MACHINES, "m2") in s.live())
         assert "on every machine that may vote; upgrade m2" in s.refused("notify.add", url="json://127.0.0.1/")
+
+
+def test_a_removed_machine_is_not_announced_as_resolved() -> None:
+    with scene(size=1) as s:
+        server = s.add("hook")
+        s.machine("a1").crash()
+        s.wait(lambda: server.titles == [LOST], 60)
+        s.fleet.do("machine.remove", machine="a1")
+        s.wait(lambda: len(server.titles) == 2, 90)
+        assert server.titles[1] == "Argosy: removed machine a1"
+        assert server.messages[1].body.splitlines()[2:] == ["Removed: a1 is no longer part of the cluster"]

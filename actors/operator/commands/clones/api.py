@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from fleet.apps.backups import tasks
+from fleet.apps.backups.parts import warnings as backup_warnings
 from fleet.apps.clones import isolation
 from fleet.apps.clones.records import CLONES, TTL_S_MAX, TTL_S_MIN, ClonePhase, CloneRecord
 from fleet.apps.records import APPS
@@ -17,7 +18,6 @@ from fleet.unitfile import names as unit_names
 from fleet.unitfile.dialect import marked
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import CLONES_APPLICATIONS
-from fleet.volumes import backups
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....repositories import only_reads_backups
@@ -104,7 +104,7 @@ async def _of_backup(call: Call, clone: Clone, args: CloneArguments, guards: lis
         (await app_backups.plan_restore(call, wanted)).backup,
         await app_backups.repository_of(call, wanted),
     )
-    notes = tuple(filter(None, map(backups.warning, backup.volumes.values())))[:5]
+    notes = tuple(backup_warnings(backup, backup.volumes)[:5])
     clone = Clone(clone.name, replace(clone.record, backup=backup.id, is_restricted=True, notes=notes))
     unit = tasks.clone_unit(clone.name)
     file = tasks.clone_file(clone.name, address, await only_reads_backups(call.actor))
