@@ -94,7 +94,7 @@ def apply_steps(session: ClientSession, steps: Sequence[SettingsStep]) -> None:
 def _take(session: ClientSession, step: SettingsStep) -> None:
     """Send a command, and check its answer as the command line does for that command."""
     verb = step.command.verb
-    answer = session.call(step.command, max(session.timeout, _STEP_S))
+    answer = session.call(step.command, max(session.timeout, _STEP_S) + step.command.args.get("within", 0))
     problems: list[str] = []
     if verb == network_verbs.ENABLE.name:
         problems = [f"{row['machine']}: {row['detail']}" for row in answer if row["state"] == "failed"]

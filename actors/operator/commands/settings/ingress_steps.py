@@ -9,7 +9,7 @@ from fleet.ingress import floating, front
 from fleet.ingress.settings import DIRECTORIES
 from fleet.settings import model
 from fleet.steering import dns
-from fleet.steering.records import DNS_SECRET, TOKEN_SECRET, Provider
+from fleet.steering.records import COMMAND_S, DNS_SECRET, TOKEN_SECRET, Provider
 from kernel.errors import BadRequest
 
 from ...verbs import ingress as ingress_verbs
@@ -59,6 +59,8 @@ async def plan_ingress(planner: Planner, current: model.IngressSettings | None, 
     if changes:
         given = {_ARGUMENTS.get(name, name): value for name, value in options.items()}
         args = convert(given, ingress_verbs.EnableArguments)
+        if after.provider != "vrrp":  # the command also waits for the first move
+            args = replace(args, within=args.within + (after.timeout or COMMAND_S))
         await ingress.check_options(planner.call, args, after.provider or "", after.command or "")
         planner.step(changes, ingress_verbs.ENABLE_WITH_PROVIDER.of(args), risk, "; ".join(warnings))
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from typing import TypeVar
 
 from msgspec.structs import asdict, replace
@@ -45,6 +44,7 @@ from fleet.storage.daemons import ROLE_KEY
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.updates.policy import Policy
 from fleet.volumes import backup_policy, host_paths
+from fleet.volumes.backup_timers import calendar_of
 
 from ...verbs.app_rehearsal import NEVER
 
@@ -234,13 +234,13 @@ class StoredSettings:
             return None
         timer = self._find(UnitRecord, key_of(UNITS, tasks.backup_timer(application)))
         is_running = timer is not None and timer.desired is Desired.LAUNCHED
-        calendar = re.search(r"^OnCalendar=(.+)$", timer.content, re.MULTILINE) if timer and is_running else None
+        calendar = calendar_of(timer.content) if timer and is_running else ""
         rules = task.rules
         if rules.keep == backup_policy.KEEP_ALL:  # the command refuses rules by age, which have no effect then
             rules = replace(rules, daily=0, weekly=0, monthly=0)
         return model.BackupSettings(
             repository=task.repository,
-            every=calendar[1] if calendar else NEVER,
+            every=calendar or NEVER,
             keep=rules.keep,
             keep_daily=rules.daily,
             keep_weekly=rules.weekly,
