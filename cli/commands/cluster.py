@@ -38,11 +38,12 @@ _MOVE_COLUMNS = [("UNIT", "unit"), ("FROM", "from"), ("TO", "to")]
 def _more_commands() -> list[click.Command]:
     from .cluster_backups import cluster_backup, cluster_backups
     from .join import cluster_add, cluster_token, cluster_user_data
+    from .rebuild import cluster_rebuild
     from .recovery import cluster_recover, snapshot
     from .settings import cluster_apply, cluster_export
     from .upgrade import cluster_upgrade
 
-    backups = [cluster_backup, cluster_backups, cluster_export, cluster_apply]
+    backups = [cluster_backup, cluster_backups, cluster_rebuild, cluster_export, cluster_apply]
     return [cluster_add, cluster_token, cluster_user_data, cluster_upgrade, snapshot, cluster_recover, *backups]
 
 

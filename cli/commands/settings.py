@@ -56,7 +56,7 @@ def cluster_apply(
     is. The settings of an application that is not deployed are reported as pending. It is safe to repeat the command.
     FILE may be - for standard input.
     """
-    plan = applying.plan_settings(session, _read(source))
+    plan = applying.plan_settings(session, read_settings_file(source))
     applying.show_plan(plan, err=as_json)
     if plan.steps and not dry_run:
         _require_consent(plan, allow, asks=not yes and _is_terminal())
@@ -76,7 +76,8 @@ def cluster_apply(
         Answer(data, "nothing to change: the cluster has these settings").print(as_json)
 
 
-def _read(source: BinaryIO) -> Settings:
+def read_settings_file(source: BinaryIO) -> Settings:
+    """Return the settings in a file, or exit with what is wrong with it."""
     name, data = cell(getattr(source, "name", "<stdin>")), source.read(file.FILE_BYTES_MAX + 1)
     if len(data) > file.FILE_BYTES_MAX:
         die(f"{name}: file_bytes_max: a file of settings has at most {file.FILE_BYTES_MAX} bytes", USAGE)

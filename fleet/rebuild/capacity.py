@@ -19,7 +19,9 @@ class NewMachine(Struct, frozen=True):
 
     name: str
     is_voter: bool
-    free: int  # bytes
+    #: free bytes beside its data directory, where a storage file goes; None if it has not reported them
+    free: int | None
+    free_for_volumes: int | None  # on all the disks that it uses
     has_engine: bool
     programs: tuple[str, ...] | None  # None if it does not report them
     cannot_mount: str  # why it cannot use replicated volumes
@@ -48,13 +50,16 @@ def storage_size(machines: Sequence[NewMachine], volumes: Sequence[int], former:
 
     It is the ``former`` size if the machines have the space, and otherwise the default, or more if the volumes need it.
     """
-    smallest = min((machine for machine in machines if machine.is_voter), key=lambda machine: machine.free)
-    available = smallest.free - SPARE_BYTES - max(volumes, default=0)  # a volume is staged on the local disk
     needed = max(SIZE_MIN, math.ceil((room_for(volumes) / USABLE_SHARE + OVERHEAD_BYTES) / GIB) * GIB)
+    known = [(machine.free, machine.name) for machine in machines if machine.is_voter and machine.free is not None]
+    if not known:  # enabling the storage checks the space again
+        return max(needed, former)
+    free, name = min(known)
+    available = free - SPARE_BYTES - max(volumes, default=0)  # a volume is staged on the local disk
     if needed > available:
         raise ValueError(
-            f"the replicated storage needs {format_size(needed + smallest.free - available)} on each voter, and "
-            f"{smallest.name} has {format_size(smallest.free)} free; add disks with 'argosy storage enable --device'"
+            f"the replicated storage needs {format_size(needed + free - available)} on each voter, and "
+            f"{name} has {format_size(free)} free; add disks with 'argosy storage enable --device'"
         )
     if needed <= former <= available:
         return former
@@ -72,7 +77,9 @@ def check_room(room: int, volumes: Sequence[int]) -> None:
 
 def check_disks(machines: Sequence[NewMachine], volumes: Sequence[int]) -> None:
     """Raise ``ValueError`` unless the volumes fit onto the machines' own disks."""
-    free = [machine.free for machine in machines]
+    free = [machine.free_for_volumes for machine in machines if machine.free_for_volumes is not None]
+    if len(free) < len(machines):  # each restore checks its own disk again
+        return
     if sum(volumes) > sum(free) or max(volumes, default=0) > max(free, default=0):
         raise ValueError(
             f"the volumes have {format_size(sum(volumes))}, and the largest {format_size(max(volumes))}; the machines "

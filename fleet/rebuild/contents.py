@@ -45,8 +45,9 @@ Scan = Callable[[bytes], Iterable[tuple[bytes, bytes]]]
 _OWN = b"/_argosy/"
 #: The users and roles of the etcd API.
 _AUTH = _OWN + b"auth"
-_CERTIFICATES = (AUTHORITY, ACCOUNT, CERTIFICATES)
-_COPIED = (_AUTH, SECRET_VERSIONS, ARCHIVES, PIECES, *_CERTIFICATES, VOLUMES, DONE, TIMERS, UNITS)
+#: The ingress's own authority and its ACME account.  They replace those that the new cluster has made for itself.
+AUTHORITIES = (AUTHORITY, key_of(SECRETS, AUTHORITY_KEY), ACCOUNT, key_of(SECRETS, ACCOUNT_KEY))
+_COPIED = (_AUTH, SECRET_VERSIONS, ARCHIVES, PIECES, *AUTHORITIES, CERTIFICATES, VOLUMES, DONE, TIMERS, UNITS)
 #: Stands for the machine of a shared volume, which has none.
 _LOST_STORAGE = "lost-storage"
 
@@ -55,8 +56,7 @@ def may_be_copied(key: bytes) -> bool:
     """Return whether a rebuild may take a key of this kind."""
     if key.startswith(SECRETS):
         name = name_in(SECRETS, key)
-        is_of_ingress = name in (AUTHORITY_KEY, ACCOUNT_KEY) or name.startswith(BUNDLES)
-        return "/" not in name or is_of_ingress or secrets.is_login(name)
+        return "/" not in name or key in AUTHORITIES or name.startswith(BUNDLES) or secrets.is_login(name)
     return not key.startswith(_OWN) or key.startswith(_COPIED)
 
 
@@ -116,6 +116,10 @@ class SavedState:
         routes = (name_in(ROUTES, key) for key, _ in self._scan(ROUTES))
         return {host_of(route.removeprefix(TLS)) for route in routes if not route.startswith(TCP)}
 
+    def authorities(self) -> list[tuple[bytes, bytes]]:
+        """Return the records of :data:`AUTHORITIES`, which must be stored in one transaction with their keys."""
+        return [(key, value) for wanted in AUTHORITIES for key, value in self._scan(wanted) if key == wanted]
+
     def records(self, now: float, backed_up_later: Collection[str]) -> Iterator[tuple[bytes, bytes]]:
         """Yield the keys and values to copy, each after those that it needs.
 
@@ -125,8 +129,7 @@ class SavedState:
         yield from ((key, value) for key, value in self._scan(b"") if not key.startswith(_OWN))
         pinned = [pins.of_unit(record.content) for record in self.units.values() if pins.may_have(record.content)]
         yield from self._secrets({version for pin in pinned for version in pin.secrets}, backed_up_later, now)
-        for prefix in _CERTIFICATES:
-            yield from self._scan(prefix)
+        yield from self._scan(CERTIFICATES)
         yield from self._files({version for pin in pinned for version in pin.files}, now)
         for machine, volume, copy in self.lost_volumes():  # their units wait for the data instead of starting empty
             yield key_of(VOLUMES, machine, volume), copy.dump()
@@ -142,7 +145,7 @@ class SavedState:
             if name in versions:
                 yield key_of(SECRET_VERSIONS, name), Offer(now).dump()
                 yield key, value
-            elif may_be_copied(key) and not secrets.is_version(name):
+            elif may_be_copied(key) and key not in AUTHORITIES and not secrets.is_version(name):
                 if owner not in left and owner not in self._clones:
                     yield key, value
 

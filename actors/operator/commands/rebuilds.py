@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from itertools import islice
+
 from msgspec.structs import replace
 
 from brain import commands
 from brain.commands import Compare, Operation
-from brain.store import Item, Store
+from brain.store import Item, Store, prefix_end
 from fleet.apps.records import APPS, AppRecord
 from fleet.cluster.keyring import Keyring
+from fleet.figures.values import SAMPLE_S
 from fleet.ingress.floating import INGRESS_UNITS
 from fleet.network.records import CONFIG as NETWORK_CONFIG
 from fleet.rebuild import contents
@@ -19,14 +22,13 @@ from fleet.storage.cluster import CLUSTER
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.version import BACKS_UP_ITSELF
 from fleet.volumes import backups
-from fleet.volumes.usage import STATE_ROOT
 from kernel.backups import Repository, Snapshot
 from kernel.errors import BadRequest, Failed, code_of
 from kernel.ports import VolumeError
 
 from ...replica.messages import OVERLOADED, ReplicaError
 from ...repositories import open_repository
-from ...secret_keys import Encrypt
+from ...secret_keys import Decrypt, Encrypt
 from ...storage.access import cluster_of
 from ...volume_worker import Workers
 from ..arguments import Arguments
@@ -39,8 +41,8 @@ from . import secrets
 from .app_backups import CHECKED_MAX
 from .cluster_backups import checked_address, key_problems
 
-#: A state directory, whose disk is the one on which restores are staged.  It is never created.
-_PROBED_VOLUME = f"{STATE_ROOT}/argosy-rebuild"
+#: Seconds to wait for the first figures of machines that have just joined.
+_FIGURES_S = 2 * SAMPLE_S
 
 
 async def examine(call: Call, _: Arguments) -> Target:
@@ -50,12 +52,17 @@ async def examine(call: Call, _: Arguments) -> Target:
     fleet.require(BACKS_UP_ITSELF)
     if rebuild is None:
         _require_unused(call)
+    deadline = call.actor.now() + _FIGURES_S
+    while call.host.ports.meter is not None and call.actor.now() < deadline:
+        if all(fleet.figures.machine(machine) is not None for machine in _live_machines(call)):
+            break
+        await call.actor.sleep(0.5)
     storage = cluster_of(fleet.items(CLUSTER).get(CLUSTER))
     applications = [name_in(APPS, key) for key, item in fleet.items(APPS).items() if AppRecord.load(item.value).current]
     return Target(
         cluster=call.host.cluster,
         rebuild=rebuild,
-        machines=[await _describe(call, machine, record) for machine, record in _live_machines(call).items()],
+        machines=[_describe(call, machine, record) for machine, record in _live_machines(call).items()],
         has_network=await call.read(lambda store: NETWORK_CONFIG in store.live),
         storage_room=storage.room if storage is not None and storage.is_ready else None,
         applications=sorted(applications),
@@ -74,22 +81,24 @@ def _require_unused(call: Call) -> None:
 
 
 def _live_machines(call: Call) -> dict[str, MachineRecord]:
-    """Return the machines that are checked: the voters, and then as many agents as the limit allows."""
+    """Return the machines that are up, the voters first."""
     live = [(machine, record) for machine, record in call.fleet.machines().items() if call.fleet.is_alive(machine)]
     live.sort(key=lambda entry: (entry[1].role == "agent", entry[1].name))
-    return dict(live[:CHECKED_MAX])
+    return dict(live)
 
 
 def _workers(call: Call) -> Workers:
     return Workers(call.actor, call.host.router, call.host.machine)
 
 
-async def _describe(call: Call, machine: str, record: MachineRecord) -> NewMachine:
-    inspection = await _workers(call).inspect(machine, _PROBED_VOLUME)
+def _describe(call: Call, machine: str, record: MachineRecord) -> NewMachine:
+    figures = call.fleet.figures.machine(machine)
+    disks = figures.disks if figures is not None else ()
     return NewMachine(
         name=record.name,
         is_voter=record.role != "agent",
-        free=inspection.space.free,
+        free=next((disk.free_bytes for disk in disks if "data" in disk.uses), None),
+        free_for_volumes=sum(disk.free_bytes for disk in disks) if disks else None,
         has_engine=record.engine and record.engine_version != "",
         programs=tuple(record.distribution.programs) if record.distribution is not None else None,
         cannot_mount=record.cannot_mount or "",
@@ -105,7 +114,7 @@ async def list_snapshots(call: Call, args: SourceArguments) -> list[Snapshot]:
     """Return all snapshots in a repository.  Every machine that may have to restore one must see them."""
     repository = await _open_source(call, args)
     snapshots: list[Snapshot] = []
-    for machine, record in _live_machines(call).items():
+    for machine, record in islice(_live_machines(call).items(), CHECKED_MAX):
         try:
             seen = await _workers(call).backups(machine, repository)
         except Exception as error:
@@ -144,16 +153,28 @@ async def begin(call: Call, args: BeginArguments) -> None:
     await _adopt_keys(call, args.keys)
     await _commit(call, [guard], [commands.put(REBUILD, replace(args.rebuild, stage=RebuildStage.HELD).dump())])
     for name, value in args.secrets.items():
-        encrypted = await call.ask(secrets.keys_actor(call), Encrypt(name, value), secrets.KEYS_S)
-        await _commit(call, [], [commands.put(key_of(SECRETS, name), encrypted)])
+        await _put_secret(call, name, value)
 
 
 async def _adopt_keys(call: Call, text: str) -> None:
-    """Import a recovery key.  A cluster that has no key of its own continues with it, so that it stays sufficient."""
+    """Continue with the newest key of a recovery key, so that the saved file also opens this cluster's backups."""
     await secrets.recover(call, RecoverArguments(text))
-    newest = list(Keyring(text).keys)[-1]
-    steps = [commands.put(CURRENT_KEY, CurrentKey(newest).dump()), commands.put(RECOVERY_KEY_SAVED, newest.encode())]
-    await call.transaction([commands.absent(CURRENT_KEY)], steps)
+    keyring = Keyring(text)
+    await _commit(call, [], [commands.put(CURRENT_KEY, CurrentKey(list(keyring.keys)[-1]).dump())])
+
+    def with_other_keys(store: Store) -> list[tuple[bytes, Item]]:
+        return [(key, item) for key, item in store.range(SECRETS, prefix_end(SECRETS)) if keyring.lacks(item.value)]
+
+    for key, item in await call.read(with_other_keys):  # a new cluster has a few, such as the ingress's authority
+        name = name_in(SECRETS, key)
+        values = await call.ask(secrets.keys_actor(call), Decrypt({name: item.value}), secrets.KEYS_S)
+        await _put_secret(call, name, values[name], commands.modified_at(key, item.mod))
+    await _commit(call, [], [commands.put(RECOVERY_KEY_SAVED, list(keyring.keys)[-1].encode())])
+
+
+async def _put_secret(call: Call, name: str, value: bytes, *guards: Compare) -> None:
+    encrypted = await call.ask(secrets.keys_actor(call), Encrypt(name, value), secrets.KEYS_S)
+    await _commit(call, list(guards), [commands.put(key_of(SECRETS, name), encrypted)])
 
 
 async def advance(call: Call, args: AdvanceArguments) -> None:
@@ -164,7 +185,7 @@ async def advance(call: Call, args: AdvanceArguments) -> None:
 
 
 async def copy(call: Call, args: CopyArguments) -> None:
-    """Store records of the lost cluster, except for those whose key exists here."""
+    """Store records of the lost cluster, except for those that exist here and are not to be replaced."""
     rebuild, guard = await _begun_rebuild(call)
     if rebuild.stage is not RebuildStage.CONFIRMED:
         raise Failed("this rebuild has already copied the records of the lost cluster")
@@ -172,11 +193,11 @@ async def copy(call: Call, args: CopyArguments) -> None:
         if not contents.may_be_copied(key):
             raise BadRequest(f"a rebuild does not copy the key {key[:100]!r}")
 
-    def absent(store: Store) -> list[tuple[bytes, bytes]]:
-        return [(key, value) for key, value in args.records if key not in store.live]
+    def wanted(store: Store) -> list[tuple[bytes, bytes]]:
+        return [(key, value) for key, value in args.records if key not in store.live or key in contents.AUTHORITIES]
 
-    if new := await call.read(absent):
-        guards = [guard, *(commands.absent(key) for key, _ in new)]
+    if new := await call.read(wanted):
+        guards = [guard, *(commands.absent(key) for key, _ in new if key not in contents.AUTHORITIES)]
         await _commit(call, guards, [commands.put(key, value) for key, value in new])
 
 

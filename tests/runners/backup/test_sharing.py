@@ -57,6 +57,22 @@ def volumes() -> str:
     return "".join(one.volume[-1] for one in saved())
 
 
+def test_a_cluster_on_hold_restores_without_writing_or_removing_a_lock(machine_with_data, each_restic):
+    machine = machine_with_data
+    assert machine.back_up() == 0
+    with python(ENDLESS):
+        pass
+    wait_until("a dead lock", lambda: list(locks.dead(machine.folder / locks.FOLDER, machine.repository.address)))
+    before = {path: path.stat().st_mtime_ns for path in (machine.folder / "repository").rglob("*")}
+    machine.repository = backups.read_only(machine.repository)
+    (snapshot,) = restic.snapshots(machine.repository, create=False)
+    assert (machine.restored(snapshot) / "rows").read_text() == "a"
+    with pytest.raises(VolumeError, match="may only read"):
+        restic.forget(machine.repository, [snapshot.id])
+    assert machine.locks()
+    assert {path: path.stat().st_mtime_ns for path in (machine.folder / "repository").rglob("*")} == before
+
+
 def test_a_slow_dump_delays_no_backup_and_a_later_one_deletes_for_it(machine_with_data, each_restic, monkeypatch):
     machine = machine_with_data
     monkeypatch.setattr(repository, "LOCK_S", 0)

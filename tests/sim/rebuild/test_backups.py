@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
+from msgspec.structs import replace
 
 from fleet.cluster.keyring import Keyring
 from fleet.rebuild.catalog import CLUSTER_STATE
@@ -65,3 +66,46 @@ def test_wrong_options_create_no_repository_and_move_no_schedule(site):
     site.back_up_cluster("--every", "daily")
     assert "add --every" in site.shell.run("cluster", "backup", "/other").output
     assert list(site.fleet.repositories) == [REPOSITORY]
+
+
+def test_a_rebuild_refuses_a_cluster_that_is_in_use(site):
+    site.back_up_cluster()
+    site.save_recovery_key()
+    assert "this cluster is in use" in site.rebuild(CONFIRM, status=1)
+    site.ask("unit.destroy", units=[CLUSTER_UNIT])
+    assert "has made that backup itself" in site.rebuild(CONFIRM, status=1)
+    assert not site.records(b"/_argosy/rebuild")
+
+
+def test_only_an_authentic_backup_is_used_and_an_older_one_only_on_request(backups):
+    with open_site("old", backups) as old:
+        old.ask("secret.set", name="restic-password", value=PASSWORD)
+        old.ask("kv.put", key="/config", value="first")
+        old.back_up_cluster()
+        old.save_recovery_key()
+        old.ask("secret.rotate")
+        old.back_up_cluster()
+    (first, content), rotated = backups.saved
+    with open_site("new", backups) as new:
+        before = new.records()
+        refusal = new.rebuild(status=1)
+        assert "secret rotate" in refusal and f"--snapshot {first.id[:8]}" in refusal
+        later = replace(first, id="f" * 32, time=rotated[0].time + 60)
+        for forged, reason in (
+            (content, "relabeled copy"),
+            (content[:-1] + bytes([content[-1] ^ 1]), "fails authentication"),
+            (content.replace(str(first.time).encode(), str(later.time).encode()), "fails authentication"),
+            (b"\xff" * 9000, "not a backup of a cluster"),
+        ):
+            backups.saved[1] = later, forged
+            assert reason in new.rebuild(CONFIRM, status=1)
+        backups.saved[1] = replace(rotated[0], cluster="staging"), rotated[1]
+        own = backups.key_file.read_text()
+        backups.key_file.write_text(f"{'0' * 16} {'0' * 64}\n")
+        assert "opens no backup" in new.rebuild(status=1)
+        backups.key_file.write_text("")
+        assert "has no key" in new.rebuild(status=2)
+        assert new.records() == before
+        backups.key_file.write_text(own)
+        new.rebuild(CONFIRM)
+        assert new.records(b"/config") == {b"/config": b"first"}

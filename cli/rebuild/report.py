@@ -1,0 +1,102 @@
+"""Says what a rebuild has found, and what it cannot bring back."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+
+from msgspec import Struct
+
+from actors.operator.access import FOUNDER
+from actors.operator.verbs.rebuild import Target
+from fleet.apps.backups.parts import oldest_data
+from fleet.sizes import format_size
+from fleet.troubles import losses
+from fleet.troubles.report import some
+from fleet.troubles.trouble import argosy
+from fleet.volumes.backups import without_password
+
+from ..output import show
+from .lost_cluster import LostCluster, SavedApplication
+
+COLUMNS: show.Columns = [
+    ("PART", "part"),
+    ("BACKUP", lambda row: row["backup"][:8]),
+    ("TIME", lambda row: show.stamp(row["time"]) if row["time"] else ""),
+    ("AGE", lambda row: show.age(time.time() - row["time"]) if row["time"] else ""),
+    ("DETAIL", "detail"),
+]
+
+
+class FoundPart(Struct, frozen=True):
+    """The cluster's state or an application; ``time`` is that of its oldest data."""
+
+    part: str
+    backup: str
+    time: float | None
+    detail: str
+
+
+class MissingPart(Struct, frozen=True):
+    """Something that the administrator has to do by hand."""
+
+    what: str
+    command: str = ""
+
+
+def found(lost: LostCluster) -> list[FoundPart]:
+    """List the cluster's own backup, and then each application."""
+    detail = f"settings, secrets, certificates and keys; standalone units: {len(lost.state.units)}"
+    own = FoundPart(f"cluster {lost.header.cluster[:8]}", lost.backup.id, lost.header.time, detail)
+    return [own, *map(_found_application, lost.applications)]
+
+
+def _found_application(app: SavedApplication) -> FoundPart:
+    if app.backup is None:
+        return FoundPart(app.name, "", None, app.problem)
+    details = [f"release {app.backup.release}, {format_size(sum(app.volume_sizes()))}"]
+    if app.backup.unsafe:
+        details.append(f"unsafe: {app.backup.unsafe}")
+    if app.backup.omits_data:
+        details.append("partial: it leaves out data, such as paths of a machine")
+    return FoundPart(app.name, app.backup.id, oldest_data(app.backup), "; ".join(details))
+
+
+def missing(lost: LostCluster, target: Target) -> Iterator[MissingPart]:
+    """List what the backups do not hold, or this cluster cannot take."""
+    for app in lost.applications:
+        if app.backup is None and app.name not in target.applications:
+            restore = argosy("app", "restore", app.name, without_password(app.repository))
+            yield MissingPart(f"the application {app.name} ({app.problem}); deploy it, or choose a backup", restore)
+    for name in lost.unknown_applications():
+        if name not in target.applications:
+            what = f"the application {name}, which was backed up after the cluster's state"
+            yield MissingPart(what, argosy("app", "restore", name, without_password(lost.repository)))
+    for tag in lost.state.lost_images():
+        yield MissingPart(f"the pushed image {tag}", argosy("image", "push", tag))
+    for volume in sorted({volume for _, volume, _ in lost.state.lost_volumes()}):
+        restore = argosy("volume", "restore", volume, "REPOSITORY", "--machine", "MACHINE")
+        yield MissingPart(f"the data of the volume {volume}, for which its units wait", restore)
+    yield from _missing_settings(lost, target)
+    grants = [(name, access) for name, access in lost.grants() if name != FOUNDER and access.ends > lost.header.time]
+    for (name, _), problem in zip(grants, losses.void_grants(grants, shows_names=True), strict=True):
+        yield MissingPart(f"the credentials of {name}", problem.fix)
+    if not target.is_key_saved:
+        yield MissingPart("a copy of this cluster's new recovery key", "argosy secret recovery-key > recovery.key")
+
+
+def _missing_settings(lost: LostCluster, target: Target) -> Iterator[MissingPart]:
+    settings = lost.settings
+    if settings.storage is not None and target.storage_room is None:
+        yield MissingPart("replication; add machines, and then replicate each volume", argosy("storage", "enable"))
+    names = {machine.name for machine in target.machines}
+    for name, machine in settings.machines.items():
+        if machine.metadata and name not in names:
+            pairs = [f"{key}={value}" for key, value in machine.metadata.items()]
+            yield MissingPart(
+                f"the metadata of the old machine {name}", argosy("machine", "metadata", "MACHINE", *pairs)
+            )
+    maintained = settings.ingress.dns.names if settings.ingress is not None and settings.ingress.dns else ()
+    if hosts := lost.state.host_names().difference(maintained or ()):
+        where = "the floating address" if settings.ingress and settings.ingress.floating else "the new machines"
+        yield MissingPart(f"DNS records: check that {some(hosts)} point at {where}", argosy("ingress", "list"))
