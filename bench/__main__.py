@@ -60,7 +60,7 @@ from bench import (
 
 from .deploy import code, everyday, imports, pushes, releases, single
 from .lab import FULL, QUICK, Lab, MissingError
-from .storage import clones, costs, faults, pauses, restores, service, visitors
+from .storage import clones, costs, faults, pauses, rebuilds, restores, service, visitors
 from .table import Row
 from .traffic import fleet, names, one_address, open_tab, power, rollouts, speeds
 
@@ -110,6 +110,7 @@ WORKS: dict[str, Work] = {
     "storage-restore-copies": restores.copies,
     "storage-restore-snapshots": restores.snapshots,
     "storage-restore-rollback": restores.rollback,
+    "storage-rebuild": rebuilds.rebuild,
     "faults": faults.mixed,
     "seal": seal.escapes,
     "stalls-faults": stalls.stalls,

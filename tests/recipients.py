@@ -51,7 +51,7 @@ class Webhook:
 
 
 @contextmanager
-def webhook(tls: ssl.SSLContext | None = None) -> Iterator[Webhook]:
+def webhook(tls: ssl.SSLContext | None = None, host: str = "127.0.0.1") -> Iterator[Webhook]:
     hook = Webhook()
 
     class Handler(BaseHTTPRequestHandler):
@@ -69,10 +69,10 @@ def webhook(tls: ssl.SSLContext | None = None) -> Iterator[Webhook]:
         def log_message(self, *_: Any) -> None:
             pass
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+    with ThreadingHTTPServer((host, 0), Handler) as server:
         if tls is not None:
             server.socket = tls.wrap_socket(server.socket, server_side=True)
-        hook.address = f"127.0.0.1:{server.server_port}"
+        hook.address = f"{host}:{server.server_port}"
         threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
         try:
             yield hook

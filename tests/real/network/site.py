@@ -51,9 +51,9 @@ class Site(Apart):
     The client is also the resolver in every ``/etc/resolv.conf``; nothing listens there unless a test starts it.
     """
 
-    def __init__(self, folder: Path, machines: int, engine: str | None) -> None:
+    def __init__(self, folder: Path, machines: int, engine: str | None, network: Network | None = None) -> None:
         names = [f"h{number}" for number in range(1, machines + 1)]
-        super().__init__(folder, Network([*names, "op"]))
+        super().__init__(folder, network or Network([*names, "op"]))
         resolver = self.network.addresses["op"]
         self.client = Machine(folder, self.network, "op", resolver)
         self.machines = {n: Machine(folder, self.network, name, resolver) for n, name in enumerate(names, 1)}

@@ -21,9 +21,9 @@ from .site import load_images
 ROWS, PHOTOS = "album.rows", "album.photos"
 
 
-def write_archive(folder: Path, size: int, files: int) -> dict[str, int]:
+def write_archive(folder: Path, size: int, files: int, seed: int = 1) -> dict[str, int]:
     """Files that do not compress, a hundred in each folder; returns what ``/archive`` answers for them."""
-    generator, total = random.Random(1), 0
+    generator, total = random.Random(seed), 0
     for number in range(files):
         (parent := folder / "archive" / f"{number // 100:03}").mkdir(parents=True, exist_ok=True)
         (parent / str(number)).write_bytes(data := generator.randbytes(size // files))
