@@ -94,6 +94,9 @@ JUDGES_STALLS = Feature("0.6.0", Scope.VOTERS, "setting or ending the grace peri
 RELEASES_CONTAINERS = Feature("0.6.0", Scope.CONCERNED, "moving containers off a machine whose engine is down")
 STEERS_VISITORS = Feature("0.6.0", Scope.ALL, "--floating-provider, or DNS records that follow the ingress")
 HAS_MAINTENANCE = Feature("0.6.0", Scope.ALL, "a maintenance window")
+BACKS_UP_ITSELF = Feature("0.6.0", Scope.ALL, "'cluster backup' or 'cluster rebuild'")
+APPLIES_SETTINGS = Feature("0.6.0", Scope.VOTERS, "'cluster apply'")
+BACKS_UP_ONE_MOMENT = Feature("0.6.0", Scope.ALL, "backing up replicated volumes from one moment")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

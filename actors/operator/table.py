@@ -28,9 +28,11 @@ from .commands import (
     app_tasks,
     app_updates,
     apps,
+    backup_moments,
     blobs,
     certificates,
     cluster,
+    cluster_backups,
     doctor,
     drains,
     events,
@@ -67,6 +69,7 @@ from .commands import (
     plans,
     rebalancing,
     reboots,
+    rebuilds,
     release_chunks,
     release_rollouts,
     releases,
@@ -98,6 +101,7 @@ from .commands.clones import api as clones
 from .commands.clones import names as clone_names
 from .commands.clones import removal as clone_removal
 from .commands.clones import targets as clone_targets
+from .commands.settings import api as settings
 from .verb import A, Verb
 from .verbs import access as access_verbs
 from .verbs import (
@@ -129,6 +133,8 @@ from .verbs import ingress as ingress_verbs
 from .verbs import name as name_verbs
 from .verbs import network as network_verbs
 from .verbs import notify as notify_verbs
+from .verbs import rebuild as rebuild_verbs
+from .verbs import settings as settings_verbs
 from .verbs import steering as steering_verbs
 from .verbs import storage as storage_verbs
 from .verbs import trouble as trouble_verbs
@@ -244,6 +250,8 @@ _ROWS = (
     _define(app_backup_verbs.READ_FILE, ADMINISTER, app_exports.read_file, is_logged=False),
     _define(app_backup_verbs.READ_LAYER, ADMINISTER, app_exports.read_layer, is_logged=False),
     _define(app_backup_verbs.READ_SECRET, ADMINISTER, app_exports.read_secret),
+    _define(app_backup_verbs.TAKE_MOMENT, ADMINISTER, backup_moments.take, is_logged=False),
+    _define(app_backup_verbs.DROP_MOMENT, ADMINISTER, backup_moments.drop, is_logged=False),
     _define(app_backup_verbs.RENEW, ADMINISTER, app_restores.renew, is_logged=False),
     _define(app_backup_verbs.PUT_SECRET, ADMINISTER, app_restores.put_secret),
     _define(app_backup_verbs.IMAGE_TAG, ADMINISTER, app_restores.image_tag, is_logged=False),
@@ -386,6 +394,18 @@ _ROWS = (
     _define(cluster_verbs.PROMOTE, ADMINISTER, members.promote),
     _define(cluster_verbs.TRANSFER, ADMINISTER, members.transfer),
     _define(cluster_verbs.SNAPSHOT, ADMINISTER, store.save_snapshot, is_logged=False),
+    _define(rebuild_verbs.BACKUP, ADMINISTER, cluster_backups.back_up),
+    _define(rebuild_verbs.PLAN_TAKEOVER, ADMINISTER, cluster_backups.plan_takeover, is_logged=False),
+    _define(rebuild_verbs.BACKUPS, ADMINISTER, cluster_backups.list_backups, is_logged=False),
+    _define(rebuild_verbs.BACKUP_KEY, ADMINISTER, cluster_backups.backup_key),
+    _define(rebuild_verbs.EXAMINE, ADMINISTER, rebuilds.examine, is_logged=False),
+    _define(rebuild_verbs.LIST, ADMINISTER, rebuilds.list_snapshots, is_logged=False),
+    _define(rebuild_verbs.OPEN, ADMINISTER, rebuilds.open_backup, is_logged=False),
+    _define(rebuild_verbs.BEGIN, ADMINISTER, rebuilds.begin),
+    _define(rebuild_verbs.ADVANCE, ADMINISTER, rebuilds.advance),
+    _define(rebuild_verbs.COPY, ADMINISTER, rebuilds.copy, is_logged=False),
+    _define(settings_verbs.EXPORT, ADMINISTER, settings.export, is_logged=False),
+    _define(settings_verbs.PLAN, ADMINISTER, settings.plan, is_logged=False),
     _define(identity_verbs.TOKEN, ADMINISTER, identity.make_token),
     _define(identity_verbs.JOIN, ADMINISTER, identity.join),
     _define(identity_verbs.AUTHORITY, LOOK, identity.show_authority),

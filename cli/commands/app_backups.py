@@ -37,6 +37,10 @@ from .options import answers, lists, no_block_option, no_keep_option, pass_sessi
 REPOSITORY_S, ANSWER_S, POLL_S = 300.0, 10.0, 0.5
 #: The lines of a service's log that one poll reads.
 _LOG_LINES = 1000
+_DETAILS = {
+    "partial": "data is left out, such as paths of a machine",
+    "apart": "its replicated volumes are not of one moment",
+}
 _COLUMNS: show.Columns = [
     ("SNAPSHOT", "snapshot"),
     ("TIME", lambda row: show.stamp(row["data_time"])),
@@ -44,7 +48,7 @@ _COLUMNS: show.Columns = [
     ("VOLUMES", lambda row: len(row["volumes"])),
     ("CLUSTER", cluster_cell),
     ("STATE", lambda row: f"unsafe: {row['unsafe']}" if row["unsafe"] else "partial" if row["partial"] else "safe"),
-    ("DETAIL", lambda row: "data is left out, such as paths of a machine" if row["partial"] else ""),
+    ("DETAIL", lambda row: "; ".join(text for key, text in _DETAILS.items() if row[key])),
     (
         "VERIFIED",
         lambda row: "failed" if row["failed_verification"] else row["verified"] and show.stamp(row["verified"]),
@@ -103,7 +107,7 @@ def app_backup(
             die("--verify now must wait for the new backup; leave out --no-block", USAGE)
     elif tests:
         die("--test needs --verify", USAGE)
-    _warn_of_password(repository)
+    warn_of_password(repository)
     check_change(session, change)
     keep, others = change.keep or None, replace(change, keep=None) if change.keep else change
     request = verbs.BackupArguments(name, repository, every, keep, max_pause, others)
@@ -112,7 +116,7 @@ def app_backup(
     task = session.fetch(verbs.BACKUP.query_of(request), REPOSITORY_S)
     if verify not in (None, NOW):
         warn(str(rehearsals.run_or_schedule(session, Purpose.DRILL, drill, no_block).parts[0]))
-    made = _outcome(session, task, no_block, f"{name} is {'being ' * no_block}backed up")
+    made = task_outcome(session, task, no_block, f"{name} is {'being ' * no_block}backed up")
     if verify == NOW and not made.status:
         return rehearsals.run_or_schedule(session, Purpose.DRILL, drill, no_block)
     return made
@@ -141,6 +145,7 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
             "safe": not one.unsafe,
             "unsafe": one.unsafe,
             "partial": one.omits_data,
+            "apart": one.is_apart,
             "cluster": one.cluster,
             "own": one.is_own,
             "damaged": one.is_damaged,
@@ -175,7 +180,7 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
     help="Also restore what needs access outside the application, such as bind mounts of host paths.",
 )
 @no_keep_option
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation before replacing data.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask before replacing data or giving up replication.")
 @no_block_option
 @answers
 @pass_session
@@ -187,7 +192,7 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
     pass REPOSITORY and set the secret restic-password first.
     """
     args = msgspec.convert(options, RestoreArguments)
-    _warn_of_password(args.repository)
+    warn_of_password(args.repository)
     plan = session.fetch(verbs.PLAN_RESTORE.query_of(args), REPOSITORY_S)
     backup = plan.backup
     warn(f"backup {backup.id[:8]} has release {backup.release} of {args.name}, as of {show.stamp(oldest_data(backup))}")
@@ -195,6 +200,8 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
         warn(f"it is unsafe ({backup.unsafe}): a database in it may start with wrong data, so check it")
     if backup.omits_data:
         warn("it is partial: the data that it leaves out, such as paths of a machine, is not restored")
+    if backup.is_apart:
+        warn(f"{_DETAILS['apart']}, so a database may not match the files that it refers to")
     for warning in plan.warnings:
         warn(warning)
     if replaces := (dict.fromkeys(backup.volumes, "its new machine") if args.overwrite else {}) | plan.replaces:
@@ -204,12 +211,13 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
             warn(f"the present data is kept for {KEPT_S / 86400:g} days; the restore says how to bring it back")
         else:
             warn(f"this deletes all that was written since then to {volumes}; no copy is kept of local volumes")
-        if not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
-            die("nothing was restored", FAILED)
+    asks = bool(replaces or plan.loses_replication) and not yes and sys.stdin.isatty()
+    if asks and not click.confirm("Continue?", err=True):
+        die("nothing was restored", FAILED)
     task = session.fetch(verbs.RESTORE.query_of(replace(args, snapshot=backup.id)), REPOSITORY_S)
     can_undo = plan.keeps and plan.replaces and not args.data_only
     undo = f"argosy app rollback {args.name} --data" if can_undo else ""
-    return _outcome(session, task, no_block, f"{args.name} is {'being ' * no_block}restored", undo)
+    return task_outcome(session, task, no_block, f"{args.name} is {'being ' * no_block}restored", undo)
 
 
 def back_up_now(session: ClientSession, name: str) -> str:
@@ -239,12 +247,14 @@ def back_up_now(session: ClientSession, name: str) -> str:
     return made[0].id
 
 
-def _warn_of_password(repository: str) -> None:
+def warn_of_password(repository: str) -> None:
+    """Warn if the address of a repository contains a password."""
     if ":" in repository.partition("://")[2].rpartition("@")[0]:
         warn(f"{without_password(repository)} contains a password, which those who may read unit files will see")
 
 
-def _outcome(session: ClientSession, task: Task, no_block: bool, text: str, undo: str = "") -> Answer:
+def task_outcome(session: ClientSession, task: Task, no_block: bool, text: str, undo: str = "") -> Answer:
+    """Follow the service of a backup or restore unless ``no_block`` is set; ``text`` announces its success."""
     log = f"'argosy unit logs {task.unit}'"
     if no_block:
         return Answer(msgspec.to_builtins(task), text, hint=f"{log} shows the progress")

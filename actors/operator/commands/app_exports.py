@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import msgspec
+from msgspec.structs import replace
 
 from brain.store import Store, prefix_end
 from fleet.apps.backups import image_tags, storage
@@ -37,6 +38,7 @@ from ..verbs import blob
 from ..verbs import volume as volume_verbs
 from ..verbs.app import AppArguments
 from ..verbs.app_backup import FileArguments, LayerArguments, StoredSecretArguments
+from . import app_settings, app_trust
 from .admission import admit
 from .app_data import SEARCH_S
 from .app_records import catch_up, contents, find_app, unit_states, with_extras
@@ -49,7 +51,12 @@ from .volumes import all_copies
 async def show_inventory(call: Call, args: AppArguments) -> Inventory | None:
     """What a backup must hold; None during a deployment, when the data may fit neither release."""
     await catch_up(call, args.name)
-    return None if find_app(call.fleet, args.name).deployment else await live_inventory(call, args.name)
+    if find_app(call.fleet, args.name).deployment:
+        return None
+    saved = await live_inventory(call, args.name)
+    settings = app_settings.settings_of(call.fleet, args.name, saved.sync)
+    beyond = await app_trust.in_another_cluster(call, args.name, saved, await specs_of(call, saved.contents))
+    return replace(saved, settings=settings, beyond=beyond)
 
 
 async def live_inventory(call: Call, name: str) -> Inventory:
@@ -82,6 +89,9 @@ async def live_inventory(call: Call, name: str) -> Inventory:
         {spec.container.image for spec in specs if spec.container is not None and not spec.container.is_pod}
     )
     ledger, _ = await call.read(storage_ledger.read)
+    volumes = [volume for own in created.values() for volume in own]
+    sync = {volume: record.sync for volume in volumes if (record := ledger.active(volume))}
+    machines_apart = len(created) if len(sync) < len(volumes) else 0  # replicated volumes are of one moment
     return Inventory(
         number,
         live,
@@ -90,8 +100,8 @@ async def live_inventory(call: Call, name: str) -> Inventory:
         sorted(files),
         await call.read(lambda store: _secrets(store, name, needed)),
         covered.omitted,
-        list(_notes(fleet, name, live, pulled, len(created))),
-        {volume: record.sync for own in created.values() for volume in own if (record := ledger.active(volume))},
+        list(_notes(fleet, name, live, pulled, machines_apart)),
+        sync,
     )
 
 
@@ -174,7 +184,7 @@ def _notes(fleet: FleetMirror, name: str, live: Contents, images: list[str], mac
     if pulled := [image_names.shortened(image) for image in images if not image_names.is_reserved(image)]:
         yield f"these images were not pushed, so a restore needs them in a registry or an engine: {', '.join(pulled)}"
     if machines > 1:
-        yield f"the volumes are on {machines} machines, and those of different machines are of different instants"
+        yield f"the volumes are on {machines} machines, and local ones on different machines are of different instants"
     for unit, seen in unit_states(fleet).seen(name, live.parts).items():
         if seen.differs(live.parts[unit]) or seen.replicas != live.parts[unit].replicas:
             yield f"{unit} was changed by hand; the backup has it as it was deployed"

@@ -69,6 +69,8 @@ class Steering:
         self.dns_state = DnsState.load(values[DNS_STATE]) if DNS_STATE in values else DnsState()
         item = store.live.get(CONFIG)
         self.config = IngressConfig.load(item.value) if item is not None else None
+        if item is not None:
+            self.items[CONFIG] = item
         self.candidates: dict[str, Candidate] = {}
         if self.config is not None:
             serving = (key for key, _ in store.range(SERVING, prefix_end(SERVING)))
@@ -133,7 +135,7 @@ async def change_election(
     provider = args.floating_provider or (before.provider if before is not None else _VRRP)
     if provider not in (*Provider, _VRRP):
         raise BadRequest(f"--floating-provider: expected {', '.join(Provider)} or {_VRRP}")
-    _refuse_unsuitable_options(provider, args)
+    refuse_unsuitable_options(provider, args)
     if provider == _VRRP and before is None:
         return ElectionChange(args)
     without_vrrp = replace(args, floating_addresses=[], floating_command="", floating_secret="")
@@ -163,7 +165,8 @@ async def change_election(
     return ElectionChange(without_vrrp, await _steps(call, stored, election, config, args))
 
 
-def _refuse_unsuitable_options(provider: str, args: EnableArguments) -> None:
+def refuse_unsuitable_options(provider: str, args: EnableArguments) -> None:
+    """Raise :class:`BadRequest` for an option that is invalid, or that the provider does not take."""
     is_cloud = provider in (Provider.HETZNER, Provider.DIGITALOCEAN)
     if not is_cloud and (args.floating_token or args.floating_endpoint or args.floating_take_over):
         options = "--floating-token-file, --floating-endpoint and --floating-take-over"
@@ -299,7 +302,10 @@ async def confirm(call: Call, _: Arguments) -> list[str]:
         steps.append(commands.put(DNS_SETTINGS, replace(stored.dns, cluster=cluster).dump()))
         steps.append(commands.put(DNS_STATE, DnsState().dump()))
         taken += stored.dns.zones
-    if steps and not await call.transaction(stored.unchanged(ELECTION, DNS_SETTINGS), steps):
+    if stored.config is not None and stored.config.acme_dns_cluster not in ("", cluster):
+        steps.append(commands.put(CONFIG, replace(stored.config, acme_dns_cluster=cluster).dump()))
+        taken.append("the DNS records of wildcard certificates")
+    if steps and not await call.transaction(stored.unchanged(ELECTION, DNS_SETTINGS, CONFIG), steps):
         raise Failed("the ingress was changed at the same time; try again")
     return taken
 
