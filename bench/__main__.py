@@ -23,6 +23,8 @@ from bench import (
     backups,
     churn,
     comparisons,
+    compose,
+    compose_rows,
     containers,
     crowd,
     dicts,
@@ -150,6 +152,7 @@ WORKS: dict[str, Work] = {
     "churn": churn.churn,
     "fleet-update": fleet_update.updating,
     "hollow": hollow_rows.fleets,
+    "compose-fleet": compose_rows.fleet,
 }
 #: The headline figures of docs/internals/performance.md.
 GOALS = ["tell", "start", "put", "get64", "quorum64", "grpc", "ceiling", "hostile", "pysyncobj", "hollow"]
@@ -172,6 +175,12 @@ def _arguments() -> argparse.Namespace:
         type=hollow.size,
         metavar="MACHINESxUNITS",
         help="measure a hollow fleet of this size instead of the usual ones; repeatable",
+    )
+    parser.add_argument(
+        "--compose",
+        type=compose.parse_size,
+        metavar="MACHINESxCONTAINERSxAPPLICATIONS",
+        help="the size of the row 'compose-fleet'",
     )
     parser.add_argument("--seeds", type=faults.seeds, metavar="FIRST:END", help="a part of the row 'faults': 0:100")
     parser.add_argument("--goals", action="store_true", help="the headline figures of docs/internals/performance.md")
@@ -225,6 +234,7 @@ def main() -> int:
     effort = QUICK if arguments.quick else FULL
     effort = replace(effort, hollow=tuple(arguments.hollow) or effort.hollow, faults=arguments.seeds or effort.faults)
     effort = replace(effort, updated_fleet=arguments.hollow[0]) if arguments.hollow else effort
+    effort = replace(effort, compose_fleet=arguments.compose or effort.compose_fleet)
     signal.alarm(_LIMIT_S[arguments.quick] + _HOLLOW_S * len(arguments.hollow))
     rows: list[Row] = []
     known: dict[str, object] = {}

@@ -2,7 +2,7 @@
 
 Each of them is the real code on real links; only what the units would run is simulated, as in Kubernetes'
 hollow nodes.  Every start and end of a workload is a line of the process's journal: the time, ``+`` or ``-``, the
-unit and the machine.  Voters also note their elections and the ends of leases, with ``!``.
+unit and the machine.  Voters also note their elections, the ends of leases and those of deployments, with ``!``.
 
 ``python -m bench.hollow_child voter HOME JOURNAL`` or ``... machines FOLDER JOURNAL FIRST END``; the machines of
 the latter lose power when their numbers are written to its standard input, one a line.
@@ -45,6 +45,7 @@ from actors.replica.messages import LeaderChanged
 from actors.store_client import StoreClient
 from brain.store import Item
 from cli.output.host_log import log_to_stderr
+from fleet.apps.records import APPS, AppRecord
 from fleet.cluster.leases import KEEP_ALIVE_S, LARGE_FLEET, LEASE_S, RESTING_SHARE
 from fleet.figures.board import interval_s
 from fleet.figures.port import Measurement, Target
@@ -80,6 +81,7 @@ FLEET = int(os.environ.get("BENCH_FLEET", "0"))
 JOINING_MAX = 16
 #: What voters note in their journals.
 ELECTED, EXPIRED = "elected", "expired"
+RELEASED, RELEASE_FAILED = "released", "release-failed"
 #: Seconds between two writes of the journal.
 _FLUSH_S = 0.05
 _MACHINE_FIGURES = MachineFigures(0.0, 1.5, 8.0, 2**32, 2**35, 1.2, (Disk("/", ("data", "root"), 2**40, 2**39, 0.5),))
@@ -171,11 +173,13 @@ class Journal(ProcessLedger):
 
     def started(self, unit: str, machine: str, fence: int) -> None:
         """A main process begins."""
-        self._file.write(f"{time.monotonic():.6f} + {unit} {machine}\n")
+        if unit not in self.everywhere:
+            self._file.write(f"{time.monotonic():.6f} + {unit} {machine}\n")
 
     def ended(self, unit: str, machine: str) -> None:
         """A main process is gone."""
-        self._file.write(f"{time.monotonic():.6f} - {unit} {machine}\n")
+        if unit not in self.everywhere:
+            self._file.write(f"{time.monotonic():.6f} - {unit} {machine}\n")
 
     def note(self, what: str, machine: str) -> None:
         """Something has happened to a machine."""
@@ -184,7 +188,7 @@ class Journal(ProcessLedger):
 
 
 class Observer(StoreClient):
-    """Notes in a voter's journal when it is elected, and when it learns that the lease of a machine has ended."""
+    """Notes in a voter's journal when it is elected, and when the lease of a machine or a deployment has ended."""
 
     def __init__(self, raft_ref: Ref, name: str, journal: Journal) -> None:
         super().__init__(raft_ref)
@@ -194,6 +198,7 @@ class Observer(StoreClient):
     def on_start(self) -> None:
         self.system.subscribe(LeaderChanged, self.actor_ref)
         self.mirror(ALIVE, on_change=self._on_alive)
+        self.mirror(APPS, on_change=self._on_application)
 
     @handles(LeaderChanged)
     def _on_leader(self, message: LeaderChanged) -> None:
@@ -203,6 +208,12 @@ class Observer(StoreClient):
     def _on_alive(self, key: bytes, item: Item | None, before: Item | None) -> None:
         if item is None:
             self._journal.note(EXPIRED, name_in(ALIVE, key))
+
+    def _on_application(self, key: bytes, item: Item | None, before: Item | None) -> None:
+        if item is not None and (record := AppRecord.load(item.value)).deployment is None:
+            release = record.releases[-1]
+            outcome = RELEASE_FAILED if release.failure else RELEASED
+            self._journal.note(outcome, f"{name_in(APPS, key)}:{release.number}")
 
 
 class HollowMeter:
@@ -230,8 +241,8 @@ def _workplace(loop: asyncio.AbstractEventLoop, name: str, books: ProcessLedger)
 # -- voters ------------------------------------------------------------------------------------------
 
 
-def voter(home: Path, journal: str) -> int:
-    """What ``argosy start`` does, with simulated workloads."""
+def voter(home: Path, journal: str, kind: type[Machines]) -> int:
+    """What ``argosy start`` does, with simulated workloads and without an engine."""
 
     class HollowHost(host.process.HostProcess):
         """A host whose units run nothing."""
@@ -240,7 +251,8 @@ def voter(home: Path, journal: str) -> int:
             self._books = Journal(RealTime(self._loop), self._loop, journal)
             machine, place = _workplace(self._loop, self.config.name, self._books)
             ports = super()._ports(rng, keyring)
-            return replace(ports, clock=SlowClock(), processes=SimProcesses(machine, place), containers=None)
+            ports = replace(ports, clock=SlowClock(), processes=SimProcesses(machine, place), containers=None)
+            return kind.equip_voter(self.config.name, ports)
 
         async def start(self) -> None:
             await super().start()
@@ -252,7 +264,7 @@ def voter(home: Path, journal: str) -> int:
     host.process.HostProcess = HollowHost  # type: ignore[misc]  # the function that serves a host has no other way in
     host.process.LoopDispatcher = slow_dispatcher  # type: ignore[misc]  # as above
     log_to_stderr()
-    return host.process.run(load(str(home / "host.toml"), {}))
+    return host.process.run(load(str(home / "host.toml"), {"engine": f"unix://{home.absolute()}/no-engine"}))
 
 
 def _profile_on_signal(loop: asyncio.AbstractEventLoop, path: str) -> None:
@@ -328,6 +340,7 @@ class Machines:
         ports, metadata = self.equip(number, ports)
         environment = Environment(self._cluster, ports, self._dispatcher, self._pool, None, self._fatal)
         identity = Identity(machine, name, self._listen(number), "", "127.0.0.1", metadata, AGENT, "hollow")
+        identity = replace(identity, manages_network=ports.network is not None)
         host_actors = boot_agent(environment, identity, self._seeds)
         net.on_link(host_actors.router.link_changed)
         self._running[number] = net, host_actors, place
@@ -352,6 +365,11 @@ class Machines:
     def equip(self, number: int, ports: Ports) -> tuple[Ports, dict[str, str]]:
         """The ports and the labels of a machine."""
         return ports, {}
+
+    @staticmethod
+    def equip_voter(name: str, ports: Ports) -> Ports:
+        """The ports of a voter of such machines."""
+        return ports
 
     def _client_tls(self, machine: str) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -379,7 +397,11 @@ class Machines:
     def read_orders(self) -> None:
         """Standard input can be read."""
         for line in os.read(0, 1 << 20).split():
-            self.power_off(int(line))
+            self.obey(line)
+
+    def obey(self, order: bytes) -> None:
+        """Cut the power of the machine with this number."""
+        self.power_off(int(order))
 
 
 async def machines(folder: Path, journal: str, first: int, end: int, kind: type[Machines]) -> None:
@@ -398,7 +420,7 @@ async def machines(folder: Path, journal: str, first: int, end: int, kind: type[
 def main(role: str, place: str, journal: str, *numbers: str, kind: type[Machines] = Machines) -> int:
     """The command."""
     if role == "voter":
-        return voter(Path(place), journal)
+        return voter(Path(place), journal, kind)
     logging.basicConfig(level=logging.WARNING)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(machines(Path(place), journal, *map(int, numbers), kind))

@@ -25,8 +25,9 @@ from brain.store import Store
 from cli.provision import local_cluster
 from cli.session import ClientSession
 from fleet.records import AGENTS, AgentRecord
+from host.membership import Membership
 
-from .hollow_child import ELECTED, PROFILE_VARIABLE, machine_id, renewal_s
+from .hollow_child import ELECTED, PROFILE_VARIABLE, RELEASE_FAILED, RELEASED, machine_id, renewal_s
 from .hosts import ArgosyCluster
 from .idle import cpu_s
 from .programs import ROOT, begin, bound, environment
@@ -79,11 +80,14 @@ class Journals:
         self.elections: list[tuple[float, str]] = []  # when which voter was elected
         self.expired: dict[str, float] = {}  # when a voter first saw that a machine's lease had ended, by its id
         self.home: dict[str, str] = {}  # the machine on which a unit was started last
+        self.running: set[str] = set()  # the units that have not ended there
+        self.releases: dict[str, int] = {}  # the number of each application's last successful release
+        self.failed_releases: list[str] = []  # their applications
 
     def add(self, path: Path) -> str:
         """A process writes here."""
         path.touch()
-        self._offsets[path] = 0
+        self._offsets.setdefault(path, 0)
         return str(path)
 
     def read(self) -> None:
@@ -100,14 +104,26 @@ class Journals:
                     if unit not in self.home:
                         self.first_runs.append(float(at))
                     self.home[unit] = sys.intern(machine)
+                    self.running.add(unit)
                     self.starts += 1
                     self.last_run = max(self.last_run, float(at))
                 elif sign == "-":
                     self.ends += 1
-                elif unit == ELECTED:
-                    self.elections.append((float(at), machine))
+                    if self.home.get(unit) == machine:
+                        self.running.discard(unit)
                 else:
-                    self.expired[machine] = min(float(at), self.expired.get(machine, math.inf))
+                    self._take_note(float(at), unit, machine)
+
+    def _take_note(self, at: float, what: str, subject: str) -> None:
+        application, _, number = subject.partition(":")
+        if what == ELECTED:
+            self.elections.append((at, subject))
+        elif what == RELEASED:
+            self.releases[application] = max(int(number), self.releases.get(application, 0))
+        elif what == RELEASE_FAILED:
+            self.failed_releases.append(application)
+        else:
+            self.expired[subject] = min(at, self.expired.get(subject, math.inf))
 
     def events(self) -> Iterable[list[str]]:
         """The words of the lines of all journals, in the order of their times."""
@@ -131,7 +147,7 @@ class Journals:
 class HollowFleet(ArgosyCluster):
     """The processes."""
 
-    #: the module that runs a share of the machines
+    #: the module that runs a voter, or a share of the machines
     child = "bench.hollow_child"
 
     def __init__(self, folder: Path, hollow: int, slower: float, say: Callable[[str], None]) -> None:
@@ -146,6 +162,9 @@ class HollowFleet(ArgosyCluster):
         self.journals = Journals()
         self.lost: set[str] = set()  # the ids of the machines whose power was cut
         self.voters: list[subprocess.Popen[bytes]] = []
+        self._killed: list[subprocess.Popen[bytes]] = []
+        #: environment variables of the processes of machines
+        self.variables = {"BENCH_SLOWER": str(slower), "BENCH_FLEET": str(hollow)}
         self.shares: list[tuple[range, subprocess.Popen[bytes]]] = []
 
     def start(self) -> None:
@@ -153,12 +172,31 @@ class HollowFleet(ArgosyCluster):
         local_cluster.create(self.folder, VOTERS, self.offset)
         for number in range(VOTERS):
             self._admit(self.home(number))
-            journal = self.journals.add(self.folder / f"voter{number}.journal")
-            command = [sys.executable, "-m", "bench.hollow_child", "voter", str(self.home(number)), journal]
-            more = {name: value for name, value in os.environ.items() if name == PROFILE_VARIABLE}
-            log = self.folder / f"voter{number}.log"
-            self.voters.append(begin(command, log, BENCH_SLOWER=str(self.slower), **more))
+            self.voters.append(self._begin_voter(number))
         until("a leader", lambda: self.ask("cluster.status")["leader"])
+
+    def _begin_voter(self, number: int) -> subprocess.Popen[bytes]:
+        journal = self.journals.add(self.folder / f"voter{number}.journal")
+        command = [sys.executable, "-m", self.child, "voter", str(self.home(number)), journal]
+        more = {name: value for name, value in os.environ.items() if name == PROFILE_VARIABLE}
+        return begin(command, self.folder / f"voter{number}.log", BENCH_SLOWER=str(self.slower), **more)
+
+    def kill_voter(self, number: int) -> None:
+        """End the process of a voter at once."""
+        member = Membership.load(self.home(number))
+        assert member is not None
+        self.lost.add(member.machine)
+        self._killed.append(self.voters[number])
+        self.voters[number].kill()
+        self.voters[number].wait()
+
+    def start_voter(self, number: int) -> None:
+        """Start a voter that was killed."""
+        self.voters[number] = self._begin_voter(number)
+
+    def journal_of(self, part: int) -> Path:
+        """The journal of a process of machines."""
+        return self.folder / f"machines{part}.journal"
 
     def _admit(self, home: Path) -> None:
         """Write the machines into the founding snapshot, as if each had joined."""
@@ -175,15 +213,13 @@ class HollowFleet(ArgosyCluster):
         processes = max(2, -(-self.hollow // MACHINES_PER_PROCESS))
         for part in range(processes):
             share = range(self.hollow * part // processes, self.hollow * (part + 1) // processes)
-            journal = self.journals.add(self.folder / f"machines{part}.journal")
+            journal = self.journals.add(self.journal_of(part))
             numbers = [str(share.start), str(share.stop)]
             command = [sys.executable, "-m", self.child, "machines", str(self.folder), journal, *numbers]
             with (self.folder / f"machines{part}.log").open("ab") as log:
                 process = subprocess.Popen(
                     [*bound(), *command],
-                    env=environment(
-                        BENCH_SLOWER=str(self.slower), BENCH_BARE=str(int(is_bare)), BENCH_FLEET=str(self.hollow)
-                    ),
+                    env=environment(BENCH_BARE=str(int(is_bare)), **self.variables),
                     cwd=ROOT,
                     stdin=subprocess.PIPE,
                     stdout=log,
@@ -210,7 +246,8 @@ class HollowFleet(ArgosyCluster):
             self.say(f"{line}; {resident / 2**30:.1f} GiB in use")
 
     def _processes(self) -> list[subprocess.Popen[bytes]]:
-        return [*self.voters, *(process for _, process in self.shares)]
+        voters = [process for process in self.voters if process not in self._killed]
+        return [*voters, *(process for _, process in self.shares)]
 
     def peak_bytes(self) -> int:
         """The sum of the highest resident sizes that the processes have had."""

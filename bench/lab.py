@@ -68,6 +68,7 @@ class Effort:
     leader_kills: int = 50  # under plain writes
     absences_s: tuple[float, ...] = (60.0, 60.0)  # of one voter: as the leader, and then as a follower
     updated_fleet: tuple[int, int] = (1_000, 100_000)  # machines and units
+    compose_fleet: tuple[int, int, int] = (1_000, 100_000, 500)  # machines, containers and applications
     faults: range = range(100)  # the seeds of faults under replicated storage
 
 
@@ -81,6 +82,7 @@ QUICK = Effort(
     5, 2.0, 5, 2, 40, 6.0, 50_000, 5_000, 500, 5, 8, 3, 2.0, 1.0, 100_000, 2, 60, 3, _FLEET, _LITTLE_TRAFFIC, 1,
     churn=8_000, replacements=5, backups=3,
     leader_kills=5, absences_s=(15.0,), updated_fleet=(100, 10_000), faults=range(4),
+    compose_fleet=(10, 300, 5),
 )  # fmt: skip
 
 

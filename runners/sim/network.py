@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
+from fleet.network.attachments import Bridge, SavedAttachments
 from fleet.network.check import Finding, Result, Step, Target
 from fleet.network.plan import ETHERNET_MTU, Applied, Plan, Survey, path_mtu
 from fleet.network.port import Done, MachineNetwork, NetworkError, NetworkState, Overlay
@@ -73,6 +74,20 @@ class SimOverlay(Overlay):
             [Finding(Step.PATH, Result.SKIPPED, target.name, "the simulator moves no packets") for target in targets],
             None,
         )
+
+
+class SimBridge(Bridge):
+    """Keeps what is saved, as a disk does."""
+
+    def __init__(self) -> None:
+        self.saved = SavedAttachments()
+
+    def save(self, saved: SavedAttachments, done: Done) -> None:
+        self.saved = saved
+        done("", None)
+
+    def restore_ports(self, done: Done) -> None:
+        done("", None)
 
 
 def simulated_peer(number: int) -> PeerRecord:

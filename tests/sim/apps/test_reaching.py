@@ -14,6 +14,7 @@ from fleet.images.port import LocalImage
 from fleet.ingress.records import ROUTES, SERVING
 from fleet.records import name_in
 from kernel.sim import Faults, World
+from runners.sim.network import SimBridge
 
 from ... import docker_compose
 from ...manual import ROOT, commands
@@ -21,7 +22,6 @@ from ..files.site import stored
 from ..fleet import Fleet
 from ..images.yard import Yard
 from ..ingress.edge import SimProxy, add_proxies
-from ..network.test_attachments import SimBridge
 from ..shell import _connected
 
 IMAGE = "r.example/app@sha256:" + "a" * 64

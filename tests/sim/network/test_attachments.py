@@ -17,27 +17,13 @@ from actors.ports import Ports
 from brain import commands
 from fleet.container import companions
 from fleet.network import attachments, isolation
-from fleet.network.attachments import Bridge, SavedAttachments
-from fleet.network.port import Done, NetworkError
+from fleet.network.port import NetworkError
 from fleet.network.records import MEMBERS, MemberRecord
 from fleet.records import ALIVE, EndpointRecord, NamedPort, key_of
 from kernel.sim import Faults, SimMachine, World
+from runners.sim.network import SimBridge
 
 from .test_overlay import Networked
-
-
-class SimBridge(Bridge):
-    """Keeps what is saved, as a disk does."""
-
-    def __init__(self) -> None:
-        self.saved = SavedAttachments()
-
-    def save(self, saved: SavedAttachments, done: Done) -> None:
-        self.saved = saved
-        done("", None)
-
-    def restore_ports(self, done: Done) -> None:
-        done("", None)
 
 
 class WithContainers(Networked):

@@ -1,0 +1,136 @@
+"""A hollow fleet with the private network, names and routes, and the Compose applications that it runs."""
+
+from __future__ import annotations
+
+import json
+from collections import deque
+from collections.abc import Callable, Mapping
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+
+from cli.apps.folder import units_of
+from fleet.compose.source import Source
+from fleet.compose.translation import translate
+
+from .compose_child import BACKEND, EDGE, INGRESSES_VARIABLE, SURVEY, Survey, survey_file
+from .hollow_fleet import OPERATORS, START_S, HollowFleet
+from .waiting import until
+
+#: Seconds between two looks at the journals, which cost the voters nothing.
+_LOOK_S = 0.1
+#: Seconds that a voter has for one command.
+_COMMAND_S = 120.0
+
+
+class Application(NamedTuple):
+    """A web service with a route, and one backend.  Both have a health check."""
+
+    containers: int
+    release: int = 1
+
+
+def deploy_arguments(name: str, application: Application) -> dict[str, object]:
+    """What ``argosy app deploy`` sends for an application."""
+    common = {
+        "restart": "always",
+        "healthcheck": {"test": ["CMD", "true"], "interval": "5s"},
+        "networks": {"default": None},
+    }
+    web = {
+        "image": "registry.test/web:1",
+        "environment": {"RELEASE": str(application.release)},
+        "deploy": {"replicas": application.containers - 1},
+        "x-argosy": {"route": f"{name}.example.test,port=80"},
+    }
+    services = {"web": common | web, BACKEND: common | {"image": "registry.test/db:1"}}
+    config = {"name": name, "services": services, "networks": {"default": {"name": f"{name}_default"}}}
+    units = units_of(translate(Source("compose.yaml", f"/srv/{name}", json.dumps(config).encode(), None), name))
+    return {"name": name, "files": msgspec.to_builtins(units.files), "replicas": units.replicas}
+
+
+class ComposeFleet(HollowFleet):
+    """The processes, and the applications that were deployed."""
+
+    child = "bench.compose_child"
+
+    def __init__(self, folder: Path, hollow: int, ingresses: int, slower: float, say: Callable[[str], None]) -> None:
+        super().__init__(folder, hollow, slower, say)
+        self.variables[INGRESSES_VARIABLE] = str(ingresses)
+        self.applications: dict[str, Application] = {}
+
+    def enable_features(self, patience_s: float) -> None:
+        """Enable the private network and the ingress, and wait until the machines have them."""
+        self.ask("network.enable", None, _COMMAND_S, no_block=True)
+
+        def is_connected() -> bool:
+            states = [row["state"] for row in self.ask("network.status", None, _COMMAND_S)]
+            self.progress(f"{states.count('ready'):,} machines are in the private network")
+            return set(states) == {"ready"}
+
+        until("the private network", is_connected, patience_s, 2.0)
+        self.ask("ingress.enable", None, _COMMAND_S, machine_metadata=[f"{EDGE}=yes"], within=_COMMAND_S - 10)
+
+    def deploy(self, applications: Mapping[str, Application], voter: int, patience_s: float) -> None:
+        """Deploy several applications at a time, and wait until all deployments have ended."""
+        waiting, running = deque(applications), list[str]()
+        self.applications.update(applications)
+
+        def has_ended(name: str) -> bool:
+            return self.journals.releases.get(name, 0) >= applications[name].release
+
+        def advance() -> bool:
+            self.journals.read()
+            if self.journals.failed_releases:
+                raise RuntimeError(f"a release has failed: {self._failure(self.journals.failed_releases[0])}")
+            running[:] = [name for name in running if not has_ended(name)]
+            self.progress(f"{len(applications) - len(waiting) - len(running):,} applications are deployed")
+            if waiting and len(running) < OPERATORS:
+                running.append(name := waiting.popleft())
+                arguments = deploy_arguments(name, applications[name])
+                command = partial(self.ask, "app.deploy", voter, _COMMAND_S, **arguments)
+                until(f"app deploy {name}", command, START_S, 1.0)  # repeated after a timeout, as an operator would
+            return not running
+
+        until("the deployments", advance, patience_s, _LOOK_S)
+
+    def _failure(self, name: str) -> str:
+        return f"{name}: {self.ask('app.releases', None, _COMMAND_S, name=name)[-1]['reason']}"
+
+    def await_traffic(self, patience_s: float) -> None:
+        """Wait until each ingress routes to exactly the running instances, and each machine resolves names."""
+        instances = sum(application.containers - 1 for application in self.applications.values())
+
+        def is_complete() -> bool:
+            surveys = self._surveys()
+            routed = {count for survey in surveys for count in survey.routed}
+            unresolved = sum(survey.unresolved for survey in surveys)
+            state = f"ingresses route to {sorted(routed)} of {instances} instances; {unresolved} machines lack names"
+            self.progress(state)
+            if routed != {instances} or unresolved:
+                raise ValueError(state)  # it becomes the message if the time runs out
+            return True
+
+        until("routes and names", is_complete, patience_s, 1.0)
+
+    def _surveys(self) -> list[Survey]:
+        files = [survey_file(self.journal_of(part)) for part in range(len(self.shares))]
+        for file, (_, process) in zip(files, self.shares, strict=True):
+            file.unlink(missing_ok=True)
+            assert process.stdin is not None
+            process.stdin.write(SURVEY + b"\n")
+            process.stdin.flush()
+        return [msgspec.json.decode(until("a survey", file.read_bytes, START_S), type=Survey) for file in files]
+
+    def await_health(self, patience_s: float) -> None:
+        """Wait until ``app list`` says that all applications run."""
+
+        def all_run() -> bool:
+            rows = self.ask("app.list", None, _COMMAND_S)
+            if ailing := [row for row in rows if row["state"] != "running"]:
+                raise ValueError(f"{len(ailing)} applications do not run, such as {ailing[0]}")
+            return len(rows) == len(self.applications)
+
+        until("healthy applications", all_run, patience_s, 5.0)
