@@ -21,7 +21,19 @@ from kernel.errors import ArgosyError
 from kernel.task import Resume, Wait
 from kernel.weak import weakly
 
-from .replica.messages import Propose, Query, Range, ReplicaUp, Unwatch, Watch, Watched, Watching
+from .replica.messages import (
+    WATCH_REFUSED,
+    WATCH_S,
+    Propose,
+    Query,
+    Range,
+    ReplicaUp,
+    Unwatch,
+    Watch,
+    Watched,
+    WatchEnded,
+    Watching,
+)
 from .replica.window import Window
 
 Then = Callable[[Any, BaseException | None], None]
@@ -32,6 +44,8 @@ Items = TypeVar("Items", bound=Mapping[bytes, Item])
 PER_UNIT = (UNITS, PLACES, STATES, MOVES, DONE)
 #: Seconds between attempts to start a mirror.
 RETRY_S = 0.3
+#: Seconds between those attempts while a voter refuses the mirror's watch.
+_REFUSED_RETRY_S = 5.0
 #: Keys that a mirror reads at a time: a million at once would take longer than the election timeout.
 PAGE_KEYS = 10_000
 
@@ -48,21 +62,28 @@ class _Behind:
     resume: Resume
 
 
-class _Feed:
-    """The subscriber of a mirror's watch.  It stops at a half-full mailbox: a full one drops events unnoticed."""
+class Feed:
+    """The subscriber of a watch.  It stops at a half-full mailbox: a full one drops events unnoticed."""
 
-    def __init__(self, owner: Actor, on_overflow: Callable[[], None]) -> None:
+    def __init__(self, owner: Actor, on_end: Callable[[bool], None]) -> None:
+        """``on_end`` is called when no more events will come, with whether a voter has refused the watch."""
         self._ref = owner.actor_ref
         self._messages_max = owner.mailbox_messages_max // 2
-        self._on_overflow = owner.in_turn(on_overflow)
+        self._on_end = owner.in_turn(on_end)
         self._has_stopped = False
 
-    def offer(self, message: Watched) -> bool:
+    def offer(self, message: Watched | WatchEnded) -> bool:
         """Pass events on; False if the actor has ended."""
-        if not self._has_stopped and len(self._ref.actor_inbox.user) >= self._messages_max:
-            self._has_stopped = True
-            self._on_overflow()
+        if not self._has_stopped:
+            if isinstance(message, WatchEnded):
+                self._stop(message.is_refused)
+            elif len(self._ref.actor_inbox.user) >= self._messages_max:
+                self._stop(False)
         return self._ref.is_alive() if self._has_stopped else self._ref.offer(message)
+
+    def _stop(self, is_refused: bool) -> None:
+        self._has_stopped = True
+        self._on_end(is_refused)
 
 
 class Follower(ABC, Generic[Items]):
@@ -97,8 +118,10 @@ class Follower(ABC, Generic[Items]):
         self._attempt += 1
         self._owner.start_task(self._begin(self._attempt))
 
-    def _on_overflow(self, attempt: int) -> None:
+    def _on_end(self, attempt: int, is_refused: bool) -> None:
         if attempt == self._attempt:
+            if is_refused:  # the copy may stay out of date for long
+                self.ready = False
             self._watch, self._overflowed = 0, self._watch or self._overflowed
             self._attempt += 1
             self._owner.after(RETRY_S, partial(self._begin, self._attempt))
@@ -115,7 +138,7 @@ class Follower(ABC, Generic[Items]):
     async def _begin(self, attempt: int) -> None:
         owner, page = self._owner, PAGE_KEYS
         while attempt == self._attempt:
-            feed = _Feed(owner, partial(weakly(self._on_overflow), attempt))
+            feed = Feed(owner, partial(weakly(self._on_end), attempt))
             try:
                 revision, found, subscriber = await self._read(attempt, page, feed)
                 if attempt != self._attempt:
@@ -126,7 +149,10 @@ class Follower(ABC, Generic[Items]):
                 self.last_error = error.code if isinstance(error, ArgosyError) else ""
                 if is_refusal(error, "compacted"):  # writes have outrun the pages
                     page *= 2
-                await owner.sleep(RETRY_S)
+                is_refused = self.last_error == WATCH_REFUSED
+                if is_refused and attempt == self._attempt:
+                    self.ready = False
+                await owner.sleep(_REFUSED_RETRY_S if is_refused else RETRY_S)
                 continue
             if attempt != self._attempt or self._is_obsolete(found):
                 owner.unwatch(watch)
@@ -139,7 +165,7 @@ class Follower(ABC, Generic[Items]):
             return
 
     @abstractmethod
-    async def _read(self, attempt: int, page: int, feed: _Feed) -> tuple[int, Items, Any]:
+    async def _read(self, attempt: int, page: int, feed: Feed) -> tuple[int, Items, Any]:
         """The current revision, the range as of then, and the subscriber that passes its events to ``feed``."""
 
     def _is_obsolete(self, found: Items) -> bool:
@@ -179,7 +205,7 @@ class Mirror(Follower[dict[bytes, Item]]):
         self._may_start_stale = may_start_stale
         super().__init__(owner, prefix, prefix + b"\0" if is_single else prefix_end(prefix), on_reset, on_change)
 
-    async def _read(self, attempt: int, page: int, feed: _Feed) -> tuple[int, dict[bytes, Item], Any]:
+    async def _read(self, attempt: int, page: int, feed: Feed) -> tuple[int, dict[bytes, Item], Any]:
         items: dict[bytes, Item] = {}
         key, revision = self.prefix, 0
         while attempt == self._attempt:
@@ -210,7 +236,7 @@ class ReplicaMirror(Follower[Mapping[bytes, Item]]):
         self.items = {}
         super().__init__(owner, prefix, prefix_end(prefix), on_reset, on_change)
 
-    async def _read(self, attempt: int, page: int, feed: _Feed) -> tuple[int, Mapping[bytes, Item], Any]:
+    async def _read(self, attempt: int, page: int, feed: Feed) -> tuple[int, Mapping[bytes, Item], Any]:
         query = Query(partial(Window, prefix=self.prefix, subscriber=feed), linearizable=True)
         window: Window = await self._owner.ask(self._owner.raft_ref, query, 6.0)
         return window.revision, window, window
@@ -285,7 +311,7 @@ class StoreClient(Actor):
         """Begin a watch: its number, and the events that arrived before it.  Later ones go to ``deliver``."""
         self._watches_starting += 1
         try:
-            answer: Watching = await self.ask(self.raft_ref, message, 5.0)
+            answer: Watching = await self.ask(self.raft_ref, message, WATCH_S + 5.0)
             self._watches[answer.watch] = deliver
             return answer.watch, self._early.pop(answer.watch, [])
         finally:

@@ -24,3 +24,4 @@ class ProblemCode(StrEnum):
     STORE_DAMAGED = "store damaged"
     STORE_FULL = "store full"
     SYSTEM_DAMAGED = "system damaged"
+    WATCH_REFUSED = "watch refused"

@@ -117,6 +117,8 @@ CATALOGUE = {
         Metric("gauge", "argosy_agent_voters", "Voters that this agent knows."),
         Metric("counter", "argosy_agent_failovers", "Times that this agent switched to another voter."),
         Metric("counter", "argosy_desk_requests", "Requests from agents, by kind.", ("kind",)),
+        Metric("gauge", "argosy_desk_streams", "Agents that get their events from this voter in one stream."),
+        Metric("gauge", "argosy_desk_watches", "Watches in those streams."),
         Metric("gauge", "argosy_machine_lease_held", "1 while this machine holds its lease."),
         Metric("gauge", "argosy_machine_problem", "1 while a check of this machine finds a problem.", ("source",)),
         Metric("gauge", "argosy_machine_cannot_write", "1 while a problem keeps this machine from writing."),

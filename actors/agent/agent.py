@@ -1,9 +1,9 @@
 """The store client of a machine without a vote, which has no log and no replica and asks the voters instead.
 
 The agent replaces the Raft peer and answers the same messages by asking one voter's agent server.  It fails over
-to another voter when that one does not answer or cannot serve.  A watch is a series of requests that wait for events,
-each with a start revision, so another voter continues exactly where the last one stopped.  Quiet watches cost almost
-nothing: the periodic request for the voter's status brings the progress of them all.
+to another voter when that one does not answer or cannot serve.  The events of all watches come in one stream
+(``stream_client.py``).  A voter before 0.6.0 has no streams, so each watch is polled there with requests of its own.
+Either way, each watch knows its next revision, and another voter continues exactly where the last one stopped.
 """
 
 from __future__ import annotations
@@ -16,10 +16,12 @@ from typing import Any
 from msgspec import ValidationError, convert
 from msgspec.structs import replace
 
-from brain.store import Change, Event, Item, StoreError
+from brain.store import Event, Item, StoreError
 from fleet.cluster.leases import LEASE_S, RENEW_SHARE
 from kernel._aliases import keep_old_names
 from kernel.actor import Actor, handles
+from kernel.errors import CodedError
+from kernel.mailbox import Promise
 from metrics.sample import Sample
 from transport.errors import NoLinkError, RemoteError
 from transport.router import Router
@@ -45,11 +47,11 @@ from ..replica.messages import (
     TransferLeadership,
     Unwatch,
     Watch,
-    Watched,
-    Watching,
 )
 from .errors import NotAllowed, UnknownAgent
+from .followers import FollowedRange, Followers, event_from_wire
 from .messages import AgentFollow, AgentPropose, AgentRange, AgentStatus, LeaseRests, QuietWatch, VoterStatus, unpacked
+from .stream_client import StreamClient, VoterLink
 
 logger = logging.getLogger("argosy.agent")
 
@@ -105,17 +107,6 @@ class Voters:
         return {member: about[0] for member, about in self.status.info.items()} if self.status is not None else {}
 
 
-@dataclass(slots=True)
-class _Follower:
-    """A watch of an actor of this host."""
-
-    message: Watch
-    next: int  # the first revision that it has not received
-    round: int = 0  # of requests: answers to earlier rounds are ignored
-    asked: float = 0.0
-    voter: str = ""  # that was asked
-
-
 class Agent(Actor):
     """Forwards the messages of the Raft peer to a voter; it has the peer's actor path."""
 
@@ -127,8 +118,10 @@ class Agent(Actor):
         self._router = router
         self._voters = Voters(dict(seeds))
         self.show(self._voters)
-        self._follows: dict[int, _Follower] = {}
-        self._number = self.actor_inbox.incarnation << 32
+        self._follows = Followers(self)
+        link = VoterLink(lambda: self._voters.asked, self._ask_voter, self._next_pause_s, self._begin_polling)
+        self._stream = StreamClient(self, self._follows, link)
+        self._is_polling = False  # because the voter has no streams
         self._status_due = 0.0
         self._status_paused_until = 0.0  # by a failure; applies while the lease rests, even after a change of voters
         self._voter_s = VOTER_S
@@ -149,6 +142,7 @@ class Agent(Actor):
         """Open links to the voters; let this host's actors read their ranges again."""
         self._ports.net.set_peers(self._voters.addresses)
         self._choose()
+        self._follows.clear_problem()
         self.system.subscribe(LeaseRests, self.actor_ref, replay=True)
         self.every(POLL_S, self._poll)
         self.start_task(self._poll())
@@ -186,9 +180,11 @@ class Agent(Actor):
         This waits for an answer of its actors: if all voters are overloaded, moving watches would add to the load.
         """
         self._has_failed_over = False
-        for watch, follower in list(self._follows.items()):
-            if follower.voter != self._voters.asked:
-                self._follow(watch)
+        if self._is_polling:  # the new voter may have streams
+            self._is_polling = False
+            for watch, follower in self._follows.items():
+                self._end_poll(watch, follower)
+        self._stream.move()
 
     async def _ask(self, message: Any, patience: float, may_repeat: bool = True) -> Any:
         """Ask one voter after the other for ``patience`` seconds, as long as nothing can be done twice.
@@ -220,7 +216,7 @@ class Agent(Actor):
 
     def _next_pause_s(self, pause_s: float) -> float:
         """Without a fence to beat, retries back off."""
-        return min(2 * pause_s, _RESTING_S) if self._is_resting else AGAIN_S
+        return min(max(2 * pause_s, AGAIN_S), _RESTING_S) if self._is_resting else AGAIN_S
 
     async def _ask_voter(self, message: Any, seconds: float) -> Any:
         """Ask the chosen voter, and choose another if it fails.
@@ -267,7 +263,9 @@ class Agent(Actor):
         self._voters.status, self._voters.is_large = status, status.is_large
         if status.is_large and not self._probed:
             self._probe()
-        if status.quiet is not None:
+        if not self._is_polling:
+            self._stream.note_progress(status.stream, sent)
+        elif status.quiet is not None:
             self._note_progress(status.quiet, sent)
         else:
             self._note_progress([], sent - _OLD_FOLLOW_S - FOLLOW_GRACE_S)
@@ -363,24 +361,40 @@ class Agent(Actor):
     # -- watches ---------------------------------------------------------------------------------
 
     @handles(Watch)
-    def _on_watch(self, message: Watch) -> Watching:
+    def _on_watch(self, message: Watch) -> Promise:
+        """The answer waits until a voter has accepted the watch."""
         if not message.start:
             raise ReplicaError(NO_LEADER, "a watch on a machine that is not a voter needs a start revision")
-        self._number += 1
-        self._follows[self._number] = _Follower(message, message.start)
-        self._follow(self._number)
-        return Watching(self._number, message.start - 1)
+        answer = Promise()
+        watch = self._follows.open(message, answer)
+        if self._is_polling:
+            self._follow(watch)
+        else:
+            self._stream.add(watch)
+        return answer
 
     @handles(Unwatch)
     def _on_unwatch(self, message: Unwatch) -> None:
-        self._drop(message.watch)
+        follower = self._follows.pop(message.watch, None)
+        if follower is not None and self._is_polling:
+            self._end_poll(message.watch, follower)
+        elif follower is not None:
+            self._stream.drop(message.watch)
 
-    def _drop(self, watch: int) -> None:
-        """End a watch.  A request that does not wait replaces the open one, so that the voter soon forgets it, too."""
-        follower = self._follows.pop(watch, None)
-        if follower is not None and follower.voter:
+    # -- watches at a voter before 0.6.0 -----------------------------------------------------------
+
+    def _begin_polling(self) -> None:
+        self._is_polling = True
+        for watch in list(self._follows):
+            self._follow(watch)
+
+    def _end_poll(self, watch: int, follower: FollowedRange) -> None:
+        """A request that does not wait replaces the open one, so that the chosen voter soon forgets it, too."""
+        follower.round += 1
+        if follower.voter == self._voters.asked:
             request = AgentFollow(watch, follower.message.key, follower.message.end, follower.next, 0)
             self.ask_then(self._router.ref(follower.voter, "desk"), request, VOTER_S, lambda *_: None)
+        follower.voter = ""
 
     def _note_progress(self, quiet: list[QuietWatch], sent: float) -> None:
         """Advance the quiet watches.  Repeat the other requests from before ``sent``: a frame may have been lost."""
@@ -399,45 +413,38 @@ class Agent(Actor):
             follower.round += 1
             self.start_task(self._follow_on(watch, follower, follower.round))
 
-    async def _follow_on(self, watch: int, follower: _Follower, now: int) -> None:
+    async def _follow_on(self, watch: int, follower: FollowedRange, now: int) -> None:
         wanted, pause_s = follower.message, AGAIN_S
         while self._follows.get(watch) is follower and follower.round == now:
             follower.asked, follower.voter = self.now(), self._voters.asked
-            request = AgentFollow(watch, wanted.key, wanted.end, follower.next, int(FOLLOW_S * 1000))
+            wait_s = FOLLOW_S if follower.opening is None else 0.0  # any answer shows that the voter accepts it
+            request = AgentFollow(watch, wanted.key, wanted.end, follower.next, int(wait_s * 1000))
             events: list[Event] | None = None
-            is_gone = False
+            ending: CodedError | None = None
             try:
-                events = [_event(fields) for fields in await self._ask_voter(request, FOLLOW_S + FOLLOW_GRACE_S)]
+                answer = await self._ask_voter(request, FOLLOW_S + FOLLOW_GRACE_S)
+                events = [event_from_wire(fields) for fields in answer]
             except StoreError as error:
-                is_gone = error.code not in _LATE
+                ending = error if error.code not in _LATE else None
+            except ReplicaError as error:
+                ending = error if error.code == NotAllowed.code else None
             except (TypeError, ValueError) as error:
                 logger.warning("voter %s: its events cannot be read: %s", self._voters.asked, error)
-            except (ReplicaError, _NoAnswer) as error:
+            except _NoAnswer as error:
                 logger.debug("no events of watch %d: %s", watch, error)
             if self._follows.get(watch) is not follower or follower.round != now:
                 return
-            if is_gone:  # compacted: every actor reads its ranges again
-                for other in list(self._follows):
-                    self._drop(other)
-                self.system.publish(ReplicaUp())
+            if ending is not None:
+                self._follows.end(watch, ending.code, str(ending))
             elif events is None:
                 if self.now() - follower.asked > VOTERS_S:  # unrelated to earlier failures
                     pause_s = AGAIN_S
                 await self.sleep(pause_s)
                 pause_s = self._next_pause_s(pause_s)
-            elif events:
+            else:
                 pause_s = AGAIN_S
-                follower.next = events[-1].revision + 1
-                events = [event for event in events if event.changes]  # the others only report progress
-                if events and not wanted.subscriber.offer(Watched(watch, events)):
-                    del self._follows[watch]
-
-
-def _event(fields: Any) -> Event:
-    revision, changes = fields
-    if type(revision) is not int:
-        raise ValueError("a revision must be an integer")
-    return Event(revision, tuple(Change(*unpacked(change), None) for change in changes), None)
+                self._follows.accept(watch)
+                self._follows.deliver(watch, events)
 
 
 keep_old_names(globals())

@@ -1,4 +1,4 @@
-"""The watches of agents on this voter, which are kept from one long poll to the next.
+"""The watches of agents before 0.6.0 on this voter, which are kept from one long poll to the next.
 
 They are only a cache that saves scanning the history: any other voter can answer the next request.
 """
@@ -87,6 +87,8 @@ class Follows:
     async def quiet(self, agent: str) -> list[QuietWatch]:
         """The progress of an agent's waiting requests, which stay open."""
         owner = self._owner
+        if agent not in self._numbers:
+            return []
         known = [(number, self._follows[agent, number]) for number in sorted(self._numbers.get(agent, set()))]
         watches = [follow.watch for _, follow in known]
         revisions = await owner.ask(owner.raft_ref, WatchesProgress(watches), 3.0)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from msgspec import Struct
 from msgspec.structs import astuple, replace
 
 from brain.store import Item
@@ -13,6 +14,11 @@ from transport.codec import wire
 
 from ..replica.messages import ReplicaStatus
 from .rights import is_own
+
+#: Seconds after which a voter answers a request of a stream, even without events.
+STREAM_WAIT_S = 500.0
+#: Watches that one such request may add.
+STREAM_ADDED_MAX = 256
 
 
 @wire(40)
@@ -59,6 +65,47 @@ class AgentFollow:
     wait_ms: int
 
 
+class WantedWatch(NamedTuple):
+    """A range that an agent wants to follow from a revision on, with the agent's own number for it."""
+
+    watch: int
+    key: bytes
+    end: bytes | None
+    start: int
+
+
+class AgentStream(Struct, frozen=True, omit_defaults=True):
+    """Ask: the next events of all watches of an agent.  Answer: :class:`StreamAnswer`, or None if it is superseded.
+
+    It travels as a map instead of a numbered message.  A voter before 0.6.0 refuses a map with ``not_allowed``,
+    whereas it would close the link for a number that it does not know.
+    """
+
+    stream: int  # the voter's number for it; 0 opens a new one
+    request: int  # increases with each request
+    taken: int  # the request whose answer the agent has used last
+    added: list[WantedWatch] = []
+    dropped: list[int] = []
+
+
+class StreamAnswer(NamedTuple):
+    """A voter's answer to :class:`AgentStream`."""
+
+    stream: int  # 0 if the voter does not know it
+    revision: int  # up to which the agent now has the events of all accepted watches
+    accepted: list[int]
+    parts: list[tuple[int, list[Any]]]  # a watch and its events, as for :class:`AgentFollow`
+    ended: list[tuple[int, str, str]]  # a watch, and the code and the text of an error
+
+
+class StreamProgress(NamedTuple):
+    """A request of a stream is waiting, and no event up to ``revision`` is outstanding."""
+
+    stream: int
+    request: int
+    revision: int
+
+
 @wire(43)
 @dataclass(frozen=True, slots=True)
 class AgentStatus:
@@ -83,10 +130,11 @@ class QuietWatch(NamedTuple):
 
 
 class VoterStatus(ReplicaStatus, frozen=True):
-    """A voter's status for one agent.  Hosts before 0.5.0 neither send nor read the added fields."""
+    """A voter's status for one agent.  Earlier versions neither send nor read the fields that they lack."""
 
     quiet: list[QuietWatch] | None = None
     is_large: bool = False  # the fleet; see ``LARGE_FLEET``
+    stream: StreamProgress | None = None
 
 
 _ITEM_WIDTH = len(Item.__struct_fields__)

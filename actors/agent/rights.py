@@ -132,6 +132,17 @@ def check_range(agent: str, key: Any, end: Any) -> None:
     raise NotAllowed(f"machine {agent} may not read {key.decode('utf-8', 'replace')}")
 
 
+def check_watch(agent: str, key: Any, end: Any) -> None:
+    """Raise :class:`NotAllowed` unless an agent may watch these keys."""
+    check_range(agent, key, end)
+    if secret_named(key):
+        raise NotAllowed("an agent may read secrets, but not watch them")
+    if version_in(key):
+        raise NotAllowed("an agent may read shipped files, but not watch them")
+    if application_named(key):
+        raise NotAllowed("an agent may read the progress of a deployment, but not watch it")
+
+
 def is_own(agent: str, key: bytes) -> bool:
     """Whether a key belongs to a machine."""
     keys, prefixes = _own(agent)

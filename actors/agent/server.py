@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from functools import lru_cache, partial
 from typing import Any
 
+from msgspec import ValidationError, convert
 from msgspec.structs import asdict, replace
 
 from brain import commands
@@ -41,8 +42,20 @@ from ..store_client import StoreClient
 from . import rights
 from .errors import NotAllowed, UnknownAgent
 from .follows import ANSWER_BYTES_MAX, UNUSED_S, Follows
-from .messages import AgentFollow, AgentPropose, AgentRange, AgentStatus, VoterStatus, packed, removal_request, unpacked
+from .messages import (
+    STREAM_ADDED_MAX,
+    AgentFollow,
+    AgentPropose,
+    AgentRange,
+    AgentStatus,
+    AgentStream,
+    VoterStatus,
+    packed,
+    removal_request,
+    unpacked,
+)
 from .renewals import Renewals
+from .streams import Streams
 from .writes import SharedWrites, can_share
 
 #: Parts of a result that show keys as they were before, with the ids of their leases.
@@ -83,14 +96,17 @@ class AgentServer(StoreClient):
         super().__init__(raft_ref)
         self._secret_keys = secret_keys
         self._known: Any = None
-        self._follows = Follows(self)
+        self._follows = Follows(self)  # of agents before 0.6.0
+        self._streams = Streams(self)
         self._shared = SharedWrites(self)
         self._renewals = Renewals(self, self._lease_ms, self._renew_alone)
         self._granted: dict[str, int] = {}  # the last lease of each agent
         self.asked: dict[str, int] = {}
 
     def metrics(self) -> Iterator[Sample]:
-        """Requests of agents."""
+        """Requests and watches of agents."""
+        yield Sample("argosy_desk_streams", len(self._streams))
+        yield Sample("argosy_desk_watches", self._streams.watches)
         for kind, count in self.asked.items():
             yield Sample("argosy_desk_requests", count, (kind,))
 
@@ -98,22 +114,27 @@ class AgentServer(StoreClient):
         """Mirror the records of the agents."""
         self._known = self.mirror(AGENTS)
         self.every(UNUSED_S / 4, self._follows.end_unused)
+        self.every(UNUSED_S / 4, self._streams.sweep)
 
     def _refuse_if_overdue(self, agent: str, arrived: float) -> None:
         """Make room for renewals.  The code ``overloaded`` would send the agent, with its watches, to another voter."""
         if self.now() - arrived > _QUEUED_S_MAX and len(self._known.items) >= LARGE_FLEET:
             self._follows.keep(agent)
+            self._streams.keep(agent)
             raise ReplicaError(TIMED_OUT, "too many requests are waiting at this voter; try again later")
 
     @handles(ReplicaUp)
     def _on_replica_up(self, message: ReplicaUp) -> None:
         super()._on_replica_up(message)
         self._follows.end_all()
+        self._streams.end_all()
 
     @handles(FromAgent)
     def _from_agent(self, envelope: FromAgent) -> Awaitable[Any]:
         """No coroutine: the requests of an idle fleet need none."""
         agent, message = envelope.agent, envelope.message
+        if type(message) is dict:
+            message = _as_stream_request(message)
         kind = type(message).__name__
         serve = _SERVES.get(type(message))
         if serve is None:
@@ -239,23 +260,33 @@ class AgentServer(StoreClient):
     async def _status(self, agent: str, _: AgentStatus) -> VoterStatus:
         status: ReplicaStatus = await self.ask(self.raft_ref, Status(), 3.0)
         is_large = len(self._known.items) >= LARGE_FLEET
-        return VoterStatus(**asdict(status), quiet=await self._follows.quiet(agent), is_large=is_large)
+        quiet = await self._follows.quiet(agent)
+        self._streams.keep(agent)
+        return VoterStatus(**asdict(status), quiet=quiet, is_large=is_large, stream=self._streams.progress(agent))
 
     def _follow(self, agent: str, message: AgentFollow) -> Promise:
-        rights.check_range(agent, message.key, message.end)
-        if rights.secret_named(message.key):
-            raise NotAllowed("an agent may read secrets, but not watch them")
-        if version_in(message.key):
-            raise NotAllowed("an agent may read shipped files, but not watch them")
-        if rights.application_named(message.key):
-            raise NotAllowed("an agent may read the progress of a deployment, but not watch it")
+        rights.check_watch(agent, message.key, message.end)
         return self._follows.ask(agent, message)
+
+    def _stream(self, agent: str, message: AgentStream) -> Promise:
+        return self._streams.ask(agent, message)
+
+
+def _as_stream_request(fields: dict[Any, Any]) -> AgentStream:
+    try:
+        request = convert(fields, AgentStream, builtin_types=(bytes,))
+    except ValidationError as error:
+        raise NotAllowed(f"not a request of a stream: {error}") from None
+    if len(request.added) > STREAM_ADDED_MAX:
+        raise NotAllowed(f"a request of a stream may add at most {STREAM_ADDED_MAX} watches")
+    return request
 
 
 _SERVES: dict[type, Callable[[AgentServer, str, Any], Awaitable[Any]]] = {
     AgentPropose: AgentServer._propose,
     AgentRange: AgentServer._range,
     AgentFollow: AgentServer._follow,
+    AgentStream: AgentServer._stream,
     AgentStatus: AgentServer._status,
     KeepAlive: AgentServer._keep_alive,
     TimeToLive: AgentServer._time_to_live,

@@ -28,6 +28,10 @@ TOO_LARGE = "too_large"  # certainly not done
 OVERLOADED = "overloaded"  # certainly not done
 NO_SPACE = "no_space"  # certainly not done
 CORRUPT = "corrupt"  # certainly not done
+WATCH_REFUSED = "watch_refused"  # by the voter of an agent
+
+#: Seconds for which an agent waits for a voter to accept a watch.
+WATCH_S = 60.0
 
 
 class Propose(Struct, frozen=True):
@@ -104,6 +108,14 @@ class Watched(Struct, frozen=True):
 
     watch: int
     events: list[Event]
+
+
+@dataclass(frozen=True, slots=True)
+class WatchEnded:
+    """Sent to a subscriber on an agent: the voter lacks the watch's next events, or has refused the watch."""
+
+    watch: int
+    is_refused: bool
 
 
 @dataclass(frozen=True, slots=True)

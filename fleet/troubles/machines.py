@@ -46,6 +46,13 @@ _REPAIRS: dict[str, tuple[str, str]] = {
         "Change that setting, and restart the engine",
         "systemctl restart docker",
     ),
+    ProblemCode.WATCH_REFUSED: (
+        (
+            "Upgrade the voters if they are older than 0.6.0, and start those that are down. Then restart this host "
+            "process, so that it chooses a voter again"
+        ),
+        RESTART_HOST,
+    ),
     ProblemCode.STORE_DAMAGED: (
         (
             "Resynchronize the store from the other voters. When the machine is a voter again, press Ctrl-C and "

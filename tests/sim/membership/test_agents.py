@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from actors.agent import agent, follows, server
+from actors.agent import agent, follows, range_logs, server
 from actors.agent import rights as agent_rights
 from actors.agent.errors import NotAllowed
-from actors.agent.messages import AgentFollow, AgentRange, AgentStatus
+from actors.agent.messages import AgentRange, AgentStatus, AgentStream
 from actors.agent.rights import check_command, check_range, permitted
 from actors.operator.command import Command
 from actors.replica.messages import KeepAlive, Propose, Query, Range, TimeToLive
@@ -237,7 +237,7 @@ def test_voters_that_are_slow_get_more_time(monkeypatch: pytest.MonkeyPatch) -> 
         await actor.sleep(took)
         return await serves[type(message)](actor, who, message)
 
-    monkeypatch.setattr(server, "_SERVES", dict.fromkeys(serves, late) | {AgentFollow: serves[AgentFollow]})
+    monkeypatch.setattr(server, "_SERVES", dict.fromkeys(serves, late) | {AgentStream: serves[AgentStream]})
     world = World(1, Faults())
     with world:
         fleet = _fleet(world, agents=1)
@@ -563,8 +563,12 @@ def _requests(fleet: Fleet, kind: str) -> int:
     return sum(m.host.system.find("desk").actor_inbox.actor.asked.get(kind, 0) for m in fleet.machines[:3])
 
 
-def test_another_voter_continues_quiet_watches_without_a_new_read(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("has_streams", [True, False], ids=["stream", "polls"])
+def test_another_voter_continues_quiet_watches_without_a_new_read(has_streams, monkeypatch) -> None:
     """Although the last event is compacted, and other keys have changed often since."""
+    if not has_streams:
+        monkeypatch.delitem(server._SERVES, AgentStream)
+    monkeypatch.setattr(range_logs, "_BEHIND_MAX", 5)
     monkeypatch.setattr(follows, "BEHIND_MAX", 5)
     with World(1, Faults()) as world:
         fleet = _fleet(world)
@@ -587,25 +591,26 @@ def test_voters_that_only_renew_leases_get_no_new_watches(monkeypatch: pytest.Mo
     with World(1, Faults()) as world:
         fleet = _fleet(world, agents=1)
         world.run(1)
-        before = _requests(fleet, "AgentFollow")
+        before = _requests(fleet, "AgentStream")
         monkeypatch.setitem(server._SERVES, AgentRange, lambda *_: Promise())
         monkeypatch.setitem(server._SERVES, AgentStatus, lambda *_: Promise())
         fleet.machines[-1].host.raft.ask(Range(ALIVE), block=False)
         world.run(8)
-        assert _asked(fleet).failovers > 1 and _requests(fleet, "AgentFollow") == before
+        assert _asked(fleet).failovers > 1 and _requests(fleet, "AgentStream") == before
 
 
 def test_voters_that_cannot_answer_get_no_new_watches() -> None:
     with World(1, Faults()) as world:
         fleet = _fleet(world)
         world.run(1)
-        before = _requests(fleet, "AgentFollow")
+        before = _requests(fleet, "AgentStream")
         world.cut = {(voter.name, "a1") for voter in fleet.machines[:3]}
         world.run(8)
-        assert _asked(fleet).failovers > 1 and _requests(fleet, "AgentFollow") == before
+        assert _asked(fleet).failovers > 1 and _requests(fleet, "AgentStream") == before
 
 
-def test_a_watch_that_the_peer_dropped_is_restarted() -> None:
+def test_a_polled_watch_that_the_peer_dropped_is_restarted(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delitem(server._SERVES, AgentStream)
     with World(1, Faults()) as world:
         fleet = _fleet(world)
         world.run(1)

@@ -1,0 +1,42 @@
+"""Decides which events an agent needs first, and which a busy voter may hold back."""
+
+from __future__ import annotations
+
+from brain.store import Change, Event
+from fleet.cluster.stalls import STALLS
+from fleet.network.attachments import names_in_member_key
+from fleet.network.records import MEMBERS
+from fleet.records import ALIVE, ENDPOINTS, ORDERS, PLACES
+
+_VITAL = (PLACES, ORDERS, ALIVE, STALLS)
+#: What the stored form of an endpoint contains unless it is withdrawn.
+_NOT_WITHDRAWN = b'"withdrawal":0'
+
+
+def is_vital(key: bytes) -> bool:
+    """Return whether a range holds placements, an operator's orders, or the leases of machines."""
+    return key.startswith(_VITAL)
+
+
+def awaited_by(events: list[Event]) -> set[str] | None:
+    """Return the only machines that need these events soon, or None if all their readers do.
+
+    New endpoints and the members of networks are most of the events of a large start.  They can wait, except on the
+    machine of a member, whose container starts only after its own record.  Whatever takes an instance out of the
+    traffic never waits.
+    """
+    machines: set[str] = set()
+    for event in events:
+        for change in event.changes:
+            if change.key.startswith(MEMBERS):
+                machines.add(names_in_member_key(change.key).machine)
+            elif not _adds_endpoint(change):
+                return None
+    return machines
+
+
+def _adds_endpoint(change: Change) -> bool:
+    item = change.item
+    if item is None or not change.key.startswith(ENDPOINTS):
+        return False
+    return item.create == item.mod and _NOT_WITHDRAWN in item.value
