@@ -98,7 +98,7 @@ class AgentServer(StoreClient):
         self._known: Any = None
         self._follows = Follows(self)  # of agents before 0.6.0
         self._streams = Streams(self)
-        self._shared = SharedWrites(self)
+        self._shared = SharedWrites(self, lambda: len(self._known.items))
         self._renewals = Renewals(self, self._lease_ms, self._renew_alone)
         self._granted: dict[str, int] = {}  # the last lease of each agent
         self.asked: dict[str, int] = {}

@@ -1,11 +1,12 @@
-"""Batches the transactions in which agents write the states of their units.
+"""Batches the transactions in which agents write the records of their units and of their ingress.
 
-Thousands of machines that start units write a small transaction for each.  Those that wait at an agent server are
-nested in one command, so that many of them share one log entry.
+Thousands of machines that start units write a small transaction for each, and every ingress confirms every withdrawal.
+Those that wait at an agent server are nested in one command, so that many of them share one log entry.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,12 +14,14 @@ from brain import commands
 from brain.commands import Command, CompareView, Operation, TxnView
 from brain.kv import TXN_OPERATIONS_MAX, TXN_TOTAL_MAX
 from brain.store import Store, StoreError
+from fleet.ingress.records import CONFIRMATIONS
 from fleet.records import PLACES, STATES, key_of
+from kernel.actor import Timer
 from kernel.mailbox import Promise
 
 from ..replica.messages import TIMED_OUT, TOO_LARGE, Query, ReplicaError
 from ..store_client import StoreClient
-from . import rights
+from . import ingress_rights, rights
 from .errors import NotAllowed
 
 #: Commands of one agent server that may be in flight; transactions that arrive meanwhile form the next batch.
@@ -28,6 +31,14 @@ WRITE_S = 5.0
 #: Seconds after which a waiting transaction is refused.  Behind a longer queue, every agent would give up before its
 #: answer and send its transaction again, so the queue would never shrink.
 _WAIT_S_MAX = 2.0
+#: Seconds between two commands that are not full.  A single write does not wait, and a burst shares few log entries.
+_INTERVAL_S = 0.01
+#: Seconds for each agent of the cluster during which a confirmation waits for those of the other ingresses.
+_GATHER_S_PER_AGENT = 0.001
+#: The limit of that time, well below the default of ``WithdrawDelay=``, which runs meanwhile.
+_GATHER_S_MAX = 0.25
+#: Seconds by which a timer may fire early.
+_TIMER_SLACK_S = 0.001
 
 
 @dataclass(slots=True, eq=False)
@@ -39,6 +50,7 @@ class _Write:
     granted: int
     answer: Promise
     arrived: float
+    due: float  # until then it waits for others, unless a command is sent anyway
 
     @property
     def keys(self) -> set[bytes]:
@@ -56,7 +68,7 @@ def _keys(txn: TxnView) -> set[bytes]:
 
 
 def can_share(agent: str, command: Command) -> bool:
-    """Whether a checked command only compares and writes records of the agent's own units.
+    """Whether a checked command only compares and writes records of the agent's own units and ingress.
 
     No other agent touches these, so it means the same whatever else is committed with it.
     """
@@ -66,38 +78,78 @@ def can_share(agent: str, command: Command) -> bool:
     if txn.failure or 1 + txn.size > TXN_TOTAL_MAX:
         return False
     own = (key_of(STATES, agent) + b"/", key_of(PLACES, agent) + b"/")
-    return all(key.startswith(own) or rights.is_own_endpoint(agent, key) for key in _keys(txn))
+    return all(key.startswith(own) or _is_own_record(agent, key) for key in _keys(txn))
+
+
+def _is_own_record(agent: str, key: bytes) -> bool:
+    return rights.is_own_endpoint(agent, key) or rights.is_own_member(agent, key) or ingress_rights.is_own(agent, key)
+
+
+def _only_confirms(txn: TxnView) -> bool:
+    return all(commands.key_of(step).startswith(CONFIRMATIONS) for step in txn.success)
 
 
 class SharedWrites:
     """Commits the waiting transactions of many agents as one command."""
 
-    def __init__(self, owner: StoreClient) -> None:
+    def __init__(self, owner: StoreClient, agents: Callable[[], int] = lambda: 0) -> None:
+        """``agents`` returns the number of agents in the cluster."""
         self._owner = owner
+        self._agents = agents
         self._waiting: list[_Write] = []
         self._under_way = 0
+        self._next_at = 0.0  # the earliest time for the next command that is not full
+        self._timer: Timer | None = None
+        self._timer_at = 0.0
 
     async def commit(self, agent: str, command: Command, granted: int) -> dict[str, Any] | None:
         """Commit a transaction that :func:`can_share`; None if nothing was written: it may still succeed alone."""
-        write = _Write(agent, TxnView(command), granted, Promise(), self._owner.now())
+        txn, now = TxnView(command), self._owner.now()
+        gather_s = min(self._agents() * _GATHER_S_PER_AGENT, _GATHER_S_MAX) if _only_confirms(txn) else 0.0
+        write = _Write(agent, txn, granted, Promise(), now, now + gather_s)
         self._waiting.append(write)
-        if self._under_way < UNDER_WAY_MAX:
-            self._owner.start_task(self._send())
+        self._send_due()
         result: dict[str, Any] | None = await write.answer
         return result
 
-    async def _send(self) -> None:
-        self._under_way += 1
-        while batch := self._next_batch():
-            try:
-                results = await self._commit(batch)
-            except Exception as error:  # the outcome is unknown
-                for write in batch:
-                    write.answer.fail(error)
-                continue
+    def _send_due(self) -> None:
+        """Send the batches whose time has come, as far as there is room for them."""
+        while self._waiting and self._under_way < UNDER_WAY_MAX:
+            now = self._owner.now()
+            if len(self._waiting) < TXN_OPERATIONS_MAX:
+                first_due = min(write.due for write in self._waiting)
+                due = max(first_due, self._next_at)
+                if due > now + _TIMER_SLACK_S:
+                    self._wake_at(due)
+                    return
+            if batch := self._next_batch():
+                self._under_way += 1
+                self._next_at = now + _INTERVAL_S
+                self._owner.start_task(self._send(batch))
+
+    def _wake_at(self, due: float) -> None:
+        if self._timer is not None:
+            if self._timer_at <= due:
+                return
+            self._timer.cancel()
+        self._timer = self._owner.after(due - self._owner.now(), self._on_timer)
+        self._timer_at = due
+
+    def _on_timer(self) -> None:
+        self._timer = None
+        self._send_due()
+
+    async def _send(self, batch: list[_Write]) -> None:
+        try:
+            results = await self._commit(batch)
+        except Exception as error:  # the outcome is unknown
+            for write in batch:
+                write.answer.fail(error)
+        else:
             for write, result in zip(batch, results, strict=True):
                 write.answer.reply(result)
         self._under_way -= 1
+        self._send_due()
 
     def _refuse_overdue(self) -> None:
         """The code ``overloaded`` would make their agents move to other voters, which adds to the load."""
