@@ -117,6 +117,7 @@ OUTCOMES = {
     # not now
     "no_leader": Outcome(503, Grpc.UNAVAILABLE, Exit.UNREACHABLE),
     "link_lost": Outcome(503, Grpc.UNAVAILABLE, Exit.UNREACHABLE),
+    "busy": Outcome(503, Grpc.UNAVAILABLE),
     "config_busy": Outcome(503, Grpc.UNAVAILABLE),
     "timeout": Outcome(503, Grpc.UNAVAILABLE, Exit.TIMED_OUT),
     "AskTimeout": Outcome(503, Grpc.UNAVAILABLE, Exit.TIMED_OUT),

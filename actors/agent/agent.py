@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from brain.store import Event, Item, StoreError
 from fleet.cluster.leases import LEASE_S, RENEW_SHARE
+from fleet.records import ORDERS, PLACES
 from kernel._aliases import keep_old_names
 from kernel.actor import Actor, handles
 from kernel.errors import CodedError
@@ -29,6 +30,7 @@ from transport.router import Router
 from ..ports import Ports
 from ..replica.membership import RemovedError, depart
 from ..replica.messages import (
+    BUSY,
     CORRUPT,
     NO_LEADER,
     NO_SPACE,
@@ -51,6 +53,7 @@ from ..replica.messages import (
 from .errors import NotAllowed, UnknownAgent
 from .followers import FollowedRange, Followers, event_from_wire
 from .messages import AgentFollow, AgentPropose, AgentRange, AgentStatus, LeaseRests, QuietWatch, VoterStatus, unpacked
+from .read_window import ReadWindow
 from .stream_client import StreamClient, VoterLink
 
 logger = logging.getLogger("argosy.agent")
@@ -81,7 +84,7 @@ _ELSEWHERE = frozenset({NO_LEADER, CORRUPT, OVERLOADED, UnknownAgent.code, "not_
 #: Failures that are caused by slow voters, and not by what is read or watched.
 _LATE = frozenset({NO_LEADER, TIMED_OUT, "AskTimeout", "MailboxFullError"})
 #: Refusals of the voter's Raft peer; other codes are the store's.
-_OF_PEER = frozenset({TIMED_OUT, TOO_LARGE, NO_SPACE, NotAllowed.code})
+_OF_PEER = frozenset({BUSY, TIMED_OUT, TOO_LARGE, NO_SPACE, NotAllowed.code})
 
 
 class _NoAnswer(Exception):
@@ -130,6 +133,7 @@ class Agent(Actor):
         self._is_resting = False  # the machine's lease
         self._read_pause_s = 0.0  # 0 while reads are answered
         self._next_read_at = 0.0
+        self._reads = ReadWindow(self)
         self._probed = ""  # the voter whose kernel is asked
         self._refused_at: dict[str, float] = {}  # voters that say this machine is not an agent
 
@@ -319,7 +323,7 @@ class Agent(Actor):
         found: list[tuple[bytes, Item | None]] = []
         key, revision, more = message.key, message.revision, True
         while more and not (message.limit and len(found) >= message.limit):
-            answer = await self._read(AgentRange(key, message.end, revision))
+            answer = await self._read_in_turn(AgentRange(key, message.end, revision))
             try:
                 revision, items, more = answer
                 found += map(unpacked, items)
@@ -327,6 +331,16 @@ class Agent(Actor):
                 raise ReplicaError(CORRUPT, f"a voter's answer cannot be read: {error}") from None
             key = found[-1][0] + b"\0" if found else key
         return revision, found[: message.limit or None]
+
+    async def _read_in_turn(self, request: AgentRange) -> Any:
+        """In a large fleet, only the reads of placements and orders do not wait for a place in the window."""
+        if not self._voters.is_large or request.key.startswith((PLACES, ORDERS)):
+            return await self._read(request)
+        await self._reads.enter(self.now() + _READ_S)
+        try:
+            return await self._read(request)
+        finally:
+            self._reads.leave()
 
     async def _read(self, request: AgentRange) -> Any:
         """After an unanswered read, an agent whose lease rests tries one at a time, with exponential backoff.

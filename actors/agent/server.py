@@ -14,12 +14,12 @@ from msgspec.structs import asdict, replace
 
 from brain import commands
 from brain.commands import Command
-from brain.store import Store, StoreError
+from brain.store import Store, StoreError, is_well_formed
 from fleet.apps.records import AppRecord
 from fleet.apps.synced import for_agents
 from fleet.cluster.leases import LARGE_FLEET
 from fleet.files.records import version_in
-from fleet.records import AGENTS, REMOVED, AgentRecord
+from fleet.records import AGENTS, ORDERS, PLACES, REMOVED, AgentRecord
 from kernel.actor import handles
 from kernel.mailbox import Promise
 from metrics.sample import Sample
@@ -56,7 +56,8 @@ from .messages import (
 )
 from .renewals import Renewals
 from .streams import Streams
-from .writes import SharedWrites, can_share
+from .urgency import serves_stop
+from .writes import SharedWrites, can_share, too_many_writes
 
 #: Parts of a result that show keys as they were before, with the ids of their leases.
 _PREVIOUS = frozenset({"prev", "prevs", "responses"})
@@ -67,8 +68,10 @@ LEASE_MS_PER_AGENT, LEASE_MS_LONGEST = 4, 16_000
 AGENTS_MAX = 16_384
 #: Keys in one answer.
 ANSWER_KEYS_MAX = 10_000
-#: Seconds in the mailbox after which reads and requests for the status are refused in a large fleet.
+#: Seconds in the mailbox after which a request is refused in a large fleet, if it can be put off.
 _QUEUED_S_MAX = 2.0
+#: Seconds after which nobody waits for a read any more.
+_READ_S = 6.0
 
 
 def is_known(raft_ref: Any, agent: str) -> bool:
@@ -85,6 +88,13 @@ def _name_in(record: bytes) -> str:
 def _operation_count(command: Command) -> int:
     txn = commands.TxnView(command)
     return len(txn.success) + len(txn.failure)
+
+
+def _can_be_put_off(agent: str, command: list[Any]) -> bool:
+    if not is_well_formed(command) or not can_share(agent, Command(command)):
+        return False
+    txn = commands.TxnView(Command(command))
+    return not serves_stop(txn)
 
 
 class AgentServer(StoreClient):
@@ -116,9 +126,15 @@ class AgentServer(StoreClient):
         self.every(UNUSED_S / 4, self._follows.end_unused)
         self.every(UNUSED_S / 4, self._streams.sweep)
 
-    def _refuse_if_overdue(self, agent: str, arrived: float) -> None:
-        """Make room for renewals.  The code ``overloaded`` would send the agent, with its watches, to another voter."""
-        if self.now() - arrived > _QUEUED_S_MAX and len(self._known.items) >= LARGE_FLEET:
+    def _refuse_overdue(self, agent: str, message: Any) -> None:
+        """Refuse a request that has waited too long, unless a lease or a stop depends on it.
+
+        The code ``overloaded`` would send the agent, with its watches, to another voter.
+        """
+        if isinstance(message, AgentPropose) and _can_be_put_off(agent, message.command):
+            raise too_many_writes()
+        is_read = isinstance(message, AgentRange) and not message.key.startswith((PLACES, ORDERS))
+        if is_read or isinstance(message, AgentStatus):
             self._follows.keep(agent)
             self._streams.keep(agent)
             raise ReplicaError(TIMED_OUT, "too many requests are waiting at this voter; try again later")
@@ -140,8 +156,9 @@ class AgentServer(StoreClient):
         if serve is None:
             raise NotAllowed(f"agents may not ask for {kind}")
         self.asked[kind] = self.asked.get(kind, 0) + 1
-        if envelope.arrived is not None and isinstance(message, AgentRange | AgentStatus):
-            self._refuse_if_overdue(agent, envelope.arrived)
+        queued_s = self.now() - envelope.arrived if envelope.arrived is not None else 0.0
+        if queued_s > _QUEUED_S_MAX and len(self._known.items) >= LARGE_FLEET:
+            self._refuse_overdue(agent, message)
         if AGENTS + agent.encode() in self._known.items:
             return serve(self, agent, message)
         return self._from_newcomer(agent, message)
@@ -204,8 +221,11 @@ class AgentServer(StoreClient):
         rights.check_range(agent, message.key, message.end)
         secret, file = rights.secret_named(message.key), version_in(message.key)
         application = rights.application_named(message.key)
+        deadline = self.now() + _READ_S
 
         def read(store: Store) -> list[Any]:
+            if self.now() > deadline:
+                raise ReplicaError(TIMED_OUT, "the read has waited too long at this voter")
             if secret and not rights.uses_secret(store, agent, secret):
                 raise NotAllowed(f"no unit on machine {agent} uses the secret {secret}")
             if file and not rights.uses_file(store, agent, file):
@@ -223,7 +243,7 @@ class AgentServer(StoreClient):
                 items.append(packed(agent, key, shown))
             return [revision, items, False]
 
-        revision, items, more = await self.ask(self.raft_ref, Query(read, linearizable=True), 6.0)
+        revision, items, more = await self.ask(self.raft_ref, Query(read, linearizable=True), _READ_S)
         if secret and items:  # an agent has no keys: it gets the value
             key, item = unpacked(items[0])
             assert item is not None

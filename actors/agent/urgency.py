@@ -1,12 +1,15 @@
-"""Decides which events an agent needs first, and which a busy voter may hold back."""
+"""Decides which events and writes of agents come first, and which a busy voter may put off."""
 
 from __future__ import annotations
 
+from brain import commands
+from brain.commands import Operation, PutView, TxnView
 from brain.store import Change, Event
 from fleet.cluster.stalls import STALLS
+from fleet.ingress.records import CONFIRMATIONS
 from fleet.network.attachments import names_in_member_key
 from fleet.network.records import MEMBERS
-from fleet.records import ALIVE, ENDPOINTS, ORDERS, PLACES
+from fleet.records import ALIVE, ENDPOINTS, ORDERS, PLACES, STATES
 
 _VITAL = (PLACES, ORDERS, ALIVE, STALLS)
 #: What the stored form of an endpoint contains unless it is withdrawn.
@@ -16,6 +19,20 @@ _NOT_WITHDRAWN = b'"withdrawal":0'
 def is_vital(key: bytes) -> bool:
     """Return whether a range holds placements, an operator's orders, or the leases of machines."""
     return key.startswith(_VITAL)
+
+
+def serves_stop(txn: TxnView) -> bool:
+    """Return whether an agent's transaction withdraws an instance, confirms that, or reports that a unit has left."""
+    return any(_serves_stop(step) for step in txn.success)
+
+
+def _serves_stop(step: Operation) -> bool:
+    key = commands.key_of(step)
+    if commands.name_of(step) != commands.PUT:
+        return key.startswith((STATES, ENDPOINTS))
+    if key.startswith(ENDPOINTS):
+        return _NOT_WITHDRAWN not in (PutView(step).value or b"")
+    return key.startswith(CONFIRMATIONS)
 
 
 def awaited_by(events: list[Event]) -> set[str] | None:

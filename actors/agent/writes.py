@@ -19,10 +19,11 @@ from fleet.records import PLACES, STATES, key_of
 from kernel.actor import Timer
 from kernel.mailbox import Promise
 
-from ..replica.messages import TIMED_OUT, TOO_LARGE, Query, ReplicaError
+from ..replica.messages import BUSY, TOO_LARGE, Query, ReplicaError
 from ..store_client import StoreClient
 from . import ingress_rights, rights
 from .errors import NotAllowed
+from .urgency import serves_stop
 
 #: Commands of one agent server that may be in flight; transactions that arrive meanwhile form the next batch.
 UNDER_WAY_MAX = 2
@@ -50,6 +51,7 @@ class _Write:
     granted: int
     answer: Promise
     arrived: float
+    serves_stop: bool
     due: float  # until then it waits for others, unless a command is sent anyway
 
     @property
@@ -89,10 +91,22 @@ def _only_confirms(txn: TxnView) -> bool:
     return all(commands.key_of(step).startswith(CONFIRMATIONS) for step in txn.success)
 
 
+def _can_wait(write: _Write) -> bool:
+    return not write.serves_stop
+
+
+def too_many_writes() -> ReplicaError:
+    """Return the refusal of a write that has waited too long.
+
+    The code ``overloaded`` would send its agent to another voter, and ``timeout`` would make it read all its states.
+    """
+    return ReplicaError(BUSY, "too many writes are waiting at the voter; this one was not applied")
+
+
 class SharedWrites:
     """Commits the waiting transactions of many agents as one command."""
 
-    def __init__(self, owner: StoreClient, agents: Callable[[], int] = lambda: 0) -> None:
+    def __init__(self, owner: StoreClient, agents: Callable[[], int] | None = None) -> None:
         """``agents`` returns the number of agents in the cluster."""
         self._owner = owner
         self._agents = agents
@@ -105,8 +119,10 @@ class SharedWrites:
     async def commit(self, agent: str, command: Command, granted: int) -> dict[str, Any] | None:
         """Commit a transaction that :func:`can_share`; None if nothing was written: it may still succeed alone."""
         txn, now = TxnView(command), self._owner.now()
-        gather_s = min(self._agents() * _GATHER_S_PER_AGENT, _GATHER_S_MAX) if _only_confirms(txn) else 0.0
-        write = _Write(agent, txn, granted, Promise(), now, now + gather_s)
+        gather_s = 0.0
+        if self._agents is not None and _only_confirms(txn):
+            gather_s = min(self._agents() * _GATHER_S_PER_AGENT, _GATHER_S_MAX)
+        write = _Write(agent, txn, granted, Promise(), now, serves_stop(txn), now + gather_s)
         self._waiting.append(write)
         self._send_due()
         result: dict[str, Any] | None = await write.answer
@@ -152,16 +168,17 @@ class SharedWrites:
         self._send_due()
 
     def _refuse_overdue(self) -> None:
-        """The code ``overloaded`` would make their agents move to other voters, which adds to the load."""
         oldest = self._owner.now() - _WAIT_S_MAX
         overdue = [write for write in self._waiting if write.arrived < oldest]
-        del self._waiting[: len(overdue)]
+        if overdue:
+            self._waiting = [write for write in self._waiting if write.arrived >= oldest]
         for write in overdue:
-            write.answer.fail(ReplicaError(TIMED_OUT, "too many writes are waiting; this one was not applied"))
+            write.answer.fail(too_many_writes())
 
     def _next_batch(self) -> list[_Write]:
         """As many as fit, on distinct keys: a command writes a key once, and compares with the state before it."""
         self._refuse_overdue()
+        self._waiting.sort(key=_can_wait)
         batch: list[_Write] = []
         left: list[_Write] = []
         room = TXN_TOTAL_MAX

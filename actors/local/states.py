@@ -18,9 +18,11 @@ from brain.commands import Compare, Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
 from fleet.records import PLACES, STATES, EndpointRecord, StateRecord, key_of, name_in
+from kernel.errors import code_of
 from kernel.mailbox import Promise
 from kernel.turns import Turns
 
+from ..replica.messages import BUSY
 from ..store_client import is_refusal
 from ..unit.messages import Placement
 from .endpoints import StoredEndpoints, is_not_allowed
@@ -44,6 +46,11 @@ KEYS_PER_UNIT_MAX = 5
 def _steps(changes: dict[bytes, bytes | None], lease: int) -> list[Operation]:
     """The operations of a transaction; None deletes a key."""
     return [commands.delete(key) if value is None else put(key, value, lease) for key, value in changes.items()]
+
+
+def _is_busy(error: Exception | None) -> bool:
+    """Whether a voter had no time for a write.  Nothing has changed, and a read would only add to its load."""
+    return error is not None and code_of(error) == BUSY
 
 
 def _has_withdrawal(state: StateRecord, endpoint: EndpointRecord) -> bool:
@@ -197,7 +204,8 @@ class UnitStates:
                 if is_not_allowed(error) and writer is self._claims:  # perhaps for another claim of the batch
                     self._endpoints.defer()
                     continue
-                self._read_revisions()
+                if not _is_busy(error):
+                    self._read_revisions()
                 raise
             finally:
                 self._claiming.discard(unit)
@@ -324,6 +332,9 @@ class UnitStates:
         elif write.endpoints and is_not_allowed(error):
             self._endpoints.defer()
             self._changed |= dict.fromkeys(write.units)
+        elif _is_busy(error):
+            self._changed |= dict.fromkeys(write.units)
+            await self._turns.sleep(RETRY_S)
         else:
             await self._recover(write.units, error)
         self._schedule_write()

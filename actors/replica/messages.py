@@ -28,6 +28,7 @@ TOO_LARGE = "too_large"  # certainly not done
 OVERLOADED = "overloaded"  # certainly not done
 NO_SPACE = "no_space"  # certainly not done
 CORRUPT = "corrupt"  # certainly not done
+BUSY = "busy"  # certainly not done; the agent stays with its voter, and tries again
 WATCH_REFUSED = "watch_refused"  # by the voter of an agent
 
 #: Seconds for which an agent waits for a voter to accept a watch.
