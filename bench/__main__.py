@@ -39,6 +39,7 @@ from bench import (
     hollow_rows,
     hostile,
     idle,
+    ingresses,
     installs,
     kubernetes,
     large,
@@ -153,6 +154,7 @@ WORKS: dict[str, Work] = {
     "fleet-update": fleet_update.updating,
     "hollow": hollow_rows.fleets,
     "compose-fleet": compose_rows.fleet,
+    "ingresses": ingresses.updates,
 }
 #: The headline figures of docs/internals/performance.md.
 GOALS = ["tell", "start", "put", "get64", "quorum64", "grpc", "ceiling", "hostile", "pysyncobj", "hollow"]

@@ -69,6 +69,7 @@ class Effort:
     absences_s: tuple[float, ...] = (60.0, 60.0)  # of one voter: as the leader, and then as a follower
     updated_fleet: tuple[int, int] = (1_000, 100_000)  # machines and units
     compose_fleet: tuple[int, int, int] = (1_000, 100_000, 500)  # machines, containers and applications
+    ingresses: int = 300  # machines that all run one
     faults: range = range(100)  # the seeds of faults under replicated storage
 
 
@@ -83,6 +84,7 @@ QUICK = Effort(
     churn=8_000, replacements=5, backups=3,
     leader_kills=5, absences_s=(15.0,), updated_fleet=(100, 10_000), faults=range(4),
     compose_fleet=(10, 300, 5),
+    ingresses=30,
 )  # fmt: skip
 
 
