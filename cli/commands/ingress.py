@@ -16,6 +16,7 @@ from ..output.show import PROBLEMS_SHOWN, Answer, Columns, Table, stamp
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
 from .acme_options import acme_options, read_authority, terms_of
+from .ingress_machines import SELECTOR, label_machines, unlabel_machines
 from .ingress_steering import ingress_confirm, ingress_dns, ingress_test, read_credentials
 from .options import answers, lists, pass_session
 
@@ -71,6 +72,14 @@ for _command in (ingress_confirm, ingress_dns, ingress_test):
     "--acme-dns-resolver",
     metavar="HOST:PORT",
     help="Make lego query only this resolver, without waiting for the authoritative name servers.",
+)
+@click.option(
+    "--machine",
+    "machines",
+    metavar="NAME",
+    multiple=True,
+    shell_complete=complete.machines,
+    help=f"Run HAProxy only on these machines, which get the metadata {SELECTOR}; repeatable.",
 )
 @click.option(
     "--machine-metadata",
@@ -161,6 +170,7 @@ def ingress_enable(
     floating_endpoint: str | None = None,
     floating_take_over: bool = False,
     floating_timeout: int | None = None,
+    machines: tuple[str, ...] = (),
 ) -> Answer:
     """Start HAProxy on the machines, and wait until it is ready.
 
@@ -168,6 +178,10 @@ def ingress_enable(
     """
     if all_machines and machine_metadata:
         die("--all-machines and --machine-metadata exclude each other", USAGE)
+    if machines and (all_machines or machine_metadata):
+        die("--machine excludes --all-machines and --machine-metadata", USAGE)
+    if machines:
+        machine_metadata = (SELECTOR,)
     provider_options = floating_provider, floating_token_file, floating_endpoint, floating_timeout
     has_provider = floating_take_over or any(option is not None for option in provider_options)
     verb = ingress_verbs.ENABLE_WITH_PROVIDER if has_provider else ingress_verbs.ENABLE
@@ -195,7 +209,13 @@ def ingress_enable(
         floating_take_over=floating_take_over or None,
         floating_timeout_s=floating_timeout,
     )
+    former = label_machines(session, machines) if machines else []
     rows = session.call(command, within + 5)
+    if former and any(row["state"] == "serving" and row["machine"] not in former for row in rows):
+        unlabel_machines(session, former)  # only now, so that an ingress serves throughout
+        rows = [row for row in rows if row["machine"] not in former]
+    elif former:
+        warn(f"the ingress stays on {', '.join(former)}; run this command again when the new machines can serve")
     if acme:
         warn(terms_of(acme))
     asks_for_more = any((*trusted_proxy, *proxy_protocol, *floating_address, floating_command, stop_notice))

@@ -21,6 +21,8 @@ _DAY_S = 86400
 #: Seconds before its end from which a certificate is a problem: a host's, the authority's, and a context's.  All but
 #: those of ``access grant`` are renewed much earlier by themselves.
 HOST_CERTIFICATE_S, AUTHORITY_S, CONTEXT_S = 60 * _DAY_S, 365 * _DAY_S, 30 * _DAY_S
+#: Machines with an ingress from which fewer are recommended, unless the operator has chosen them.
+_INGRESSES_MANY = 50
 
 
 class Voters(NamedTuple):
@@ -176,6 +178,22 @@ def of_context(path: str, name: str, start: float, end: float, now: float, renew
             reason=f"{path} is valid until {datetime.fromtimestamp(end, UTC):%Y-%m-%d %H:%M} UTC",
             remedy=remedy,
             fix=fix,
+        )
+    ]
+
+
+def of_ingresses(count: int) -> list[Problem]:
+    """The ingress runs on every machine of a large cluster."""
+    if count < _INGRESSES_MANY:
+        return []
+    return [
+        Problem(
+            check=Check.MACHINES,
+            id="ingress-everywhere",
+            summary="the ingress runs on every machine of a large cluster",
+            reason=f"each of the {count} ingresses checks every instance, and every planned stop waits for all of them",
+            remedy="Point your DNS records or load balancer at a few machines first. Then limit the ingress to those",
+            fix=argosy("ingress", "enable", "--machine", "NAME", "--machine", "NAME", "--machine", "NAME"),
         )
     ]
 

@@ -103,6 +103,7 @@ async def _check_machines(
     findings.made(Check.VERSIONS, advice.of_versions(list(machines.values())))
     findings.add(list(of_distributions(list(machines.values()))))
     findings.add(list(of_programs(list(machines.values()), await _unused_programs(call))))
+    findings.add(advice.of_ingresses(await _default_ingresses(call, machines)))
     findings.made(Check.CERTIFICATES, advice.of_host_certificates(machines, call.wall()))
     if older := [record.name for record in machines.values() if record.argosy in _RETICENT]:
         findings.skip(Check.MACHINES, f"{some(older)}: their older version of Argosy reports only some problems")
@@ -116,6 +117,12 @@ async def _check_machines(
     findings.made(Check.DISKS, [as_problem(trouble) for trouble in low])
     if unseen:
         findings.skip(Check.DISKS, f"{some(map(fleet.machine_name, unseen))}: no current usage data")
+
+
+async def _default_ingresses(call: Call, machines: dict[str, MachineRecord]) -> int:
+    """Return the number of machines that have an ingress only because nobody has limited it."""
+    config = config_of(await call.read(lambda store: store.live.get(CONFIG), linearizable=False))
+    return len(machines) if config is not None and not config.machine_metadata else 0
 
 
 async def _unused_programs(call: Call) -> list[Program]:

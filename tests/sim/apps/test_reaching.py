@@ -13,6 +13,7 @@ import pytest
 from fleet.images.port import LocalImage
 from fleet.ingress.records import ROUTES, SERVING
 from fleet.records import name_in
+from fleet.troubles import advice
 from kernel.sim import Faults, World
 from runners.sim.network import SimBridge
 
@@ -175,6 +176,25 @@ def test_a_projects_traefik_is_refused_with_the_options_that_replace_it(shop):
     shop.run(0, "deploy", "--adopt-routes", "--omit", "proxy")
     assert "nothing to change" in shop.run(0, "deploy", "--adopt-routes")
     assert shop.published() == ["shop.test"] and shop.survival()["answer"] == "yes"
+
+
+def test_the_doctor_suggests_fewer_ingresses_and_one_command_limits_or_moves_them(shop, monkeypatch):
+    def is_suggested():
+        return "ingress-everywhere" in [problem["id"] for problem in shop.yard.ask("doctor", {})["problems"]]
+
+    def serving():
+        return sorted(name_in(SERVING, key) for key in stored(shop.yard, SERVING))
+
+    shop.enable_ingress()
+    assert not is_suggested()
+    monkeypatch.setattr(advice, "_INGRESSES_MANY", 3)
+    assert is_suggested()
+    refused = shop.yard.run("ingress", "enable", "--machine", "m1", "--machine", "m9")
+    assert refused.exit_code == 1 and "no machine m9" in refused.output
+    shop.enable_ingress("--machine", "m1", "--machine", "m2", machines=2)
+    assert serving() == ["m1", "m2"] and not is_suggested()
+    shop.enable_ingress("--machine", "m3", machines=1)
+    assert serving() == ["m3"]
 
 
 @thorough
