@@ -84,16 +84,18 @@ class _Handle(SimHandle):
         self._owner.machine.later(_HEALTHY_S, lambda: self.report(event) if shim.main is main else None)
 
 
-class _Runner(SimRunner):
+class ReportingRunner(SimRunner):
+    """Its workloads report their address, their health and their readiness."""
+
     def open(self, unit: str, fenced: bool, on_event: Callable[[Event], None]) -> SimHandle:
         return _Handle(self, unit, fenced, on_event)
 
 
-class _Processes(_Runner, SimProcesses):
+class _Processes(ReportingRunner, SimProcesses):
     pass
 
 
-class _Containers(_Runner, SimContainers):
+class _Containers(ReportingRunner, SimContainers):
     pass
 
 
