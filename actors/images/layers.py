@@ -19,9 +19,20 @@ SAMPLE_BYTES, SAMPLE_STEP = 4 * 1024, 128 * 1024
 
 
 def packed(name: str, offset: int, data: bytes, is_last: bool) -> Piece:
-    """A piece, which is compressed if that makes it smaller.  Compressed data would take the longest to try."""
+    """A piece, which is compressed if that makes it smaller."""
+    return _piece(name, offset, data, is_last, _compressed(data))
+
+
+def _compressed(data: bytes) -> bytes:
+    """Empty unless compression makes the data smaller.  Compressed data would take the longest to try."""
     sample = b"".join(data[at : at + SAMPLE_BYTES] for at in range(0, len(data), SAMPLE_STEP))
     if len(zlib.compress(sample, 1)) < len(sample) * 0.95 and len(smaller := zlib.compress(data, 1)) < len(data):
+        return smaller
+    return b""
+
+
+def _piece(name: str, offset: int, data: bytes, is_last: bool, smaller: bytes) -> Piece:
+    if smaller:
         return Piece(name, offset, smaller, is_last, inflated=len(data))
     return Piece(name, offset, data, is_last)
 
@@ -55,14 +66,20 @@ class LayerStore:
         self._turns = turns
         self._images = images
         self._ticket = ticket
-        self._piece = packed if compresses else Piece
+        self._compresses = compresses
+
+    def _piece_at(self, at: Position, data: bytes, is_last: bool) -> Piece:
+        if not self._compresses:
+            return Piece(at.name, at.offset, data, is_last)
+        smaller = self._images.layers.compressed(at.name, at.offset, lambda: _compressed(data))
+        return _piece(at.name, at.offset, data, is_last, smaller)
 
     async def read(self, positions: list[Position]) -> list[Piece]:
         """The pieces that this machine has."""
 
         def read() -> list[Piece]:
             found = ((at, self._images.layers.read(at.name, at.offset, LAYER.piece_bytes_max)) for at in positions)
-            return [self._piece(at.name, at.offset, *part) for at, part in found if part is not None]
+            return [self._piece_at(at, *part) for at, part in found if part is not None]
 
         return await in_thread(self._turns, self._images, read)
 

@@ -55,6 +55,10 @@ class Layers(Protocol):
     def read(self, digest: str, offset: int, count: int) -> tuple[bytes, bool] | None:
         """A part of a blob, and whether it is the last; None if the blob is missing, or was damaged and is deleted."""
 
+    def compressed(self, digest: str, offset: int, compress: Callable[[], bytes]) -> bytes:
+        """The result of ``compress`` for the part of a blob at an offset, which may be kept for the next caller."""
+        return compress()
+
     def unclaimed(self) -> list[str]:
         """The blobs without a claim."""
 

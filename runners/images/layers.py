@@ -22,6 +22,7 @@ from fleet.images.port import Layers, Survey
 from fleet.sizes import format_size
 from kernel.errors import BadRequest, CodedError, Failed
 
+from .compressed import CompressedPieces
 from .space import Space, space_of
 
 logger = logging.getLogger("argosy.images")
@@ -56,6 +57,7 @@ class LayerFiles(Layers):
         self._removable: set[str] = set()
         self._verified: dict[str, tuple[int, float]] = {}  # the file's time of modification, and when
         self._busy: WeakValueDictionary[Path, threading.Lock] = WeakValueDictionary()
+        self._compressed = CompressedPieces(folder, space, clock)
 
     def _turn(self, path: Path) -> threading.Lock:
         """The lock that lets one thread at a time write or verify a file."""
@@ -78,6 +80,7 @@ class LayerFiles(Layers):
         with self._lock:
             self._end_unused_claims()
             present = [digest for digest, size in blobs.items() if _size(self._path(digest)) == size]
+            self._compressed.trim(needed=sum(size for digest, size in blobs.items() if digest not in present))
             return Survey(present, self._space(self._folder).room - self._reserved(but=blobs))
 
     def _reserved(self, but: Collection[str]) -> int:
@@ -168,6 +171,7 @@ class LayerFiles(Layers):
             raise CodedError("damaged", f"the data of {digest} has another digest")
         with self._lock:
             path.replace(self._path(digest))
+            self._compressed.drop(digest)
             self._verified[digest] = self._path(digest).stat().st_mtime_ns, self._clock()
         folder = os.open(self._blobs, os.O_RDONLY)
         try:
@@ -187,6 +191,14 @@ class LayerFiles(Layers):
         except FileNotFoundError:
             return None
 
+    def compressed(self, digest: str, offset: int, compress: Callable[[], bytes]) -> bytes:
+        with self._turn(self._path(digest) / str(offset)):  # in a rollout, all machines ask at once
+            data = self._compressed.get(digest, offset)
+            if data is None:
+                data = compress()
+                self._compressed.put(digest, offset, data)
+            return data
+
     def _verify(self, digest: str) -> bool:
         """Check a blob before it is served; a damaged one is deleted, so that it is copied again."""
         path = self._path(digest)
@@ -197,6 +209,7 @@ class LayerFiles(Layers):
         if _digest(path) != digest:
             logger.warning("%s is damaged, and is deleted", path)
             path.unlink(missing_ok=True)
+            self._compressed.drop(digest)
             return False
         with self._lock:
             self._verified[digest] = modified, self._clock()
@@ -218,9 +231,11 @@ class LayerFiles(Layers):
                     freed += max(_size(self._path(digest)), 0)
                     self._path(digest).unlink(missing_ok=True)
                     self._verified.pop(digest, None)
+                    self._compressed.drop(digest)
         return freed
 
     def shortage(self) -> int:
+        self._compressed.trim()
         return self._space(self._folder).shortage
 
 

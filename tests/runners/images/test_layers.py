@@ -73,3 +73,19 @@ def test_a_blob_that_is_claimed_after_it_was_listed_stays(files: LayerFiles) -> 
     files.release(OTHER)
     assert files.remove(listed) == 0
     assert files.remove(files.unclaimed()) == len(DATA)
+
+
+def test_compressed_pieces_are_kept_only_while_the_disk_has_space_to_spare(tmp_path: Path) -> None:
+    spaces = [Space(free=2**30, reserve=2**20)]
+    files = LayerFiles(tmp_path, lambda _: spaces[-1])
+
+    def piece(result: bytes) -> bytes:
+        return files.compressed(DIGEST, 0, lambda: result)
+
+    assert (piece(b"first"), piece(b"second")) == (b"first", b"first")
+    assert not list(tmp_path.iterdir())
+    files.survey({digest_of(b"large"): 2**30})
+    assert (piece(b"after a push"), piece(b"again")) == (b"after a push", b"after a push")
+    spaces.append(Space(free=2**20, reserve=2**20))
+    assert files.shortage() > 0
+    assert (piece(b"short"), piece(b"still short")) == (b"short", b"still short")

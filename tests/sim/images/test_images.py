@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import zlib
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -412,3 +413,13 @@ def test_an_engine_that_is_short_of_space_loses_the_images_of_earlier_releases(o
 
 def test_a_single_server_is_not_warned_of_a_missing_copy(open_yard: Open) -> None:
     assert "another voter" not in open_yard(1).try_push("web", TOP).output
+
+
+def test_a_layer_is_compressed_once_for_all_machines_that_pull_it(open_yard: Open, monkeypatch) -> None:
+    yard = open_yard(size=1, agents=3)
+    layer, sizes, compress = b"text " * 250_000, [], zlib.compress
+    yard.push("localhost/web:1", layer)
+    monkeypatch.setattr(zlib, "compress", lambda data, level: sizes.append(len(data)) or compress(data, level))
+    for agent in ("a1", "a2", "a3"):
+        assert yard.download(agent, digest_of(layer)).data == layer
+    assert len(layer) <= sum(sizes) < 1.1 * len(layer)
