@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import threading
 import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import cache, partial
 from pathlib import Path
@@ -19,11 +22,13 @@ from ..provision.join_tokens import FILE
 from ..provision.package import PackageError, package_for
 from ..provision.ssh_install import AddError, Remote
 from ..provision.trial import START_S, Trial
-from ..provision.upgrade import UNATTENDED, Upgrade
+from ..provision.upgrade import UNATTENDED, Member, Upgrade
 from ..session import FAILED, USAGE, ClientSession, default_context, die, warn
 from .options import answers, pass_session
 from .recovery import save_snapshot
 
+#: The most agents that are upgraded at a time; each takes a thread and two connections.
+_PARALLEL_MAX = 100
 _report = partial(click.echo, err=True)
 
 
@@ -51,6 +56,14 @@ _report = partial(click.echo, err=True)
 @click.option(
     "--force", is_flag=True, help="Continue despite the reported risks, such as a downgrade, and despite new problems."
 )
+@click.option(
+    "--parallel",
+    type=click.IntRange(1, _PARALLEL_MAX),
+    default=1,
+    show_default=True,
+    metavar="N",
+    help="Upgrade up to N agents at a time, as far as the reboot lock, MaxUnavailable= and the storage allow.",
+)
 @answers
 @pass_session
 def cluster_upgrade(
@@ -61,8 +74,9 @@ def cluster_upgrade(
     snapshot: Path | None,
     start_timeout: int,
     force: bool,
+    parallel: int = 1,
 ) -> Answer:
-    """Save a snapshot, and upgrade Argosy one machine at a time.
+    """Save a snapshot, and upgrade Argosy, by default one machine at a time.
 
     Units keep running. If a machine is not healthy after its upgrade, it rolls back and the upgrade stops. The command
     connects over SSH to the machines that you name, or by default to all machines at their cluster addresses. It is
@@ -73,12 +87,13 @@ def cluster_upgrade(
     try:
         with ExitStack() as stack:
             remotes = [stack.enter_context(Remote(to)) for to in destinations or _destinations(session, user)]
-            members = upgrade.plan([upgrade.inspect(_reach(remote), packages) for remote in remotes])
+            members = upgrade.plan(_inspect(upgrade, remotes, packages, parallel))
+            upgrade.check_slots(members, parallel)
             if not force and (risks := list(upgrade.risks(members, is_assembled=package is None))):
                 die(f"{'; '.join(risks)}; --force accepts that", FAILED)
             if members:
                 saved = _save(session, snapshot)
-            names = [upgrade.run(member) for member in members]
+            names = upgrade.run_all(members, parallel)
     except (AddError, PackageError, OSError) as error:
         die(str(error), FAILED)
     except KeyboardInterrupt:
@@ -99,6 +114,24 @@ def _destinations(session: ClientSession, user: str) -> list[str]:
     except ValueError as error:
         die(f"--user: {error}", USAGE)
     return [known.get(row["address"], f"{user}@{split_host_port(row['address'])[0]}") for row in rows]
+
+
+def _inspect(upgrade: Upgrade, remotes: list[Remote], packages: Callable[[str], Path], parallel: int) -> list[Member]:
+    """Connect to one machine after another, because ssh may ask for passwords, and inspect several at a time."""
+    if parallel == 1:
+        return [upgrade.inspect(_reach(remote), packages) for remote in remotes]
+    assembling = threading.Lock()
+
+    def package_once(architecture: str) -> Path:
+        with assembling:
+            return packages(architecture)
+
+    threads = ThreadPoolExecutor(parallel)
+    try:
+        inspections = [threads.submit(upgrade.inspect, _reach(remote), package_once) for remote in remotes]
+        return [inspection.result() for inspection in inspections]
+    finally:
+        threads.shutdown(wait=False, cancel_futures=True)
 
 
 def _reach(remote: Remote) -> Trial:

@@ -1,4 +1,4 @@
-"""Upgrades the package of a cluster's machines, one at a time, and stops at the first that rolls back.
+"""Upgrades the package of a cluster's machines, and stops at the first that rolls back.
 
 It uses only commands that hosts of the previous version know.
 """
@@ -7,10 +7,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from actors.operator.arguments import PAGE_MAX
 from actors.operator.command import Command
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import lock as lock_verbs
@@ -19,8 +22,11 @@ from actors.operator.verbs import unit as unit_verbs
 from actors.update.releases import Subscription
 from brain.locks import GUARDED_VOTERS_MIN
 from fleet.records import Fitness
+from fleet.storage.daemons import STORAGE_UNITS
+from fleet.unitfile import names as unit_names
+from fleet.unitfile import parser
 from fleet.updates.fitness import fitness, regression
-from fleet.version import is_older
+from fleet.version import UNNAMED, is_older
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -28,6 +34,7 @@ from ..session import ClientSession
 from .package import describe
 from .ssh_install import AddError
 from .trial import FREE_BYTES_MIN, START_S, Installation, Progress, Trial, release_of
+from .waves import Agent, Wave
 
 #: Seconds for which a check is repeated before it counts as failed, between two attempts, and for one answer.
 CHECK_S, AGAIN_S, ANSWER_S = 30.0, 0.5, 10.0
@@ -35,6 +42,10 @@ CHECK_S, AGAIN_S, ANSWER_S = 30.0, 0.5, 10.0
 REASON = "upgrade of Argosy"
 UNATTENDED = "a machine on trial rolls back by itself, and keeps the reboot lock until the next 'cluster upgrade'"
 _NO_ANSWER = (RemoteError, ClientTimeout, UnreachableError)
+#: The first version whose hosts list the units of one machine.
+_PAGES_SINCE = "0.3.0"
+#: For each place in a wave, so many agents are considered.
+_CANDIDATES = 4
 _STEPS = {
     "installing": "installing",
     "starting": "starting the new host on trial",
@@ -70,6 +81,7 @@ class Upgrade:
         self._report = report
         self._start_s = start_s
         self._accepts_problems = accepts_problems
+        self._rows: dict[str, dict[str, Any]] = {}  # the machines by id, as they were when the upgrade was planned
 
     def inspect(self, trial: Trial, package_for: Callable[[str], Path]) -> Member:
         """Check a machine; ``package_for`` gives the package for an architecture."""
@@ -101,7 +113,7 @@ class Upgrade:
 
     def plan(self, members: Sequence[Member], needs_rollback: bool = True) -> list[Member]:
         """The machines that need their package: voters before agents, and the leader as the last voter."""
-        rows = {row["id"]: row for row in self._call(machine_verbs.LIST())}
+        rows = self._rows = {row["id"]: row for row in self._call(machine_verbs.LIST())}
         reasons = {one.trial.destination: _obstacle(one, rows, needs_rollback) for one in members}
         if obstacles := [f"{destination}: {why}" for destination, why in reasons.items() if why]:
             raise AddError("\n".join([*obstacles, "no machine was upgraded"]))
@@ -134,6 +146,89 @@ class Upgrade:
         voters = {row["id"] for row in rows if row["voter"]}
         if len(rows) > 1 and len(voters) < GUARDED_VOTERS_MIN and voters & {one.installed.machine for one in members}:
             yield "with fewer than three voters, a restart loses the quorum: units on other machines may stop"
+
+    def check_slots(self, members: Sequence[Member], parallel: int) -> None:
+        """Refuse to take more agents at a time than their reboot locks allow; ``members`` are those of the plan."""
+        groups = [self._group_of(member) for member in members if self._is_agent(member)]
+        known = {lock["group"]: lock["max"] for lock in self._call(lock_verbs.STATUS())}
+        slots = {group: known.get(group, 1) for group in groups}
+        if parallel > 1 and (total := sum(slots.values())) < min(parallel, len(groups)):
+            group = max(slots, key=groups.count)
+            raise AddError(
+                f"--parallel {parallel}: the reboot lock allows {total} at a time, so no machine was upgraded; run "
+                f"'argosy lock set-max {parallel} --group {group}' first, and set it back to {slots[group]} afterwards"
+            )
+
+    def run_all(self, members: Sequence[Member], parallel: int = 1) -> list[str]:
+        """Upgrade the members of the plan, and return their names.  Only agents are taken several at a time."""
+        waiting, upgraded = list(members), list[str]()
+        while waiting:
+            wave = self._next_wave(waiting, parallel) if parallel > 1 and self._is_agent(waiting[0]) else waiting[:1]
+            upgraded += self._run_together(wave) if len(wave) > 1 else [self.run(wave[0])]
+            done = {member.installed.machine for member in wave}
+            waiting = [member for member in waiting if member.installed.machine not in done]
+        return upgraded
+
+    def _is_agent(self, member: Member) -> bool:
+        return bool(self._rows[member.installed.machine]["role"] == "agent")
+
+    def _group_of(self, member: Member) -> str:
+        return Subscription.of(self._rows[member.installed.machine]["metadata"]).group
+
+    def _next_wave(self, waiting: Sequence[Member], parallel: int) -> list[Member]:
+        """The first agent, and those that may go with it as the units are placed now."""
+        if not self._has_pages:
+            return [waiting[0]]
+        wave = Wave({lock["group"]: lock["available"] for lock in self._call(lock_verbs.STATUS())}, self._dispensable)
+        chosen, notes = list[Member](), list[str]()
+        for member in waiting[: _CANDIDATES * parallel]:
+            name = self._rows[member.installed.machine]["name"]
+            if why := wave.add(Agent(self._group_of(member), self._units_at_risk(name))):
+                notes.append(f"{name} waits: {why}")
+                continue
+            chosen.append(member)
+            if len(chosen) == parallel:
+                return chosen
+        if notes:
+            self._report(notes[0])
+        return chosen
+
+    def _units_at_risk(self, name: str) -> tuple[str, ...]:
+        """The units that run well on a machine, and the daemons of the storage in any state."""
+        rows = self._units_on(name)
+        return tuple(row["unit"] for row in rows if _runs_well(row) or row["unit"] in STORAGE_UNITS)
+
+    def _dispensable(self, unit: str) -> int:
+        """How many more instances of a unit's template may be down; of a global unit, half of its copies."""
+        template = unit_names.parse(unit).template
+        page = self._call(unit_verbs.PAGE(unit=template or unit, limit=1))
+        if not template:
+            return sum(row["copies"] for row in page["rows"][:1]) // 2
+        if not page["total"]:  # it has been destroyed meanwhile
+            return 0
+        down = sum(count for state, count in page["counts"].items() if state not in ("active", "inactive", "completed"))
+        try:
+            allowed = parser.load(unit, self._call(unit_verbs.CAT(unit=page["rows"][0]["unit"])))[0].max_unavailable
+        except ValueError:  # only the hosts' version reads this file
+            allowed = 1
+        return int(allowed - down)
+
+    def _run_together(self, wave: Sequence[Member]) -> list[str]:
+        """Upgrade several machines at once.  If one fails, the others still end their trials."""
+
+        def run(member: Member) -> str:
+            with closing(self._session.twin()) as session:
+                own = Upgrade(session, self._report, self._start_s, self._accepts_problems)
+                own._rows = self._rows
+                return own.run(member)
+
+        threads = ThreadPoolExecutor(len(wave))
+        runs = [threads.submit(run, member) for member in wave]
+        threads.shutdown(wait=False)  # after an interruption, the threads end when their connections are closed
+        wait(runs)
+        if failures := [str(error) for future in runs if isinstance(error := future.exception(), AddError)]:
+            raise AddError("\n".join(failures))
+        return [future.result() for future in runs]
 
     def run(self, member: Member) -> str:
         """Upgrade one machine under the reboot lock; returns its name."""
@@ -194,12 +289,24 @@ class Upgrade:
 
     def _observe(self, machine: str) -> tuple[list[str], bool, dict[str, bool]]:
         row = self._call(machine_verbs.SHOW(machine=machine))
-        units = {
-            one["unit"]: one["completed"] or (one["active"] == "active" and one["health"] != "failing")
-            for one in self._call(unit_verbs.LIST())
-            if one["machine"] == row["name"] and one["desired"] == "launched"
-        }
+        units = {unit["unit"]: unit["completed"] or _runs_well(unit) for unit in self._units_on(row["name"])}
         return [] if self._accepts_problems else row["problems"], bool(row["engine"]), units
+
+    @property
+    def _has_pages(self) -> bool:
+        versions = (row.get("argosy") or UNNAMED for row in self._rows.values() if row["role"] != "agent")
+        return not any(is_older(version, _PAGES_SINCE) for version in versions)
+
+    def _units_on(self, name: str) -> list[dict[str, Any]]:
+        """The rows of the units that are to run on a machine."""
+        if self._has_pages:
+            page = self._call(unit_verbs.PAGE(machine=name, limit=PAGE_MAX))
+            rows = page["rows"]
+            for offset in range(PAGE_MAX, page["total"], PAGE_MAX):
+                rows += self._call(unit_verbs.PAGE(machine=name, offset=offset, limit=PAGE_MAX))["rows"]
+        else:
+            rows = self._call(unit_verbs.LIST())
+        return [row for row in rows if row["machine"] == name and row["desired"] == "launched"]
 
     def _objection(self, machine: str, before: Fitness) -> str:
         members = self._call(cluster_verbs.STATUS())["members"]
@@ -208,11 +315,13 @@ class Upgrade:
         return regression(before, *self._observe(machine))
 
     def _lock(self, name: str, group: str) -> None:
-        wait = self._session.timeout
+        wait_s = self._session.timeout
         if held := next((one for _, one in self._holders() if one["machine"] == name), None):
             raise AddError(f"{name} holds the reboot lock ({held['reason']}); repeat the command when that is over")
         try:
-            self._session.try_call(lock_verbs.ACQUIRE(machine=name, group=group, reason=REASON, wait=wait), wait + 10)
+            self._session.try_call(
+                lock_verbs.ACQUIRE(machine=name, group=group, reason=REASON, wait=wait_s), wait_s + 10
+            )
         except _NO_ANSWER as error:
             raise AddError(f"{name}: {error}; see 'argosy lock status' and 'argosy cluster status'") from None
 
@@ -249,6 +358,10 @@ def reinstall(session: ClientSession, trials: Sequence[Trial], package: Path, re
             report(f"warning: {risk}")
         for member in due:
             upgrade.run(member)
+
+
+def _runs_well(row: dict[str, Any]) -> bool:
+    return bool(row["active"] == "active" and row["health"] != "failing")
 
 
 def _obstacle(member: Member, rows: dict[str, dict[str, Any]], needs_rollback: bool) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -14,9 +15,11 @@ from cli.provision import upgrade
 from cli.provision.package import Description
 from cli.provision.ssh_install import AddError
 from cli.provision.trial import Installation, Progress, Trial
+from cli.provision.waves import Agent, Wave
 from cli.session import ClientSession
+from fleet.storage.daemons import STORAGE_UNITS
 
-from ..shell import Shell, open_shell
+from ..shell import SERVICE, Shell, open_shell
 
 
 class Machines:
@@ -121,3 +124,94 @@ def test_a_slow_machine_and_the_loss_of_compiled_modules_are_named_first(machine
     slow, uncompiled = steps.risks(members, is_assembled=True)
     assert slow.startswith("m1 needs 15 s") and uncompiled.startswith("m2 would lose")
     assert list(steps.risks(members)) == [slow]
+
+
+class Agents(Machines):
+    """Four agents whose trials note who else holds the lock.  Threads take turns in the simulator."""
+
+    def __init__(self, shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.shell = shell
+        self.failing = ""
+        self.verbs: set[str] = set()
+        self.waves: list[list[str]] = []
+        self.trials = {name: self._trial(name) for name in shell.fleet.agents}
+        turn, try_ask, run_together = threading.Lock(), ClientSession.try_ask, upgrade.Upgrade._run_together
+
+        def in_turn(session: ClientSession, verb: str, *more: Any, **args: Any) -> Any:
+            with turn:
+                self.verbs.add(verb)
+                return try_ask(session, verb, *more, **args)
+
+        def noting_wave(steps: upgrade.Upgrade, wave: list[upgrade.Member]) -> list[str]:
+            self.waves.append([member.installed.machine for member in wave])
+            self._together = threading.Barrier(len(wave))
+            try:
+                return run_together(steps, wave)
+            finally:
+                self._together = threading.Barrier(1)
+
+        self._together = threading.Barrier(1)
+        monkeypatch.setattr(ClientSession, "try_ask", in_turn)
+        monkeypatch.setattr(upgrade.Upgrade, "_run_together", noting_wave)
+
+    def _trial(self, name: str) -> Any:
+        def states() -> Iterator[Progress]:
+            self._together.wait(60)  # the trials of a wave do overlap
+            yield Progress(False, "rolled-back" if name == self.failing else "kept", "")
+
+        trial = super()._trial(name)
+        trial.await_change.side_effect = states()
+        return trial
+
+    def run_instances(self, template: str, rules: str, *agents: str) -> None:
+        content = f"{SERVICE}[X-Fleet]\nMachineID=%i\n[X-Argosy]\n{rules}\n"
+        self.shell.ask("unit.submit", {"files": [{"name": f"{template}@.service", "content": content}]})
+        self.shell.ask("unit.start", {"units": [f"{template}@{agent}" for agent in agents]})
+
+    def upgrade_all(self, parallel: int) -> list[str]:
+        steps, members = self.inspect()
+        members = steps.plan(members)
+        steps.check_slots(members, parallel)
+        return steps.run_all(members, parallel)
+
+
+@pytest.fixture
+def agents(monkeypatch: pytest.MonkeyPatch) -> Iterator[Agents]:
+    monkeypatch.setattr(upgrade, "CHECK_S", 0.0)
+    monkeypatch.setattr(upgrade, "describe", lambda _: Description("0.4.0", "amd64", "b"))
+    with open_shell(1, agents=4) as shell:
+        shell.world.run(2)
+        yield Agents(shell, monkeypatch)
+
+
+def test_agents_go_together_within_the_lock_and_max_unavailable(agents: Agents) -> None:
+    agents.run_instances("db", "", "a1", "a2")
+    agents.run_instances("web", "MaxUnavailable=2", "a1", "a2", "a3", "a4")
+    with pytest.raises(AddError, match="argosy lock set-max 3 --group default"):
+        agents.upgrade_all(3)
+    assert not agents.trials["a1"].copy.called
+    agents.shell.ask("lock.set-max", {"max": 3})
+    assert agents.upgrade_all(3) == ["a1", "a3", "a2", "a4"]
+    assert agents.waves == [["a1", "a3"], ["a2", "a4"]]
+    assert not agents.holders()
+    assert "unit.list" not in agents.verbs
+
+
+def test_a_rollback_stops_the_upgrade_after_its_wave(agents: Agents) -> None:
+    agents.shell.ask("lock.set-max", {"max": 2})
+    agents.failing = "a1"
+    with pytest.raises(AddError, match="a1 was rolled back"):
+        agents.upgrade_all(2)
+    assert [name for name, trial in agents.trials.items() if trial.begin.called] == ["a1", "a2"]
+    assert not agents.holders()
+
+
+def test_a_wave_has_one_storage_member_and_only_dispensable_instances() -> None:
+    wave = Wave({"default": 10}, lambda unit: 2 if unit == "proxy.service" else 5)
+    daemon = next(iter(STORAGE_UNITS))
+    assert not wave.add(Agent("default", (daemon, "proxy.service")))
+    assert "storage" in wave.add(Agent("default", (daemon,)))
+    assert not wave.add(Agent("default", ("proxy.service",)))
+    assert "proxy.service" in wave.add(Agent("default", ("proxy.service",)))
+    assert not wave.add(Agent("other", ()))
+    assert "no further slot" in wave.add(Agent("other", ()))
