@@ -14,12 +14,21 @@ from pathlib import Path
 
 import click
 
+from actors.agent.follows import FOLLOWS_MAX
+from actors.network.service_names import FOLLOWED_MAX
+from actors.operator.commands.edits import DEPENDENCIES_MAX
+from actors.operator.commands.listings import LISTED_MAX
+from actors.operator.commands.secret_versions import VERSIONS_BYTES_MAX
+from actors.operator.troubles import limits as counted_limits
 from cli.etcd_flags import table as etcd_flags
 from cli.main import SECTIONS, cli
+from fleet.apps.records import PARTS_MAX, UNITS_MAX
+from fleet.cluster.limits import WARNING_PERCENT, Limit
 from fleet.conflicts import TABLE, Decision, Kind, Rule
 from fleet.container import companion_keys, pods
 from fleet.container import keys as container_keys
 from fleet.programs import PROGRAMS
+from fleet.storage.membership import MEMBERS_MAX
 from fleet.unitfile import keys, native, timer
 from fleet.version import FEATURES
 from host import config
@@ -300,6 +309,44 @@ def programs() -> Iterator[str]:
     )
 
 
+def limits() -> Iterator[str]:
+    """What a cluster can hold."""
+
+    def rows(found: Iterable[Limit]) -> list[tuple[str, ...]]:
+        return [(limit.what, f"{limit.most:,}", f"`{limit.name}`", limit.effect) for limit in found]
+
+    header, counted = ("resource", "limit", "name", "at the limit"), [limit for limit, _ in counted_limits.COUNTED]
+    yield (
+        "When a cluster reaches a limit, the error or problem names it. Running units are not affected.\n"
+        "Limits promise no speed: see [the measured sizes](../internals/performance.md#large-fleets).\n"
+        "[Unit files and commands](unit-limits.md) and [API clients](client-limits.md) have further limits."
+    )
+    yield "## Limits that `doctor` watches"
+    yield f"`argosy doctor` warns when {WARNING_PERCENT}% of one of these is in use."
+    yield table(header, rows(counted))
+    lower = " and ".join(f"{limit.before_upgrade:,} {limit.what}" for limit in counted if limit.before_upgrade)
+    yield f"Until [every machine is upgraded](features.md), a cluster holds only {lower}."
+    yield (
+        "The private network has these limits. The first is per machine, and `doctor` compares the sum over\n"
+        "the machines that accept containers. The others apply to the default ranges, which you can widen."
+    )
+    yield table(header, rows(counted_limits.OF_NETWORK))
+    yield "`doctor` also warns of [a nearly full store, disk or storage](../guides/doctor.md#kinds-of-problems)."
+    yield "## Other limits"
+    refused = "the command is refused"
+    others = [
+        Limit("services_max", "services of one application", PARTS_MAX, refused),
+        Limit("app_units_max", "units of one application, with all replicas", UNITS_MAX, refused),
+        Limit("dependencies_max", "dependencies between units, counted per instance", DEPENDENCIES_MAX, refused),
+        Limit("versions_bytes_max", "MiB of old versions of secrets", VERSIONS_BYTES_MAX // 2**20, refused),
+        Limit("listed_max", "units that `unit list` shows", LISTED_MAX, "use the console, or name a unit"),
+        Limit("members_max", "members of the replicated storage", MEMBERS_MAX, refused),
+        Limit("followed_max", "services that one machine uses", FOLLOWED_MAX, "further names do not resolve there"),
+        Limit("follows_max", "separate watches that one voter serves for agents", FOLLOWS_MAX, "a watch is refused"),
+    ]
+    yield table(header, rows(others))
+
+
 def pages() -> dict[Path, str]:
     """The text of each page."""
     return {
@@ -309,6 +356,7 @@ def pages() -> dict[Path, str]:
         REFERENCE / "features.md": page("Features by version", "the table of features", features()),
         REFERENCE / "operations.md": page("Operations that overlap", "the table of conflicts", operations()),
         REFERENCE / "programs.md": page("Outside programs", "the table of programs", programs()),
+        REFERENCE / "limits.md": page("What a cluster can hold", "the limits in the code", limits()),
         REFERENCE / "metrics.md": page("Metrics", "the catalogue of metrics", metrics()),
     }
 

@@ -94,6 +94,7 @@ JUDGES_STALLS = Feature("0.6.0", Scope.VOTERS, "setting or ending the grace peri
 RELEASES_CONTAINERS = Feature("0.6.0", Scope.CONCERNED, "moving containers off a machine whose engine is down")
 STEERS_VISITORS = Feature("0.6.0", Scope.ALL, "--floating-provider, or DNS records that follow the ingress")
 HAS_MAINTENANCE = Feature("0.6.0", Scope.ALL, "a maintenance window")
+RAISES_LIMITS = Feature("0.6.0", Scope.ALL, "keeping more than 1,000 secrets or 2,000 images")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

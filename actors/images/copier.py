@@ -28,6 +28,7 @@ from ..blobs.kinds import LAYER
 from ..blobs.pieces import Sink, Source
 from ..blobs.remote import RemoteStore
 from ..blobs.transfer import Progress, Transfer, Unavailable
+from ..pace import Pace
 from ..replica.messages import Query, Range, ReplicaStatus, Status
 from ..store_client import Mirror, StoreClient
 from . import stored
@@ -38,6 +39,8 @@ logger = logging.getLogger("argosy.images")
 
 #: Seconds between checks of the copies, and until an image that could not be copied is tried again.
 CHECK_S, RETRY_S = 5.0, 30.0
+#: With more images, the checks are further apart, so that their share of a processor does not grow.
+_IMAGES_PER_PERIOD = 2_000
 #: Seconds that the answer to :class:`Gather` waits for the copy, and between looks at it.
 GATHER_S, LOOK_S = 5.0, 0.05
 #: Seconds to wait for the store when sources are chosen; without an answer, all are tried.
@@ -139,7 +142,7 @@ class ImageCopier(StoreClient):
     async def _keep_checking(self) -> None:
         """A cluster without images has no timer."""
         while self._items():
-            await self.sleep(CHECK_S)
+            await self.sleep(CHECK_S * max(1.0, len(self._items()) / _IMAGES_PER_PERIOD))
             try:
                 await self._check()
             except UNAVAILABLE as error:  # no quorum, or a failing disk: both are reported elsewhere
@@ -156,7 +159,9 @@ class ImageCopier(StoreClient):
         items, able = dict(self._items()), await self._keepers()  # before the disk: a record follows its blobs
         sizes = await in_thread(self, self._images, self._images.layers.sizes)
         due: dict[str, float] = {}
+        pace = Pace(self)
         for key, item in items.items():
+            await pace.count()
             digest, image = name_in(IMAGES, key), ImageRecord.load(item.value)
             if self._machine in image.holders:
                 if not image.blobs.items() <= sizes.items():

@@ -174,7 +174,7 @@ class ServiceNames(StoreClient):
     def _follow(self, name: str) -> None:
         if name not in self._services:
             is_full = len(self._services) - len(self._sought) >= FOLLOWED_MAX
-            text = f"too many services: a machine can use {FOLLOWED_MAX}, and the names of further ones do not resolve"
+            text = f"too many services: a machine can use {FOLLOWED_MAX} (followed_max); further names do not resolve"
             self.system.problems.report("services-max", text if is_full else "")
             if is_full:
                 return

@@ -177,7 +177,8 @@ class ServiceRecords(LeaderActor):
         return [commands.put(key, value)] if item is None or item.value != value else []
 
     def _report(self) -> None:
-        text = "service range full: some services have no address and no name; destroy units that are no longer needed"
+        remedy = "destroy units that are no longer needed"
+        text = f"service range full: some services have no address and no name (service_addresses_max); {remedy}"
         self.system.problems.report(_PROBLEM, text if self._homeless else "")
 
 

@@ -79,8 +79,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         report.refuse(("services",), f"services_max: a project has at most {source.SERVICES_MAX} services; {counted}")
     if len(context.secrets) > secrets.SECRETS_MAX:
         report.refuse(
-            ("services",),
-            f"they need {len(context.secrets)} secrets; a cluster can store at most {secrets.SECRETS_MAX}",
+            ("services",), f"they need {len(context.secrets)} secrets; a project can have at most {secrets.SECRETS_MAX}"
         )
     report.check()
     for unit in context.units.values():

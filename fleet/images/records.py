@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ..records import Record
 
-#: The maximum number of images, and of tags, in a cluster.
+#: The maximum number of images, and of tags, in a cluster that has machines of version 0.5.0.
 IMAGES_MAX = 2_000
 
 

@@ -82,7 +82,7 @@ def refusal(config: NetworkConfig, machine: str, peer: PeerRecord, given: Mappin
         )
     if machine not in given and len(given) >= (count := len(subnets_of(config.container_range))):
         return (
-            f"all {count} subnets of {config.container_range} are taken; remove lost machines, "
+            f"subnets_max: all {count} subnets of {config.container_range} are taken; remove lost machines, "
             "or widen the range with 'argosy network enable --container-range'"
         )
     return ""

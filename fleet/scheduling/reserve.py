@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from contextlib import ExitStack
+from dataclasses import replace
 
 from ..storage import homes
 from ..unitfile.spec import UnitSpec
@@ -14,7 +15,8 @@ from .placement import Placements
 def stranded(machine: str, units: Collection[str], state: Placements) -> dict[str, str]:
     """Those of these units that would run nowhere without a machine, with the reason; ``state`` is restored.
 
-    An instance does not count if another of its template would run.  The machine's other units compete for the room.
+    An instance that its own rules keep off the other machines, as ``MaxPerMachine=`` does, does not count if another of
+    its template would run.  One that only lacks capacity counts.  The machine's other units compete for the room.
     """
     present = [state.units[unit] for unit in sorted(state.on.get(machine, ())) if unit in state.units]
     moving = [spec for spec in present if not spec.is_global and not spec.is_job]
@@ -30,7 +32,17 @@ def stranded(machine: str, units: Collection[str], state: Placements) -> dict[st
             if spec.name.full not in state.where and (why := _move(spec, moving, state, undo)):
                 refused[spec.name.full] = why
         served = {_service(state.units[unit]) for unit in units if state.where.get(unit) and unit in state.units}
-    return {unit: why for unit, why in refused.items() if unit in units and _service(state.units[unit]) not in served}
+        return {
+            unit: why
+            for unit, why in refused.items()
+            if unit in units and (_service(state.units[unit]) not in served or _fits_larger(state.units[unit], state))
+        }
+
+
+def _fits_larger(spec: UnitSpec, state: Placements) -> bool:
+    """Whether some machine would take a unit if it had more addresses, processors and memory."""
+    unlimited = (replace(machine, addresses=0, cpus=0.0, memory=0) for machine in state.machines.values())
+    return any(not placement.refusal(spec, machine, state) for machine in unlimited)
 
 
 def _service(spec: UnitSpec) -> str:

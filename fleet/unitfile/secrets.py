@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-#: The maximum size of a secret in bytes, and the maximum number of secrets in a cluster.
+#: The maximum size of a secret in bytes, and the most secrets of a project, or of a cluster that is not upgraded.
 SECRET_BYTES_MAX = 512_000
 SECRETS_MAX = 1000
 #: The directory in a container for secrets that have no target.

@@ -26,7 +26,7 @@ from kernel.errors import ArgosyError
 from ...storage.access import cluster_of
 from ..arguments import Arguments
 from ..call import Call
-from ..troubles import host_paths, losses, precautions, shared_names, survival
+from ..troubles import host_paths, limits, losses, precautions, shared_names, survival
 from ..troubles.network import MEMBERS_MAX, Network
 from ..troubles.probes import probe_all
 from ..troubles.stopped import stopped_services
@@ -69,6 +69,7 @@ async def check(call: Call, _: Arguments) -> Report:
         await _check_machines(call, findings, call.fleet.machines(), troubles)
         await _check_units(call, findings)
         await _check_rehearsals(call, findings)
+        findings.add(await limits.problems(call))
         for one in _OF_RECORDS if not status.leader else ():
             findings.skip(one, next(iter(troubles.unchecked.values()), "the leader does not answer"))
     ends = call.access.ends

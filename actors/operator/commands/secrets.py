@@ -7,6 +7,7 @@ from typing import Any
 from brain import commands
 from brain.store import Item, Store, prefix_end
 from fleet.cluster.keyring import Keyring
+from fleet.cluster.limits import SECRETS_LIMIT
 from fleet.files.records import SECRET_VERSIONS
 from fleet.images import logins
 from fleet.images.logins import LOGINS_MAX, Login
@@ -16,7 +17,7 @@ from fleet.records import SECRETS, key_of, name_in
 from fleet.steering.records import SECRETS_PREFIX as STEERING_PREFIX
 from fleet.storage.cluster import CLIENT_KEY, SERVER_SEED
 from fleet.unitfile import secrets
-from fleet.version import LOGS_IN_BY_PATH
+from fleet.version import LOGS_IN_BY_PATH, RAISES_LIMITS
 from kernel._aliases import keep_old_names
 from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 
@@ -83,8 +84,12 @@ async def check_value(call: Call, name: str, value: bytes) -> None:
             f"secret_bytes_max: a secret must have 1 to {secrets.SECRET_BYTES_MAX} bytes, this one has {len(value)}"
         )
     known = await call.read(_names)
-    if name not in known and len(known) >= secrets.SECRETS_MAX:
-        raise Failed(f"secrets_max: the cluster already stores its limit of {secrets.SECRETS_MAX} secrets")
+    if name in known or len(known) < SECRETS_LIMIT.before_upgrade:
+        return
+    older = call.fleet.lacking(RAISES_LIMITS)
+    if len(known) >= (most := SECRETS_LIMIT.in_force(older)):
+        advice = SECRETS_LIMIT.upgrade_advice(older)
+        raise Failed(f"secrets_max: the cluster already stores its limit of {most} secrets{advice}")
 
 
 async def rotate(call: Call, _: Arguments) -> Any:
@@ -135,14 +140,14 @@ async def delete(call: Call, args: SecretArguments) -> bool:
 
 
 def _names(store: Store) -> list[str]:
-    """Without versions, the keys of certificates and of the storage, and what reaches outside services."""
     names = (name_in(SECRETS, key) for key, _ in store.range(SECRETS, prefix_end(SECRETS)))
-    return [
-        name
-        for name in names
-        if not name.startswith((SECRETS_PREFIX, NOTIFY_PREFIX, STEERING_PREFIX, CLIENT_KEY, SERVER_SEED))
-        and not secrets.is_version(name)
-    ]
+    return list(filter(counts_as_secret, names))
+
+
+def counts_as_secret(name: str) -> bool:
+    """Whether a stored name is an operator's secret, and neither a version of one nor a key of Argosy's own."""
+    is_internal = name.startswith((SECRETS_PREFIX, NOTIFY_PREFIX, STEERING_PREFIX, CLIENT_KEY, SERVER_SEED))
+    return not is_internal and not secrets.is_version(name)
 
 
 def keys_actor(call: Call) -> Any:

@@ -142,7 +142,10 @@ def _new_members(call: Call, cluster: StorageCluster, args: EnableArguments) -> 
     count = len(cluster.members) + len(new)
     if count > membership.MEMBERS_MAX or (count < COPIES and not cluster.members):
         remedy = "choose them with --machine, or add some with 'argosy machine add --storage'"
-        raise BadRequest(f"the storage needs {COPIES} to {membership.MEMBERS_MAX} machines, not {count}; {remedy}")
+        limit = "members_max: " if count > membership.MEMBERS_MAX else ""
+        raise BadRequest(
+            f"{limit}the storage needs {COPIES} to {membership.MEMBERS_MAX} machines, not {count}; {remedy}"
+        )
     return new
 
 

@@ -63,13 +63,6 @@ def test_secrets_are_limited_in_size_and_number() -> None:
 
         assert "secret_bytes_max" in str(put("db", largest + b"a"))
         assert put("db", VALUE) is True
-        stored = _stored(world, fleet.machines[0])["db"]
-        for number in range(998):
-            host.raft.ask(Propose(["put", SECRETS + b"s%d" % number, stored]), block=False)
-        world.run(1)
-        assert put("last", VALUE) is True
-        assert "secrets_max: the cluster already stores its limit of 1000" in str(put("another", VALUE))
-        assert put("last", b"replaced") is True
 
 
 def test_every_voter_reads_what_the_store_holds_encrypted() -> None:

@@ -1,0 +1,264 @@
+"""Counts what a cluster holds, so that ``doctor`` can warn before a limit is reached.  It reads in short turns."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import replace
+from functools import partial
+from ipaddress import IPv4Network
+
+from brain.store import Item, Store, prefix_end
+from fleet.apps.clones.records import CLONES_MAX, ClonePhase
+from fleet.apps.records import APPS, APPS_MAX
+from fleet.cluster.limits import IMAGES_LIMIT, SECRETS_LIMIT, Limit
+from fleet.files.records import ARCHIVES, CLUSTER_BYTES_MAX, COUNTED_BYTES_MIN, ArchiveRecord
+from fleet.images.records import IMAGES, TAGS
+from fleet.ingress.certificates import ADDED_MAX, CERTIFICATES, Source
+from fleet.ingress.records import ROUTES
+from fleet.ingress.routes import ROUTES_MAX
+from fleet.network.attachments import ADDRESSES_MAX, READY, names_in_member_key
+from fleet.network.ranges import DEFAULT_RANGES, SUBNET_PREFIX
+from fleet.network.records import CONFIG, MEMBERS, SUBNETS, NetworkConfig
+from fleet.network.services import ADDRESSES
+from fleet.records import ACCESS, ENDPOINTS, SECRETS, UNITS, key_of, name_in, names_in_endpoint_key
+from fleet.storage.volumes import REPLICATED, REPLICATED_MAX
+from fleet.troubles.report import Check, Problem
+from fleet.troubles.trouble import argosy
+from fleet.version import RAISES_LIMITS
+
+from ...network.followed import INSTANCES_MAX
+from ...pace import TURN_RECORDS, TURN_ROWS
+from ..call import Call
+from ..clone_guard import all_clones
+from ..commands.access import GRANTS_MAX
+from ..commands.edits import CLUSTER_UNITS_MAX
+from ..commands.secrets import counts_as_secret
+from ..commands.snapshots import take_part
+
+_MIB = 1024**2
+_Page = list[tuple[bytes, Item]]
+
+
+def _page(first: bytes, end: bytes, store: Store) -> _Page:
+    return store.range(first, end, 0, TURN_RECORDS)
+
+
+async def _pages(call: Call, prefix: bytes) -> AsyncIterator[_Page]:
+    """The items below a prefix.  The pages do not show a single moment."""
+    first, end = prefix, prefix_end(prefix)
+    while page := await call.read(partial(_page, first, end), linearizable=False):
+        yield page
+        first = page[-1][0] + b"\0"
+
+
+async def _stored(prefix: bytes, call: Call) -> int:
+    return sum([len(page) async for page in _pages(call, prefix)])
+
+
+async def _mirrored(prefix: bytes, call: Call) -> int:
+    return len(call.fleet.items(prefix))
+
+
+async def _secrets(call: Call) -> int:
+    count = 0
+    async for page in _pages(call, SECRETS):
+        count += sum(counts_as_secret(name_in(SECRETS, key)) for key, _ in page)
+    return count
+
+
+async def _images(call: Call) -> int:
+    return max(await _stored(IMAGES, call), await _stored(TAGS, call))
+
+
+async def _clones(call: Call) -> int:
+    return sum(clone.phase is not ClonePhase.ENDED for clone in all_clones(call.fleet).values())
+
+
+async def _shipped_mib(call: Call) -> int:
+    size = 0
+    async for page in _pages(call, ARCHIVES):
+        size += sum(max(ArchiveRecord.load(item.value).size, COUNTED_BYTES_MIN) for _, item in page)
+    return size // _MIB
+
+
+async def _largest_service(call: Call) -> int:
+    instances = Counter[str]()
+    async for page in _pages(call, ENDPOINTS):
+        instances.update(names_in_endpoint_key(key).service for key, _ in page)
+    return max(instances.values(), default=0)
+
+
+def _subnets_in(container_range: str) -> int:
+    return 1 << (SUBNET_PREFIX - IPv4Network(container_range).prefixlen)
+
+
+def _addresses_in(service_range: str) -> int:
+    return IPv4Network(service_range).num_addresses - 2
+
+
+_APPLICATIONS = Limit(
+    "apps_max",
+    "applications",
+    APPS_MAX,
+    "new applications and clones are refused",
+    "Remove the applications that are no longer needed",
+    ("app", "list"),
+)
+_CLONES = Limit(
+    "clones_max",
+    "clones",
+    CLONES_MAX,
+    "new clones and rehearsals are refused",
+    "Remove the clones that are no longer needed",
+    ("app", "list"),
+)
+_UNITS = Limit(
+    "cluster_units_max",
+    "units",
+    CLUSTER_UNITS_MAX,
+    "new units are refused",
+    "Destroy the units that are no longer needed",
+    ("app", "list"),
+)
+_ROUTES = Limit(
+    "routes_max",
+    "routes",
+    ROUTES_MAX,
+    "new routes are refused",
+    "Remove routes, or replace several with a wildcard",
+    ("ingress", "list"),
+)
+_CERTIFICATES = Limit(
+    "certificates_max",
+    "certificates that operators add",
+    ADDED_MAX,
+    "new certificates are refused",
+    "Remove the certificates that no route uses",
+    ("certificate", "list"),
+)
+_REPLICATED = Limit(
+    "replicated_max",
+    "replicated volumes",
+    REPLICATED_MAX,
+    "new replicated volumes are refused",
+    "Remove the volumes that are no longer needed",
+    ("volume", "list"),
+)
+_SHIPPED = Limit(
+    "cluster_bytes_max",
+    "MiB of shipped files",
+    CLUSTER_BYTES_MAX // _MIB,
+    "deployments with new files are refused",
+    "Move large files into images, or keep fewer releases with 'argosy app releases --keep'",
+    ("app", "list"),
+)
+_GRANTS = Limit(
+    "grants_max",
+    "names with access",
+    GRANTS_MAX,
+    "new names are refused",
+    "Revoke the access that is no longer needed",
+    ("access", "list"),
+)
+_INSTANCES = Limit(
+    "service_instances_max",
+    "instances of one service",
+    INSTANCES_MAX,
+    "the service's name and address do not lead to further instances",
+    "Divide the largest service into several",
+    ("service", "list"),
+)
+#: The limits that do not depend on a cluster's settings, each with the function that counts what is in use.
+COUNTED: list[tuple[Limit, Callable[[Call], Awaitable[int]]]] = [
+    (_APPLICATIONS, partial(_mirrored, APPS)),
+    (_CLONES, _clones),
+    (_UNITS, partial(_mirrored, UNITS)),
+    (SECRETS_LIMIT, _secrets),
+    (IMAGES_LIMIT, _images),
+    (_SHIPPED, _shipped_mib),
+    (_ROUTES, partial(_stored, ROUTES)),
+    (_CERTIFICATES, partial(_stored, key_of(CERTIFICATES, Source.OPERATOR, ""))),
+    (_REPLICATED, partial(_mirrored, REPLICATED)),
+    (_GRANTS, partial(_stored, ACCESS)),
+    (_INSTANCES, _largest_service),
+]
+
+_ADDRESSES = Limit(
+    "addresses_max",
+    "addresses for Compose containers",
+    ADDRESSES_MAX,
+    "further containers wait for a machine, also after a failover",
+    "Add machines",
+    ("machine", "list"),
+)
+_SUBNETS = Limit(
+    "subnets_max",
+    "subnets for machines",
+    _subnets_in(DEFAULT_RANGES[0][0]),
+    "further machines stay outside the private network",
+    "Remove lost machines, or widen the range with 'argosy network enable --container-range'",
+    ("network", "status"),
+)
+_SERVICE_ADDRESSES = Limit(
+    "service_addresses_max",
+    "addresses for services",
+    _addresses_in(DEFAULT_RANGES[0][1]),
+    "further services get no address and no name",
+    "Widen the range with 'argosy network enable --service-range'",
+    ("service", "list"),
+)
+#: The limits of the private network: the first for each machine, and the others with the default ranges.
+OF_NETWORK = (_ADDRESSES, _SUBNETS, _SERVICE_ADDRESSES)
+
+
+async def problems(call: Call) -> list[Problem]:
+    """A warning for each limit that the cluster is close to, or has reached."""
+    older = call.fleet.lacking(RAISES_LIMITS)
+    usage = [(limit, await count(call)) for limit, count in COUNTED] + await _network_usage(call)
+    return [
+        Problem(
+            check=Check.UNITS,
+            id=f"limit/{limit.name}",
+            summary=f"{used:,} of {limit.in_force(older):,} {limit.what} are in use",
+            reason=f"{limit.name}: at the limit, {limit.effect}",
+            remedy=limit.remedy + limit.upgrade_advice(older),
+            fix=argosy(*limit.listing),
+        )
+        for limit, used in usage
+        if limit.is_near(used, older)
+    ]
+
+
+async def _network_usage(call: Call) -> list[tuple[Limit, int]]:
+    item = await call.read(lambda store: store.live.get(CONFIG), linearizable=False)
+    if item is None:
+        return []
+    config = NetworkConfig.load(item.value)
+    usage = [
+        (replace(_SUBNETS, most=_subnets_in(config.container_range)), await _stored(SUBNETS, call)),
+        (replace(_SERVICE_ADDRESSES, most=_addresses_in(config.service_range)), await _stored(ADDRESSES, call)),
+    ]
+    if addresses := await _container_addresses(call):
+        usage.append((replace(_ADDRESSES, most=addresses), await _containers(call)))
+    return usage
+
+
+async def _container_addresses(call: Call) -> int:
+    """The addresses of all machines that accept Compose containers."""
+    machines, addresses = list(call.fleet.machines()), 0
+    for first in range(0, len(machines), TURN_ROWS):
+        for machine in (await take_part(call, machines[first : first + TURN_ROWS], ())).machines.values():
+            if machine.has_engine and machine.network == READY and not machine.draining:
+                addresses += machine.addresses
+        await call.actor.sleep(0)
+    return addresses
+
+
+async def _containers(call: Call) -> int:
+    """The containers in private networks.  One that is in several has one address."""
+    found = set[tuple[str, str]]()
+    async for page in _pages(call, MEMBERS):
+        members = (names_in_member_key(key) for key, _ in page)
+        found.update((member.machine, member.unit) for member in members if call.fleet.is_alive(member.machine))
+    return len(found)

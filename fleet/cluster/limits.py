@@ -1,0 +1,66 @@
+"""The limits of what a cluster can hold, and when to warn of them.  Pure.
+
+``actors/operator/troubles/limits.py`` counts what is in use.  ``docs/reference/limits.md`` is generated from both.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from ..images.records import IMAGES_MAX
+from ..unitfile.secrets import SECRETS_MAX
+from ..version import RAISES_LIMITS, refusal
+
+#: The percentage of a limit from which ``doctor`` warns.
+WARNING_PERCENT = 80
+
+
+@dataclass(frozen=True, slots=True)
+class Limit:
+    """The most of something that a cluster can hold.
+
+    ``older`` in the methods are the machines that lack :data:`~fleet.version.RAISES_LIMITS`.
+    """
+
+    name: str  # as errors name it
+    what: str  # a noun in the plural
+    most: int
+    effect: str  # what happens when it is reached
+    remedy: str = ""
+    listing: tuple[str, ...] = ()  # the words of the command that shows what is in use
+    before_upgrade: int = 0  # the lower limit of version 0.5.0, if it had one
+
+    def in_force(self, older: Sequence[str]) -> int:
+        """The limit that applies now."""
+        return self.before_upgrade if older and self.before_upgrade else self.most
+
+    def upgrade_advice(self, older: Sequence[str]) -> str:
+        """How an upgrade would raise the limit, as the continuation of a sentence; empty if it would not."""
+        if self.in_force(older) == self.most:
+            return ""
+        return f"; a limit of {self.most} is possible, but {refusal(RAISES_LIMITS, older)}"
+
+    def is_near(self, used: int, older: Sequence[str]) -> bool:
+        """Whether an operator should be warned."""
+        return used > 0 and 100 * used >= WARNING_PERCENT * self.in_force(older)
+
+
+SECRETS_LIMIT = Limit(
+    "secrets_max",
+    "secrets",
+    5_000,
+    "new secrets are refused",
+    "Remove the secrets that no application uses",
+    ("secret", "list"),
+    before_upgrade=SECRETS_MAX,
+)
+IMAGES_LIMIT = Limit(
+    "images_max",
+    "pushed images or tags",
+    10_000,
+    "new images are refused",
+    "Run 'argosy image prune', or keep fewer releases with 'argosy app releases --keep'",
+    ("image", "list"),
+    before_upgrade=IMAGES_MAX,
+)

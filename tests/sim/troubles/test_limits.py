@@ -1,0 +1,121 @@
+"""What a cluster says when it comes close to a limit, and when it reaches one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from msgspec import structs
+
+from actors.leader import inventory
+from actors.operator.troubles import limits
+from actors.replica.messages import Propose
+from bench.compose_child import ReportingRunner
+from bench.compose_fleet import Application, deploy_arguments
+from brain import commands
+from fleet.images.records import TAGS, TagRecord
+from fleet.records import MACHINES, SECRETS, MachineRecord
+from kernel.errors import Failed
+from kernel.sim import Faults, World
+from runners.sim.processes import SimContainers
+
+from ..apps.test_reaching import add_bridges
+from ..images.yard import Yard
+from ..shell import _connected
+
+
+@pytest.fixture
+def yard(tmp_path: Path) -> Iterator[Yard]:
+    with World(1, Faults()) as world, _connected(Yard(world, tmp_path)) as yard:
+        yield yard
+
+
+def store(yard: Yard, records: dict[bytes, bytes]) -> None:
+    puts = [commands.put(key, value) for key, value in records.items()]
+    for first in range(0, len(puts), 100):
+        yard.fleet.machines[0].host.raft.ask(Propose(commands.txn([], puts[first : first + 100])), block=False)
+    yard.world.run(0.5)
+
+
+def add_machine(yard: Yard, version: str) -> None:
+    """Record an agent that is off."""
+    known = MachineRecord.load(yard.fleet.machines[0].host.raft.view.store.live[MACHINES + b"m1"].value)
+    store(yard, {MACHINES + b"a1": structs.replace(known, id="a1", name="a1", role="agent", argosy=version).dump()})
+
+
+def warnings(yard: Yard) -> dict[str, dict]:
+    problems = yard.ask("doctor", {})["problems"]
+    return {found["id"].removeprefix("limit/"): found for found in problems if found["id"].startswith("limit/")}
+
+
+def test_doctor_warns_from_four_fifths_of_the_secrets_and_an_upgrade_raises_their_limit(yard):
+    add_machine(yard, "0.5.0")
+    uncounted = {SECRETS + b"ingress/certificates/%d" % number: b"x" for number in range(5)}
+    store(yard, uncounted | {SECRETS + b"s%d" % number: b"x" for number in range(799)})
+    assert not warnings(yard)
+    yard.ask("secret.set", {"name": "another", "value": b"x"})
+    warning = warnings(yard)["secrets_max"]
+    assert warning["summary"] == "800 of 1,000 secrets are in use"
+    assert "upgrade a1" in warning["remedy"]
+    store(yard, {SECRETS + b"t%d" % number: b"x" for number in range(200)})
+    with pytest.raises(Failed, match=r"secrets_max: .* limit of 1000 secrets.* 5000 .*upgrade a1"):
+        yard.ask("secret.set", {"name": "last", "value": b"x"})
+    add_machine(yard, "0.6.0")
+    assert yard.ask("secret.set", {"name": "last", "value": b"x"})
+    assert not warnings(yard)
+    store(yard, {SECRETS + b"u%d" % number: b"x" for number in range(3_999)})
+    with pytest.raises(Failed, match=r"limit of 5000 secrets$"):
+        yard.ask("secret.set", {"name": "too-many", "value": b"x"})
+    assert yard.ask("secret.set", {"name": "last", "value": b"replaced"})
+
+
+def test_an_upgrade_raises_the_limit_of_images(yard):
+    add_machine(yard, "0.5.0")
+    tag = TagRecord("sha256:" + "a" * 64, "").dump()
+    store(yard, {TAGS + b"localhost/old:%d" % number: tag for number in range(2_000)})
+    assert warnings(yard)["images_max"]["summary"].startswith("2,000 of 2,000 ")
+    refused = yard.try_push("localhost/web:1", b"layer")
+    assert refused.exit_code == 1
+    assert "images_max" in refused.output
+    assert "upgrade a1" in refused.output
+    add_machine(yard, "0.6.0")
+    yard.push("localhost/web:1", b"layer")
+
+
+def deploy(yard: Yard, name: str, containers: int) -> None:
+    arguments = deploy_arguments(name, Application(containers))
+    for file in arguments["files"]:
+        lines = file["content"].splitlines(keepends=True)
+        file["content"] = "".join(line for line in lines if not line.startswith("Route"))
+    yard.ask("app.deploy", arguments)
+    yard.wait(lambda: yard.ask("app.status", {"name": name})["state"] == "running")
+
+
+def test_an_application_does_not_survive_if_the_other_machines_lack_addresses(yard, monkeypatch):
+    monkeypatch.setattr(inventory, "ADDRESSES_MAX", 4)
+    monkeypatch.setattr(SimContainers, "open", ReportingRunner.open)
+    add_bridges(yard.fleet, monkeypatch)
+    for machine in yard.fleet.machines:
+        machine.crash(power=True)
+        machine.start()
+    yard.world.run(8)
+    yard.ok("network", "enable")
+    deploy(yard, "shop", 7)
+    assert yard.ask("app.status", {"name": "shop"})["survival"]["answer"] == "yes"
+    assert not warnings(yard)
+
+    deploy(yard, "blog", 3)
+    survival = yard.ask("app.status", {"name": "shop"})["survival"]
+    assert survival["answer"] == "no"
+    assert "no machine can run shop-web@" in survival["reasons"][0]
+    assert "addresses_max" in survival["reasons"][0]
+    assert warnings(yard)["addresses_max"]["summary"] == "10 of 12 addresses for Compose containers are in use"
+
+    # With the lowest limits, every count that this cluster has must lead to a warning.
+    monkeypatch.setattr(limits, "COUNTED", [(replace(limit, most=1), count) for limit, count in limits.COUNTED])
+    summaries = {name: warning["summary"].split()[0] for name, warning in warnings(yard).items()}
+    assert summaries["apps_max"] == "2"
+    assert summaries["service_instances_max"] == "6"
+    assert int(summaries["cluster_units_max"]) == len(yard.units())
