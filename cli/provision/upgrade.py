@@ -203,7 +203,7 @@ class Upgrade:
         template = unit_names.parse(unit).template
         page = self._call(unit_verbs.PAGE(unit=template or unit, limit=1))
         if not template:
-            return sum(row["copies"] for row in page["rows"][:1]) // 2
+            return int(page["rows"][0]["copies"]) // 2 if page["rows"] else 0
         if not page["total"]:  # it has been destroyed meanwhile
             return 0
         down = sum(count for state, count in page["counts"].items() if state not in ("active", "inactive", "completed"))
