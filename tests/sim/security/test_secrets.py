@@ -50,7 +50,7 @@ def _read(world: World, machine: SimMachine, name: str = "db") -> Any:
     return _answer(world, machine.host.machine, ReadSecrets((name,)))
 
 
-def test_secrets_are_limited_in_size_and_number() -> None:
+def test_secrets_are_limited_in_size() -> None:
     world = World(1, Faults())
     with world:
         fleet = _fleet(world, size=1)
