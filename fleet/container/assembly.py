@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from ..unitfile.spec import UnitSpec
-from . import keys, networks, pods, seal, section, service
+from . import default_names, keys, networks, pods, seal, section, service
 from .section import ContainerSpec
 from .variables import Replacer
 
@@ -33,8 +33,7 @@ _LOG_OPTIONS = {"json-file": (*_LABELS, *_FILES), "local": (*_LABELS, *_FILES), 
 
 def default_name(spec: UnitSpec, is_pod: bool) -> str:
     """What Quadlet calls a container or a pod whose file gives it no name."""
-    prefix = spec.name.prefix.removesuffix("-pod") if is_pod else spec.name.prefix
-    return f"systemd-{prefix}_{spec.name.instance}" if spec.name.instance else f"systemd-{prefix}"
+    return default_names.default_name(spec.name, is_pod)
 
 
 def problems(inner: ContainerSpec) -> list[tuple[str, str]]:

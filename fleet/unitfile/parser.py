@@ -10,7 +10,9 @@ functions are for stored texts, and read each in its own: pass ``dialect.marked(
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
@@ -33,6 +35,13 @@ __all__ = ["MachineSpecifiers", "check", "content_hash", "load", "load_timer", "
 TEMPLATES_MAX = 1_024
 #: Files from this length on are parsed once, however often commands ask for them; and the size of that cache.
 LARGE_CHARS, LARGE_MAX = 4_096, 256
+#: The size of the cache of shorter files: a deployment asks for each of its files dozens of times.
+_SMALL_MAX = 1_024
+#: What may make the instances of a template differ in more than their names.
+_DIFFERING = re.compile(rf"%|(?<!Network)Alias|@\.(volume|network)|\.pod|\[Pod]|{instances.SECTION}")
+#: An instance and a machine that differ in every respect from those with which a template is read.
+_OTHER_INSTANCE = "other"
+_OTHER_HOST = replace(OTHER_MACHINE, id="1" * 32, name="other", boot_id="1" * 32, memory=2**30, tasks=2**20)
 #: The most warnings, and the most remarks, that are reported of one file.
 WARNINGS_MAX = 200
 #: The most characters of a section's name that are compared and shown.
@@ -65,27 +74,31 @@ def load(unit: str, text: str, machine: MachineSpecifiers | None = None, file: s
 def load_shared(unit: str, text: str, machine: MachineSpecifiers | None = None) -> UnitSpec:
     """As :func:`load`, for callers that keep the specs of many units and modify none.
 
-    Instances of a template whose file has no specifiers share everything but their names.
+    Instances of a template whose file has no specifiers share everything but their names.  Other files are parsed
+    once, however often they are asked for in a row.
     """
     name = names.parse(unit)
     shared = of_instances(name.template, text) if name.template else None
     if shared is not None:
         return shared.renamed(name)
-    return (_of_large if len(text) >= LARGE_CHARS else load)(unit, text, machine)[0]
+    return (_of_large if len(text) >= LARGE_CHARS else _of_small)(unit, text, machine)[0]
 
 
 _of_large = lru_cache(LARGE_MAX)(load)
+_of_small = lru_cache(_SMALL_MAX)(load)
 
 
 @lru_cache(TEMPLATES_MAX)
 def of_instances(template: str, text: str) -> UnitSpec | None:
-    """The spec that all instances with this file have, apart from its name; None if each must be parsed."""
-    if any(part in text for part in ("%", "Alias", "@.volume", ".network", ".pod", "[Pod]", instances.SECTION)):
+    """The spec that gives that of any instance when it is renamed; None if each instance must be parsed."""
+    if _DIFFERING.search(text.replace("%%", "")):
         return None
     try:
-        return load(template.replace("@", f"@{ANY_INSTANCE}", 1), text)[0]
-    except UnitFileError:
+        spec = load(template.replace("@", f"@{ANY_INSTANCE}", 1), text)[0]
+        other = load(template.replace("@", f"@{_OTHER_INSTANCE}", 1), text, _OTHER_HOST)[0]
+    except ValueError:
         return None  # the errors must name the instance
+    return spec if spec.renamed(other.name) == other else None
 
 
 def load_timer(unit: str, text: str) -> TimerSpec:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
+from ..container import default_names
 from ..container.section import ContainerSpec
 from ..deploy.rollout import Policy
 from ..ingress.routes import Route
@@ -276,7 +277,10 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
 
     def renamed(self, name: names.UnitName) -> UnitSpec:
         """The spec of another unit with the same file.  Both share their lists: neither may be changed."""
-        return msgspec.structs.replace(self, name=name)
+        container = self.container
+        if container is not None and container.private_networks:
+            container = default_names.renamed(container, self.name, name)
+        return msgspec.structs.replace(self, name=name, container=container)
 
     @property
     def service(self) -> str:

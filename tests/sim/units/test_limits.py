@@ -97,6 +97,7 @@ def test_explanations_parse_little_in_one_turn(stage: Stage, parsed: list[tuple[
     stage.until("u0")
     for verb in ("unit.why", "unit.status"):
         parsed.clear()
+        parser._of_small.cache_clear()
         stage.fleet.do(verb, unit="u0")
         assert len(parsed) >= 40
         assert max(Counter(turn for turn, _ in parsed).values()) * len(text) < 2 * pace.TURN_CHARS, verb
