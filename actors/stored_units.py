@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import lru_cache
 from itertools import islice
 from typing import NamedTuple
@@ -16,6 +16,7 @@ from brain.keyspace import SHARED_MAX
 from brain.store import Item
 from fleet.records import DONE, UNITS, Desired, JobEnd, PlaceRecord, UnitRecord, key_of, name_in
 from fleet.scheduling import dependencies
+from fleet.scheduling.edges import Edges
 from fleet.scheduling.members import Members, keep
 from fleet.unitfile import names, parser
 from fleet.unitfile.keys import OLD_RELATIONS
@@ -51,6 +52,15 @@ def _may_relate(value: bytes) -> bool:
 def _has_alias(value: bytes) -> bool:
     """Whether the file in a record may have an alias."""
     return _ALIAS.search(value) is not None
+
+
+def _names_in(spec: UnitSpec | None) -> list[str]:
+    """Return the names of other units in a spec's dependencies."""
+    return [name for others in spec.related.values() for name in others] if spec is not None else []
+
+
+def _is_template(unit: str) -> bool:
+    return "@." in unit and names.parse(unit).is_template
 
 
 def template_of(unit: str) -> str:
@@ -105,7 +115,8 @@ class StoredUnits(Mapping[str, StoredUnit]):
         self._aliases: dict[str, str] | None = None
         self._declared: dict[str, tuple[str, ...]] = {}  # the aliases of those units whose files have been parsed
         self._specs: dict[str, tuple[str, UnitSpec | None]] = {}  # of those, each with the text that it came from
-        self._relations: tuple[dict[str, UnitSpec], set[str]] | None = None  # those that do, and the units they name
+        self._named = Edges()  # from each service to the names in its file
+        self._unnamed: set[str] = set()  # services that may name others, and whose edges are missing
         self._instances: Members | None = None  # by template
 
     def read_more(self, keys: int | None = None) -> bool:
@@ -122,19 +133,26 @@ class StoredUnits(Mapping[str, StoredUnit]):
     def _index(self, unit: str, item: Item | None) -> None:
         is_timer = unit.endswith(".timer")
         (self._timers.add if item is not None and is_timer else self._timers.discard)(unit)
-        (self._related.add if item is not None and _may_relate(item.value) else self._related.discard)(unit)
+        if item is not None and _may_relate(item.value):
+            self._related.add(unit)
+            self._forget_edges(unit)
+        elif unit in self._related:
+            self._related.remove(unit)
+            self._unnamed.discard(unit)
+            self._named.replace(unit)
         is_aliased = item is not None and not is_timer and _has_alias(item.value)
         (self._aliased.add if is_aliased else self._aliased.discard)(unit)
 
+    def _forget_edges(self, unit: str) -> None:
+        if unit.endswith(".service") and not _is_template(unit):
+            self._unnamed.add(unit)
+
     def update(self, unit: str, item: Item | None) -> bool:
         """Note a unit's new record, or its removal (None); False if names in other files may mean other units now."""
-        was_related = unit in self._related
         self._index(unit, item)
         declared_before = self._declared.pop(unit, ())
         if item is None:
             self._specs.pop(unit, None)
-        if was_related or unit in self._related:
-            self._relations = None
         if self._instances is not None and "@" in unit:
             keep(self._instances, names.parse(unit).template, unit, item is not None)
         known = self._aliases
@@ -145,7 +163,9 @@ class StoredUnits(Mapping[str, StoredUnit]):
         is_same = self._aliases is known or self.aliases == known
         if is_same and (not known or (unit not in known and names.parse(unit).template not in known)):
             return True  # no alias has changed, and the unit hides none
-        self._specs, self._relations = {}, None
+        self._specs = {}
+        for other in self._related:
+            self._forget_edges(other)
         return False
 
     def _item(self, unit: str) -> Item | None:
@@ -244,9 +264,23 @@ class StoredUnits(Mapping[str, StoredUnit]):
     def unparsed(self, units: list[str]) -> list[str]:
         """The units whose files must still be parsed to tell what a command about these units does to others."""
         maybe = self._maybe_related()
-        wanted = [*sorted(maybe), *(unit for unit in units if unit not in maybe and self.source(unit) in maybe)]
-        services = [unit for unit in wanted if unit.endswith(".service")]
-        return [unit for unit in services if not self._is_parsed(unit, self[self.source(unit)].record.content)]
+        named = [unit for unit in units if unit not in maybe and self.source(unit) in maybe]
+        services = [unit for unit in named if unit.endswith(".service")]
+        missing = [unit for unit in services if not self._is_parsed(unit, self[self.source(unit)].record.content)]
+        return [*sorted(self._unnamed), *missing]
+
+    def parse(self, unit: str) -> None:
+        """Parse a unit that :meth:`unparsed` has returned."""
+        spec = self.spec(unit)
+        if unit in self._unnamed:
+            self._unnamed.remove(unit)
+            self._named.replace(unit, _names_in(spec))
+
+    def _edges(self) -> Edges:
+        self.read_more()
+        for unit in list(self._unnamed):
+            self.parse(unit)
+        return self._named
 
     def _maybe_related(self) -> set[str]:
         self.read_more()
@@ -259,22 +293,52 @@ class StoredUnits(Mapping[str, StoredUnit]):
 
     def are_related(self, units: list[str]) -> bool:
         """Whether the file of any of these units names another unit, or another unit's names one of them."""
-        named, maybe = self._find_relations()[1], self._maybe_related()
+        named = self._edges().sources
+        maybe = self._maybe_related()
         return bool(maybe) and any(
-            unit in named or template_of(unit) in named or self.source(unit) in maybe for unit in units
+            named(unit) or named(template_of(unit)) or self.source(unit) in maybe for unit in units
         )
 
-    def related(self) -> dict[str, UnitSpec]:
-        """The units whose files name other units; callers must not change the result."""
-        return self._find_relations()[0]
+    @property
+    def dependency_count(self) -> int:
+        """The number of names of other units in the files of all services."""
+        return self._edges().count
 
-    def _find_relations(self) -> tuple[dict[str, UnitSpec], set[str]]:
-        if self._relations is None:
-            found = {unit: self.spec(unit) for unit in sorted(self._maybe_related())}
-            specs = {unit: spec for unit, spec in found.items() if spec is not None and not spec.name.is_template}
-            named = {other for spec in specs.values() for others in spec.related.values() for other in others}
-            self._relations = specs, named
-        return self._relations
+    def related(self) -> dict[str, UnitSpec]:
+        """All units whose files name other units.  Commands use :meth:`related_to`, which does not read them all."""
+        return self._with_specs(self._maybe_related())
+
+    def related_to(self, units: Iterable[str], new: Mapping[str, UnitSpec] | None = None) -> dict[str, UnitSpec]:
+        """Return the part of :meth:`related` that is connected to these units, in either direction and through others.
+
+        ``new`` has the specs that some of the units are about to get.  Their old and new dependencies both count.
+        """
+        edges = self._edges()
+        found = set(units)
+        queue = list(found)
+        templates: set[str] = set()  # those whose clients were found
+        while queue:
+            unit = queue.pop()
+            named = list(edges.targets(unit))
+            if unit not in self and self.may_relate(unit):
+                named += _names_in(self.spec(unit))
+            if new is not None:
+                named += _names_in(new.get(unit))
+            others = [name for name in named if name not in found and (self.source(name) or _is_template(name))]
+            others += edges.sources(unit)
+            if _is_template(unit):
+                others += self.all_instances(unit)
+            elif (template := template_of(unit)) and template not in templates:
+                templates.add(template)
+                others += edges.sources(template)
+            fresh = set(others) - found
+            found |= fresh
+            queue += fresh
+        return self._with_specs(found & self._related)
+
+    def _with_specs(self, units: set[str]) -> dict[str, UnitSpec]:
+        found = {unit: self.spec(unit) for unit in sorted(units)}
+        return {unit: spec for unit, spec in found.items() if spec is not None and not spec.name.is_template}
 
     def instances(self, template: str) -> list[str]:
         """The instances of a template, without those that a rollout runs beside them."""
@@ -336,7 +400,7 @@ def start(known: StoredUnits, unit: str, is_over: Callable[[str], bool]) -> tupl
     """
     if known.spec(unit) is None:
         return [], []
-    plan = dependencies.plan("start", [unit], known.related(), known.spec, known.instances)
+    plan = dependencies.plan("start", [unit], known.related_to([unit]), known.spec, known.instances)
     steps = {name: known.change(name, "launched", is_over(name)) for name in [unit, *plan.launch]}
     steps |= {name: known.change(name, "loaded", False) for name in known.launched(plan.stop)}
     changed = {name: step for name, step in steps.items() if step is not None}

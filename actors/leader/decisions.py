@@ -145,7 +145,8 @@ class Pass:
             conditions.append(commands.modified_at(old, view.places[lost, unit].mod))
             conditions.append(commands.absent(key_of(STATES, lost, unit)))
             changes += [commands.delete(old), *view.moved(unit, lost, machine, LOST, "machine-lost")]
-        self.steps.add(conditions, changes, is_independent=unit not in view.followers and unit not in view.involved)
+        is_independent = unit not in view.followers and not view.dependencies.is_involved(unit)
+        self.steps.add(conditions, changes, is_independent)
         view.assume(unit, machine)
         self.placed += 1
         self.targets.add(machine)

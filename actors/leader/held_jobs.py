@@ -16,7 +16,7 @@ def stopped_dependency(known: StoredUnits, job: str) -> str:
     """
     if (spec := known.spec(job)) is None or not spec.application:
         return ""
-    for unit in dependencies.plan("start", [job], known.related(), known.spec, known.instances).launch:
+    for unit in dependencies.plan("start", [job], known.related_to([job]), known.spec, known.instances).launch:
         other = known.spec(unit)
         if other is None or unit not in known or known[unit].record.desired is not Desired.LOADED:
             continue

@@ -28,10 +28,8 @@ UPHOLD_S = 5.0
 def react(turn: Pass, upheld: dict[str, float]) -> None:
     """Act on the ends of related units; ``upheld``: when each unit was last started because another upholds it."""
     view = turn.view
-    for unit in sorted(view.involved):
-        spec = view.specs.get(unit)
-        if spec is None:
-            continue
+    for unit in sorted(view.related.intersection(turn.units)):
+        spec = view.specs[unit]
         if spec.related.get("OnFailure") or spec.related.get("OnSuccess"):
             _react_to_end(turn, unit, spec)
         if spec.related.get("Upholds") and phase_of(view, unit) in (Phase.UP, Phase.UNWELL):
@@ -70,7 +68,7 @@ def _uphold(turn: Pass, unit: str, upheld: dict[str, float]) -> None:
     if unit not in view.units or phase_of(view, unit) not in (Phase.OFF, Phase.FAILED, Phase.DONE):
         return
     if abs(view.now - upheld.get(unit, 0.0)) < UPHOLD_S:
-        turn.is_pending = True
+        turn.waiting.add(unit)
         return
     upheld[unit] = view.now
     turn.steps.add(*start(view.stored, unit, view.is_over))
@@ -79,7 +77,7 @@ def _uphold(turn: Pass, unit: str, upheld: dict[str, float]) -> None:
 def finish_jobs(turn: Pass) -> None:
     """Store the completion of a oneshot, so that it does not run again; RemoveAfter= destroys it."""
     view = turn.view
-    once = set(filter(view.runs_once, view.involved))
+    once = set(filter(view.runs_once, filter(view.dependencies.is_involved, turn.units)))
     for unit in sorted(view.watched.intersection(turn.units) | once):
         spec, wanted = view.specs.get(unit), view.units[unit]
         if spec is None or not (spec.is_job or unit in once) or wanted.desired is not Desired.LAUNCHED:

@@ -37,7 +37,7 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
     wanted, spec = view.units[unit].on(machine), view.specs.get(unit)
     hold, end = None, view.job_end(unit)
     is_skipped = end is not None and not end.machine
-    if unit in view.involved and not is_skipped:
+    if view.dependencies.is_involved(unit) and not is_skipped:
         if item is not None and must_linger(view, unit, item, machine):
             if _may_withdraw(view, unit, machine):
                 return replace(PlaceRecord.load(item.value), withdraws=True).dump()
@@ -45,10 +45,13 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
         if wanted.desired is Desired.LAUNCHED:
             place = PlaceRecord.load(item.value) if item is not None else None
             is_released = place is not None and place.launched and place.run_id == wanted.run_id
-            check = view.graph.may_stay if is_released else view.graph.may_start
+            graph = view.dependencies.graph_of(unit)
+            check = graph.may_stay if is_released else graph.may_start
             hold = check(unit, lambda other: phase_of(view, other, machine))
             if hold is None and not is_released:
                 hold = _start_hold(view, unit, machine)
+                if hold is not None:
+                    view.dependencies.note_awaiting(unit)
             if item is not None and is_released and hold is not None and sidecars.must_wait(view, unit, machine):
                 return item.value
     writes: tuple[str, ...] = ()
@@ -96,7 +99,7 @@ def _handover_hold(view: View, unit: str, machine: str, writes: tuple[str, ...],
 
 def _start_hold(view: View, unit: str, machine: str) -> Hold | None:
     """Why a unit waits for a service that it starts after; a failure is named first."""
-    spec, first = view.graph.specs[unit], None
+    spec, first = view.specs[unit], None
     resumes = spec.retries and not spec.start_limit_interval_sec and _is_failing_over(view, unit, machine)
     for key in START_ORDER:
         for service in spec.related.get(key, ()):
@@ -109,7 +112,7 @@ def _start_hold(view: View, unit: str, machine: str) -> Hold | None:
 
 def _is_failing_over(view: View, unit: str, machine: str) -> bool:
     """Whether the current run of a service had been allowed to start on a machine that is now lost."""
-    spec = view.graph.specs[unit]
+    spec = view.specs[unit]
     if spec.is_global or spec.type == "oneshot":
         return False
     lost = (other for other in view.placed.get(unit, ()) if other != machine and other not in view.alive)
@@ -119,7 +122,7 @@ def _is_failing_over(view: View, unit: str, machine: str) -> bool:
 
 def _awaited(view: View, service: str, near: str) -> Instance | None:
     if service in view.globals or service not in view.awaited:  # the phase of a global unit depends on the machine
-        members = view.graph.members.get(service, [])
+        members = view.dependencies.members(service)
         view.awaited[service] = start_order.deciding([_instance(view, unit, near) for unit in members])
     return view.awaited[service]
 
@@ -130,7 +133,7 @@ def _instance(view: View, unit: str, near: str) -> Instance:
         phase = phase_of(view, unit, near)
     else:
         phase = Phase.WAITING if has_lost_its_work(view, unit) else Phase.DONE
-    return Instance(unit, phase, view.graph.specs[unit].type == "oneshot", bool(machines) and machines <= view.lost)
+    return Instance(unit, phase, view.specs.shared[unit].type == "oneshot", bool(machines) and machines <= view.lost)
 
 
 def has_lost_its_work(view: View, unit: str) -> bool:
@@ -146,23 +149,28 @@ def has_lost_its_work(view: View, unit: str) -> bool:
 
 def _has_stopping_client(view: View, unit: str) -> bool:
     """Whether a unit that starts after this one is stopping too, and so goes first."""
-    services = view.graph.services_of(unit)
+    services = view.dependencies.services_of(unit)
     for service in services:
         if service not in view.has_stopping_client:
-            view.has_stopping_client[service] = any(_is_stopping(view, one) for one in view.graph.clients[service])
+            clients = view.dependencies.clients(service)
+            view.has_stopping_client[service] = any(_is_stopping(view, client) for client in clients)
     return any(view.has_stopping_client[service] for service in services)
 
 
 def must_linger(view: View, unit: str, item: Item, machine: str) -> bool:
     """Whether a unit that is to stop or restart must wait: for the units ordered after it, or for its main unit."""
     wanted = view.units.get(unit)
-    if unit not in view.involved or wanted is None:
+    if wanted is None or not view.dependencies.is_involved(unit):
         return False
     place = PlaceRecord.load(item.value)
     if not place.launched or (wanted.desired is Desired.LAUNCHED and place.run_id == wanted.run_id):
         return False
-    is_followed = bool(view.graph.must_linger(unit, lambda other: _is_stopping(view, other)))
-    return is_followed or _has_stopping_client(view, unit) or sidecars.must_wait(view, unit, machine)
+    if view.dependencies.graph_of(unit).must_linger(unit, lambda other: _is_stopping(view, other)):
+        return True
+    if _has_stopping_client(view, unit):
+        view.dependencies.note_lingering(unit)
+        return True
+    return sidecars.must_wait(view, unit, machine)
 
 
 def _may_withdraw(view: View, unit: str, machine: str) -> bool:
@@ -172,9 +180,10 @@ def _may_withdraw(view: View, unit: str, machine: str) -> bool:
     waiting = {other for other in sidecars.of(view, unit, machine) if _is_stopping(view, other)}
     if not waiting:
         return False
-    if any(view.graph.after.get(other, set()) - waiting - {unit} for other in waiting):
+    graph = view.dependencies.graph_of(unit)  # it has the sidecars too
+    if any(graph.after.get(other, set()) - waiting - {unit} for other in waiting):
         return True  # a client may be waiting for one of them
-    return not view.graph.must_linger(unit, lambda other: other not in waiting and _is_stopping(view, other))
+    return not graph.must_linger(unit, lambda other: other not in waiting and _is_stopping(view, other))
 
 
 def _is_stopping(view: View, unit: str) -> bool:

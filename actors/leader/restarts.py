@@ -49,4 +49,5 @@ def _with_dependents(stored: StoredUnits, units: list[str]) -> list[str]:
     """These units, and those that any restart of them includes."""
     if not units or not stored.are_related(units):
         return units
-    return units + stored.launched(dependencies.plan("restart", units, stored.related(), stored.spec).restart)
+    plan = dependencies.plan("restart", units, stored.related_to(units), stored.spec)
+    return units + stored.launched(plan.restart)

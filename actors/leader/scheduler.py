@@ -3,7 +3,7 @@
 Every voter has one, which keeps its view up to date; only the one on the Raft leader acts.  It compares the units that
 are wanted with the machines, placements and states that are stored, and writes placements until they
 agree.  A pass starts from what is stored, not from events, so a lost event does no harm.  It examines
-only units that have changed and those that wait: its cost does not grow with the fleet.
+only units that have changed, those that depend on them, and those that wait: its cost does not grow with the fleet.
 
 A unit never runs twice: it is placed elsewhere only in a transaction that finds no state of it on
 any other machine.  A machine writes that state before it starts the unit and removes it after the
@@ -77,23 +77,33 @@ SILENT_S = LEASE_S / 2 - KEEP_ALIVE_S
 RECOVERY_BOUNDS_S = (0.25, 0.5, 1.0, 2.0, 3.0, 5.0, 7.5, 10.0, 20.0, 30.0, 60.0, 300.0)
 #: Refused units that one line of the log names.
 REFUSED_LOGGED_MAX = 10
-#: Seconds between passes while units wait for time to pass, and after a write that failed.
-RETRY_S, WRITE_RETRY_S = 1.0, 0.2
+#: Seconds between passes while units wait for time to pass.
+RETRY_S = 1.0
+#: Seconds before the next pass after a write has failed.
+WRITE_RETRY_S = 0.2
 #: Units that one pass examines; the next one takes the others, after the host has handled other messages.
 PASS_UNITS_MAX = 500
-#: How many unconfirmed placements make the next pass wait, and for how many seconds each one counts.
-UNCONFIRMED_MAX, UNCONFIRMED_S = 2_000, LEASE_S
+#: The number of unconfirmed placements that makes the next pass wait.
+UNCONFIRMED_MAX = 2_000
+#: Seconds for which an unconfirmed placement counts.
+UNCONFIRMED_S = LEASE_S
 #: The same time in a large fleet.  It outlasts several attempts of a claim, or overloaded voters would get ever more.
 _UNCONFIRMED_LARGE_S = 20.0
-#: Machines that a pass should reach, and those with unconfirmed placements that make the next one wait.  Each costs the
-#: voters three requests, however few units it gets: thousands at once would delay all commands.
-PASS_MACHINES, UNCONFIRMED_MACHINES_MAX = 100, 100
+#: The number of machines that a pass should reach.  Each costs the voters three requests, however few units it gets, so
+#: thousands at once would delay all commands.
+PASS_MACHINES = 100
+#: The next pass waits while more machines than this have unconfirmed placements.
+UNCONFIRMED_MACHINES_MAX = 100
 #: Units of the last changes that every voter remembers: the previous leader may not have acted on these.
 RECENT_MAX = 20_000
 #: Keys that are read into a new view in one turn.
 READ_KEYS_MAX = 200
-#: The budget of a pass for retrying unplaced units, as units times machines, and bounds on the number of units.
-RETRY_COMPARISONS, RETRY_MIN, RETRY_MAX = 50_000, 50, 2_000
+#: The budget of a pass for retrying unplaced units, as the number of units times the number of machines.
+RETRY_COMPARISONS = 50_000
+#: The number of unplaced units that a pass retries even if that exceeds the budget.
+RETRY_MIN = 50
+#: The maximum number of unplaced units that a pass retries.
+RETRY_MAX = 2_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,7 +172,6 @@ class Scheduler(LeaderActor):
         self._room_changed = False  # units that found no machine may find one
         self._first_retried = 0
         self._is_draining = False  # a machine is drained or shuts down: any state may matter
-        self._involved: set[str] = set()  # units whose states matter to the next decision, beside the view's watched
         self._upheld: dict[str, float] = {}  # when a unit was last started because another upholds it
         self._recovering: dict[str, float] = {}  # by unit of a lost machine: when that was lost
         self._refused: set[str] = set()  # units that every machine refuses, and that have been logged
@@ -211,9 +220,15 @@ class Scheduler(LeaderActor):
 
     def on_lead(self) -> None:
         """Forget another term's losses and moves."""
-        self._losses, self._recovering, self.unplaced = Losses(), {}, {}
-        self._due, self._waiting, self._just_placed = Backlog(), set(), set()
-        self._final, self._refused, self._upheld = set(), set(), {}
+        self._losses = Losses()
+        self._recovering = {}
+        self.unplaced = {}
+        self._due = Backlog()
+        self._waiting = set()
+        self._just_placed = set()
+        self._final = set()
+        self._refused = set()
+        self._upheld = {}
         self._unconfirmed = Unconfirmed()
         self._is_view_new = True
 
@@ -274,8 +289,9 @@ class Scheduler(LeaderActor):
     def _on_state(self, unit: str, item: Item | None) -> None:
         """Most changes of states need no decision: only ends, and those that others wait for."""
         self._unconfirmed.remove(unit)
-        is_watched = self._view is not None and unit in self._view.watched
-        if item is None or self._is_draining or is_watched or unit in self._involved:
+        view = self._view
+        is_awaited = view is not None and (unit in view.watched or view.dependencies.is_involved(unit))
+        if item is None or self._is_draining or is_awaited:
             self._room_changed = self._room_changed or item is None
             self._due.add([unit])
             self._arm()
@@ -350,7 +366,8 @@ class Scheduler(LeaderActor):
         units = self._next_units(view)
         self._losses.note(view, self.now())
         self._losses.brake(view, silent)
-        machines_changed, self._machines_changed = self._machines_changed, False
+        machines_changed = self._machines_changed
+        self._machines_changed = False
         turn = Pass(view, units, self._losses)
         mark_volumes(turn)
         create_volumes(turn)
@@ -387,19 +404,24 @@ class Scheduler(LeaderActor):
         return view
 
     def _next_units(self, view: View) -> list[str]:
-        """The units to examine: those that are due, and those with rules about others."""
+        """Return the units to examine: those that are due, and those whose decisions depend on them."""
         if self._room_changed:
             self._room_changed = False
             self._due.add([*self._unplaced_again(view), *sorted(self._waiting)])
             self._waiting = set()
         most = PASS_MACHINES * self._units_per_machine if len(view.alive) > PASS_MACHINES else PASS_UNITS_MAX
+        knows_waits = not self._due.has_idle  # every unit has been examined in this term
         units = self._due.take(min(most, PASS_UNITS_MAX), view.importance)
         for unit in units:
             if unit not in view.units:
                 self._recovering.pop(unit, None)
                 self._upheld.pop(unit, None)
-        placed, self._just_placed = self._just_placed - self._final, set()
-        return sorted(view.involved.union(units, placed, view.followers))
+        placed = self._just_placed
+        self._just_placed = set()
+        examined = view.dependencies.affected(placed.union(units), knows_waits)
+        examined.update(units, placed - self._final)
+        view.dependencies.forget_waits(examined)
+        return sorted(examined)
 
     def _unplaced_again(self, view: View) -> list[str]:
         """Units to try again that found no machine: the most important ones, and some of the others in turn."""
@@ -430,7 +452,6 @@ class Scheduler(LeaderActor):
             self._room_changed = True
             self._arm()
         self._is_draining = bool(turn.view.draining or turn.view.shutting_down)
-        self._involved = turn.view.involved
         self.placements += turn.placed
         if len(turn.units) >= PASS_MACHINES:
             self._units_per_machine = len(turn.units) // (len(turn.targets) or 1) or 1

@@ -21,7 +21,7 @@ def must_wait(view: View, unit: str, machine: str) -> bool:
     return spec is not None and any(
         _is_withdrawing(view, main, machine) or is_about_to_withdraw(view, main, machine)
         for main in spec.machine_of
-        if main in view.involved and withdrawal.is_sidecar(spec, main)
+        if view.dependencies.is_involved(main) and withdrawal.is_sidecar(spec, main)
     )
 
 

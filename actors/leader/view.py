@@ -203,7 +203,7 @@ class View(ViewIndex):
     def states(self, unit: str) -> dict[str, StateRecord]:
         """The states of a unit by machine."""
         if unit not in self._states:
-            if len(self._states) >= len(self._involved) + STATES_MAX:
+            if len(self._states) >= len(self.related) + STATES_MAX:
                 self._states = {}
             machines = sorted({*self.placed.get(unit, ()), *self.holders.get(unit, ())})
             items = ((machine, self._items(STATES).get(key_of(STATES, machine, unit))) for machine in machines)
@@ -245,9 +245,9 @@ class View(ViewIndex):
         spec = self.specs.shared.get(unit)
         if spec is not None and spec.is_job and is_backup(spec):
             return True
-        if spec is None or spec.type != "oneshot" or spec.is_global or not self.graph.services_of(unit):
+        if spec is None or spec.type != "oneshot" or spec.is_global or not self.dependencies.services_of(unit):
             return False
-        return not writes_to_memory(self.graph.specs[unit])
+        return not writes_to_memory(self.specs[unit])
 
     def job_end(self, unit: str) -> JobEnd | None:
         """The completion of a job in the wanted run, if there is one."""
@@ -286,7 +286,7 @@ class View(ViewIndex):
         """
         specs = {unit: spec for unit in sorted(among) if (spec := self._wanted(unit)) is not None}
         rank = {unit: spec.priority for unit, spec in specs.items()}
-        followers = [spec for unit in self.followers if (spec := self._wanted(unit)) is not None]
+        followers = [spec for unit in self.dependencies.followers(specs) if (spec := self._wanted(unit)) is not None]
         seen: set[str] = set()  # a more important follower has reached these, and all that they follow
         for follower in sorted(followers, key=lambda one: -one.priority):
             followed = list(follower.machine_of)

@@ -34,6 +34,7 @@ from fleet.records import (
 )
 from fleet.scheduling.availability import Availability
 from fleet.scheduling.dependencies import Graph, started_after
+from fleet.scheduling.dependency_index import DependencyIndex
 from fleet.scheduling.host_ports import fixed_ports
 from fleet.scheduling.impairments import lacks_engine, lacks_storage
 from fleet.scheduling.members import Members, keep
@@ -164,15 +165,13 @@ class ViewIndex:
         #: the units of each volume, and those with VolumeStorage=
         self.volume_users: Members = {}
         self.asking: set[str] = set()
+        self.dependencies = DependencyIndex(self.specs, self.stored.all_instances)
         for unit in self.units:
+            self.dependencies.update(unit)
             self._classify(unit, self.specs.shared.get(unit))
             self._note_volumes(unit, self.specs.shared.get(unit), True)
             self._note_target(unit)
             self._note_missing(unit)
-        #: computed on first use, and again after a change that concerns it; the two sets belong to it
-        self._graph: Graph | None = None
-        self._named: set[str] = set()
-        self._involved: set[str] = set()
         #: found once in a pass, by service: the instance that its clients wait for, and whether one of them is stopping
         self.awaited: dict[str, Instance | None] = {}
         self.has_stopping_client: dict[str, bool] = {}
@@ -282,6 +281,7 @@ class ViewIndex:
         if record is None:
             self.units.pop(unit, None)
             self._states.pop(unit, None)
+            self.dependencies.forget_waits([unit])
             spec = None
         else:
             self.units[unit] = record
@@ -307,9 +307,7 @@ class ViewIndex:
             self._classify(unit, spec)
             self._note_volumes(unit, before, False)
             self._note_volumes(unit, spec, True)
-            is_named = bool(self._named) and (unit in self._named or template_of(unit) in self._named)
-            if is_named or unit in self.related or (before is not None and before.related):
-                self._graph = None
+            touched |= self.dependencies.update(unit)
             if spec is not None and before is not None and _may_displace(before, spec):
                 for machine in self.placements.where.get(unit, ()):
                     touched |= self.by_machine.get(machine, set())
@@ -355,25 +353,17 @@ class ViewIndex:
 
     @property
     def graph(self) -> Graph:
-        """The dependencies of the units that have rules about others, and of those that these name."""
-        return self._graph or self._build_graph()
+        """All dependencies, computed from all units.  A pass uses :attr:`dependencies` instead."""
+        related = {unit: self.specs[unit] for unit in self.related}
+        named = {other for spec in related.values() for others in spec.related.values() for other in others}
+        for service in {service for spec in related.values() for service in started_after(spec) if "@." in service}:
+            named.update(self.stored.all_instances(service))
+        return Graph({unit: self.specs[unit] for unit in sorted(named.union(related)) if unit in self.specs})
 
     @property
     def involved(self) -> set[str]:
-        """Units that depend on others, or that others depend on."""
-        if self._graph is None:
-            self._build_graph()
-        return self._involved
-
-    def _build_graph(self) -> Graph:
-        related = {unit: spec for unit in self.related if (spec := self.specs.get(unit)) is not None}
-        self._named = {other for spec in related.values() for others in spec.related.values() for other in others}
-        for service in {service for spec in related.values() for service in started_after(spec) if "@." in service}:
-            self._named.update(self.stored.all_instances(service))
-        named = {other: spec for other in self._named if (spec := self.specs.get(other)) is not None}
-        graph = self._graph = Graph(dict(sorted({**related, **named}.items())))
-        self._involved = graph.involved
-        return graph
+        """Units that depend on others, or that others depend on; computed from all units."""
+        return self.graph.involved
 
     def _update_machine(self, machine: str) -> set[str]:
         self._settle_stale()

@@ -26,6 +26,11 @@ class Backlog:
         """Whether any but idle units wait."""
         return bool(self._new or self._ranked)
 
+    @property
+    def has_idle(self) -> bool:
+        """Whether idle units may be left."""
+        return self._idle is not None
+
     def __contains__(self, unit: str) -> bool:
         return unit in self._new or any(unit in units for units in self._ranked.values())
 

@@ -228,8 +228,9 @@ def refuse_cycles(known: StoredUnits, files: CheckedFiles, replaced: Container[s
     ``replaced``: stored units that the same command destroys, or gives the files of their templates.
     """
     new = {unit: known.by_own_names(spec) for unit, spec in files.services.items() if not spec.name.is_template}
-    specs = known.related() | new
-    refuse_many_dependencies(known, count_dependencies(specs.values()) - count_dependencies(known.related().values()))
+    stored = known.related_to(new, new)
+    specs = stored | new
+    refuse_many_dependencies(known, count_dependencies(specs.values()) - count_dependencies(stored.values()))
     lasting = {unit: spec for unit, spec in specs.items() if unit in new or unit not in replaced}
     _refuse_cycle(Graph(_with_named(known, lasting)).cycle(new), BadRequest)
     absent = (
@@ -314,7 +315,7 @@ async def parse_related(call: Call, known: StoredUnits, units: list[str]) -> Non
         await pace.count(NAME_RECORDS)
     refuse_large_instances(size)
     for unit in known.unparsed(relating):
-        known.spec(unit)
+        known.parse(unit)
         await pace.spend(known.size(unit))
     if related := set(created).intersection(relating):
         refuse_many_dependencies(known, count_dependencies(map(known.spec, related)))
@@ -336,7 +337,7 @@ def count_dependencies(specs: Iterable[UnitSpec | None]) -> int:
 
 def refuse_many_dependencies(known: StoredUnits, more: int) -> None:
     """Refuse to add dependencies beyond what the scheduler can relate in one turn."""
-    if more > 0 and count_dependencies(known.related().values()) + more > DEPENDENCIES_MAX:
+    if more > 0 and known.dependency_count + more > DEPENDENCIES_MAX:
         raise BadRequest(
             f"dependencies_max: all units of a cluster have at most {DEPENDENCIES_MAX} dependencies, counted for each "
             "instance; name fewer units in After=, Wants= and the like"
@@ -409,7 +410,7 @@ def want_with_others(fleet: FleetMirror, known: StoredUnits, units: list[str], v
     """
     if not known.are_related(units):
         return want(fleet, known, units, desired, again=verb == "restart")
-    specs = known.related()
+    specs = known.related_to(units)
     plan = dependencies.plan(verb, units, specs, known.spec, known.instances)
     for unit, other in plan.requisites:
         if not any(state.active in ("active", "reloading") for state in fleet.states_of(other).values()):

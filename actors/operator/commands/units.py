@@ -122,7 +122,7 @@ async def destroy(call: Call, args: ChangeArguments) -> Destroyed | bool:
         missing = [unit for unit in left if unit not in known]
         if missing:
             raise Missing(f"unknown unit {', '.join(missing)}")
-        plan = dependencies.plan("stop", left, known.related(), known.spec)
+        plan = dependencies.plan("stop", left, known.related_to(left), known.spec)
         gone: Edits = {unit: commands.delete(key_of(UNITS, unit)) for unit in left}
         stops = want(fleet, known, known.launched(plan.stop), Desired.LOADED)
         stopped.update(stops)

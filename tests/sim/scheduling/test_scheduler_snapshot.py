@@ -34,7 +34,7 @@ def decision_inputs(view: View) -> dict[str, Any]:
         "lost and drained": [view.lost, view.draining],
         "missing": view.missing,
         "setbacks": [view._setbacks.flapping(view.now), view._setbacks.failed_on(view.now)],
-        "involved": view.involved,
+        "dependencies": {unit: _dependencies(view, unit) for unit in view.specs},
         "placed": _filled(view.placed),
         "by machine": _filled(view.by_machine),
         "holders": _filled(view.holders),
@@ -52,6 +52,13 @@ def decision_inputs(view: View) -> dict[str, Any]:
             m: state.binding(m) == {u for u in state.on.get(m, ()) if _binds(state, u)} for m in state.machines
         },
     }
+
+
+def _dependencies(view: View, unit: str) -> list[Any]:
+    index = view.dependencies
+    graph = index.graph_of(unit)
+    clients = {service: set(index.clients(service)) for service in index.services_of(unit)}
+    return [index.is_involved(unit), graph.specs, graph.after, clients, index.followers([unit])]
 
 
 def _binds(state: Any, unit: str) -> bool:
