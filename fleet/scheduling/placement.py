@@ -150,6 +150,8 @@ class Placements:
     _neighbours: Neighbours | None = None
     #: by application and image, the platforms that the image is known to be available for
     image_platforms: dict[str, dict[str, tuple[str, ...]]] = field(default_factory=dict)
+    #: if it is not None, it collects the units that are placed, removed or given another spec
+    touched: set[str] | None = None
 
     def rules(self, unit: str) -> UnitSpec | None:
         """A unit's spec, perhaps with the name of another instance."""
@@ -178,6 +180,8 @@ class Placements:
         if unit in here:
             return
         keep(self.where, unit, machine, True)
+        if self.touched is not None:
+            self.touched.add(unit)
         if self._by_load is not None and machine in self.machines:
             self._by_load.discard((len(here), machine))
             self._by_load.add((len(here) + 1, machine))
@@ -193,6 +197,8 @@ class Placements:
         if unit not in here:
             return
         keep(self.where, unit, machine, False)
+        if self.touched is not None:
+            self.touched.add(unit)
         if self._by_load is not None and machine in self.machines:
             self._by_load.discard((len(here), machine))
             self._by_load.add((len(here) - 1, machine))
@@ -216,6 +222,8 @@ class Placements:
     def set_spec(self, unit: str, spec: UnitSpec | None) -> None:
         """Set a unit's rules; None: there is no such unit, or its file cannot be read."""
         before = self.units.get(unit)
+        if self.touched is not None:
+            self.touched.add(unit)
         if spec is None:
             self.units.pop(unit, None)
         else:

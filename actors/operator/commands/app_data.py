@@ -25,11 +25,11 @@ from fleet.volumes import host_paths
 from kernel.errors import BadRequest, Failed
 from kernel.findings import Findings, Question
 
-from ...leader.inventory import placements
 from ...leader.storage_ledger import put_volume
 from ...pace import Pace
 from ..access import Forbidden
 from ..call import Call
+from ..fleet_view import view_of
 from ..verbs import volume as volume_verbs
 from ..verbs.volume import SearchArguments
 from .edits import MESSAGES_MAX, is_timer
@@ -60,8 +60,10 @@ async def plan_data(
             survey = await survey_machines(call, adoption.question(search, wanted, untied))
             for machine in (one for one in search.machines if one not in survey.answers):
                 raise Failed(f"--adopt-from: {fleet.machine_name(machine)} could not be searched; see 'argosy doctor'")
-    state = placements(fleet.items, {}, call.wall())
-    result = Adopter(name, search, survey, state).decide(specs, wanted, live) if search is not None else Adoption()
+    result = Adoption()
+    if search is not None:
+        async with view_of(call) as view:
+            result = Adopter(name, search, survey, view.state).decide(specs, wanted, live)
     if result.adopted and call.keeps_rights:
         how = "an administrator deploys this release" + ", or --no-adopt starts without it" * bool(result.copies)
         raise Forbidden(f"only administrators can adopt data, such as {result.adopted[0]}: {how}")
@@ -75,7 +77,11 @@ async def plan_data(
         )
     found = {volume for answer in survey.answers.values() for volume, one in answer.found.items() if not one.is_empty}
     unique = call.host.ports.rng.token() if ledger.cluster is not None else ""
-    result.replication = replication = Replicator(specs, ledger, state.volumes, found).decide(unique)
+    async with view_of(call) as view:
+        known = view.state.volumes
+        result.replication = replication = Replicator(specs, ledger, known, found).decide(unique)
+        existing = {volume for spec in live for volume in spec.volumes if known.copies(volume)}
+        about_storage = storage.warnings(specs, live, known)
     for volume in sorted(replication.records.keys() - ledger.volumes.keys()) if is_clone else ():
         replication.records[volume] = yielding_volume(volume, unique, replication.records[volume])
     if call.keeps_rights and (excess := share_excess(name, replication, ledger)):
@@ -88,12 +94,11 @@ async def plan_data(
     result.notes += limits.shortened(replication.notes, MESSAGES_MAX)
     result.warnings += replication.warnings
     result.refusals += replication.refusals
-    existing = {volume for spec in live for volume in spec.volumes if state.volumes.copies(volume)}
     if not is_clone:  # its data is disposable, and snapshots would take room from production
         result.precautions = precautions.of_release(specs, live, ledger, existing)
     if result.refusals:
         raise Failed("\n".join(limits.shortened(result.refusals, MESSAGES_MAX)))
-    result.warnings = limits.shortened(storage.warnings(specs, live, state.volumes) + result.warnings, MESSAGES_MAX)
+    result.warnings = limits.shortened(about_storage + result.warnings, MESSAGES_MAX)
     return result
 
 

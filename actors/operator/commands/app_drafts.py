@@ -21,10 +21,10 @@ from fleet.volumes.usage import Volumes
 from kernel.errors import Failed
 
 from ...leader import storage_ledger
-from ...leader.inventory import placements
 from ...pace import Pace
 from ..app_rights import check_release
 from ..call import Call
+from ..fleet_view import view_of
 from . import handovers
 from .admission import admit
 from .app_data import plan_data
@@ -163,10 +163,15 @@ async def _qualified(
     call: Call, given: Mapping[str, Part], volumes: Volumes | None, platforms: dict[str, dict[str, tuple[str, ...]]]
 ) -> dict[str, list[str]]:
     """The machines that could take a unit of each part; raises :class:`Failed` if one has none, whatever else runs."""
-    found, pace = dict[str, list[str]](), Pace(call.actor)
-    snapshot = placements(call.fleet.items, {}, call.wall()) if given else Placements()
-    snapshot.volumes = volumes or snapshot.volumes
-    snapshot.image_platforms = platforms
+    if not given:
+        return {}
+    async with view_of(call) as view:
+        snapshot = Placements(view.state.machines, volumes=volumes or view.state.volumes, image_platforms=platforms)
+        return await _qualified_among(snapshot, given, Pace(call.actor))
+
+
+async def _qualified_among(snapshot: Placements, given: Mapping[str, Part], pace: Pace) -> dict[str, list[str]]:
+    found: dict[str, list[str]] = {}
     for name, part in given.items():
         spec = parser.load_shared(part.units[0] if part.units else name.replace("@.", "@1."), part.content)
         refusals = {

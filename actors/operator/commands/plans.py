@@ -380,7 +380,7 @@ async def _predict(
     by_unit = {row.unit: row for row in rows}
     for unit in sorted(specs, key=lambda unit: (bool(specs[unit].machine_of), -specs[unit].priority, unit)):
         spec, row = specs[unit], by_unit[unit]
-        await pace.spend(len(snapshot.units))  # some rules look at every unit
+        await pace.spend(len(snapshot.machines))  # some rules look at every machine
         snapshot.set_spec(unit, spec)
         if spec.is_global:
             row.machine = "all that qualify"

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from actors.operator import pace
+from actors.operator import fleet_view, pace
 from actors.operator.command import Command
 from actors.operator.commands import edits
 from actors.replica.messages import Propose
@@ -98,6 +98,7 @@ def test_explanations_parse_little_in_one_turn(stage: Stage, parsed: list[tuple[
     for verb in ("unit.why", "unit.status"):
         parsed.clear()
         parser._of_small.cache_clear()
+        stage.fleet.machines[0].host.control.actor_inbox.actor.fleet.index(fleet_view._Views).reset()
         stage.fleet.do(verb, unit="u0")
         assert len(parsed) >= 40
         assert max(Counter(turn for turn, _ in parsed).values()) * len(text) < 2 * pace.TURN_CHARS, verb

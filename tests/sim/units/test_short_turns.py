@@ -122,6 +122,7 @@ def test_a_command_reads_few_records_in_each_turn(
 def test_a_view_shows_what_has_changed_while_it_was_read(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     stage.put(early="[X-Fleet]\nMachineMetadata=planet=venus\n")
     stage.do("unit.start", "early", no_block=True)
+    stage.fleet.machines[0].host.control.actor_inbox.actor.fleet.index(fleet_view._Views).reset()
     original, is_held = fleet_view.FleetView._read_unit, [True]
 
     async def held(view: fleet_view.FleetView, unit: str, item: Any) -> None:
