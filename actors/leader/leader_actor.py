@@ -57,6 +57,8 @@ class LeaderActor(StoreClient):
     STANDS_BY: ClassVar[bool] = False
     #: further prefixes, which are mirrored only while :attr:`is_busy`
     WHILE_BUSY: ClassVar[tuple[bytes, ...]] = ()
+    #: whether those are then kept until the term ends, so that the next operation need not read them again
+    _KEEPS_MIRRORS: ClassVar[bool] = False
     #: seconds between two calls of :meth:`observe` while :attr:`is_busy`; 0 for none
     OBSERVE_S: ClassVar[float] = 0.0
     #: seconds for which changes are collected before a round
@@ -172,7 +174,7 @@ class LeaderActor(StoreClient):
         self._round_at, self._is_reconciling = math.inf, True
         is_busy = bool(self._pictures) and self.is_busy
         for prefix in self.WHILE_BUSY:
-            self.follow(prefix, is_busy)
+            self.follow(prefix, is_busy or (self._KEEPS_MIRRORS and prefix in self._pictures))
         if is_busy and self.OBSERVE_S and not self._is_observing:
             self._is_observing = True
             self.start_task(self._keep_observing())

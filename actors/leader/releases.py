@@ -34,6 +34,7 @@ from fleet.records import (
     VolumeOperation,
     key_of,
     name_in,
+    names_in,
 )
 from fleet.volumes import operations
 from kernel._aliases import keep_old_names
@@ -51,6 +52,9 @@ logger = logging.getLogger("argosy.releases")
 
 #: Seconds between polls while a release is deployed, and for which changes are collected before one.
 POLL_S, DEBOUNCE_S = 0.25, 0.02
+
+#: The number of units that one round checks for whether they are stopping.
+_CHECKED_MAX = 5_000
 
 _contents = lru_cache(16)(Contents.load)
 
@@ -70,6 +74,7 @@ class Releases(IndexedActor):
         ALIVE,
         VOLUME_OPERATIONS,
     )
+    _KEEPS_MIRRORS: ClassVar[bool] = True
     OBSERVE_S: ClassVar[float] = POLL_S
     gather_s = DEBOUNCE_S
 
@@ -88,12 +93,16 @@ class Releases(IndexedActor):
         self._troubled: dict[str, dict[str, float]] = {}  # by application and unit: since when
         self._unplaced: dict[str, str] = {}
         self._stranded: set[str] = set()  # those of them that may wait until their deadline
+        self._stopping: set[str] = set()  # units that are still on a machine that they have to leave
+        self._unchecked: set[str] = set()  # units that may have joined or left those
 
     def on_mirror_ready(self) -> None:
         """Find the applications that have a deployment."""
         records = {name_in(APPS, key): AppRecord.load(item.value) for key, item in self.items(APPS).items()}
         self._busy = {name: record for name, record in records.items() if record.deployment is not None}
         self._relapsed = {name: record for name, record in records.items() if relapses.is_open(record)}
+        self._stopping = set()
+        self._unchecked = set(self.units_with(STATES))
         self.wake()
 
     def on_indexed(self, key: bytes, item: Item | None) -> None:
@@ -106,7 +115,12 @@ class Releases(IndexedActor):
             self._relapsed.pop(name, None)
             if record is not None and relapses.is_open(record):
                 self._relapsed[name] = record
-        self.wake()
+        elif key.startswith(UNITS):
+            self._unchecked.add(name_in(UNITS, key))
+        elif key.startswith((STATES, PLACES)):
+            self._unchecked.add(names_in(STATES if key.startswith(STATES) else PLACES, key)[1])
+        if self.is_busy or key.startswith(APPS) or len(self._unchecked) >= _CHECKED_MAX:
+            self.wake()
 
     @property
     def is_busy(self) -> bool:
@@ -128,6 +142,9 @@ class Releases(IndexedActor):
         """Advance each deployment by a step."""
         self._fetches = {key: one for key, one in self._fetches.items() if key[0] in self._busy}
         self._troubled = {name: units for name, units in self._troubled.items() if name in self._busy}
+        self._check_stopping()
+        if self._unchecked:
+            return Round(again_s=0.0)
         if not self.is_busy:
             self._unplaced = {}
             return Round()
@@ -212,11 +229,17 @@ class Releases(IndexedActor):
     def _is_stopping(self, name: str) -> bool:
         """Whether a unit with the application's prefix is still on a machine that it has to leave."""
         prefix = f"{name}-"
-        return any(
-            unit not in self.stored or not {*self.machines_of(STATES, unit)} <= {*self.machines_of(PLACES, unit)}
-            for unit in self.units_with(STATES)
-            if unit.startswith(prefix)
-        )
+        return any(unit.startswith(prefix) for unit in self._stopping)
+
+    def _check_stopping(self) -> None:
+        """Bring some of the changed units up to date in the set of those that are stopping."""
+        for _ in range(min(len(self._unchecked), _CHECKED_MAX)):
+            unit = self._unchecked.pop()
+            machines = set(self.machines_of(STATES, unit))
+            if machines and (unit not in self.stored or machines.difference(self.machines_of(PLACES, unit))):
+                self._stopping.add(unit)
+            else:
+                self._stopping.discard(unit)
 
     def _timed(self, name: str, seen: dict[str, Seen], expects_room: bool) -> dict[str, Seen]:
         """The parts, judged by how long each unit's trouble lasts.  ``expects_room``: lacking a machine is none."""

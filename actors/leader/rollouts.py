@@ -79,6 +79,7 @@ class Rollouts(IndexedActor):
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (ROLLOUTS, RESTARTS, UNITS, VERSIONS, ALIVE)
     WHILE_BUSY: ClassVar[tuple[bytes, ...]] = (STATES, PLACES, DONE)
+    _KEEPS_MIRRORS: ClassVar[bool] = True
     OBSERVE_S: ClassVar[float] = POLL_S
     gather_s = DEBOUNCE_S
 
