@@ -17,6 +17,7 @@ from fleet.apps.records import APPS, AppRecord, Contents, release_key
 from fleet.ingress.claims import MARK, Claim, claims_of, conflict
 from fleet.ingress.passwords import users_or_problem
 from fleet.ingress.records import CONFIG, LAST_CLAIM
+from fleet.ingress.routes import ROUTES_MAX
 from fleet.records import (
     ROLLOUTS,
     UNITS,
@@ -33,17 +34,22 @@ from fleet.unitfile.secrets import is_version
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import BadRequest
 
-from ...ingress.route_keeper import stored_claims
 from ...pace import Pace
+from ...replica.messages import NO_LEADER, ReplicaError
 from ...replica.parts import in_parts
 from ...stored_units import StoredUnits, unit_record
 from ...unit.messages import ReadSecrets
 from ..call import Call
+from ..route_index import RouteIndex
 
 #: Attempts of a command whose claims other commands overtake; each failure means that one of those has succeeded.
 CLAIM_TRIES = 200
 #: The secrets with passwords that one command reads to warn about them.
 SECRETS_CHECKED_MAX = 20
+#: How often a check waits for the mirror of the units while that is read again.
+_MIRROR_TRIES = 3
+#: Seconds that it waits each time.
+_MIRROR_S = 3.0
 
 
 class Reservation(NamedTuple):
@@ -64,7 +70,6 @@ class Reservation(NamedTuple):
 
 class _Snapshot(NamedTuple):
     revision: int  # of the last claim
-    units: dict[bytes, Item]  # those that may have routes
     rollouts: list[tuple[str, Item, Item]]  # of those that may have had some: the unit, its rollout and its versions
     releases: list[Item]  # between which applications are changing
 
@@ -85,7 +90,7 @@ def _snapshot(store: Store) -> _Snapshot:
         for unit, item in versions.items()
         if (rollout := store.live.get(key_of(ROLLOUTS, unit))) is not None and key_of(UNITS, unit) in store.live
     ]
-    return _Snapshot(last.mod if last is not None else 0, {}, rollouts, _releases(store))
+    return _Snapshot(last.mod if last is not None else 0, rollouts, _releases(store))
 
 
 def _releases(store: Store) -> list[Item]:
@@ -97,11 +102,8 @@ def _releases(store: Store) -> list[Item]:
 
 
 async def _held(snapshot: _Snapshot, known: StoredUnits, pace: Pace) -> list[Claim]:
-    """The claims of the stored units, and of both sides of each rollout and release, which may end with either."""
+    """The claims of both sides of each rollout and release, which may end with either."""
     held: list[Claim] = []
-    for key, item in snapshot.units.items():
-        held += stored_claims(name_in(UNITS, key), item)
-        await pace.spend(len(item.value))
     for name, item, versions in snapshot.rollouts:
         rollout = RolloutRecord.load(item.value)
         if not rollout.phase.is_over:
@@ -133,11 +135,27 @@ async def reserve(
         return None
     snapshot = await call.read(_snapshot)
     # a unit that gets a claim from now on has it from a rollout or release of the snapshot, or ends the reservation
-    snapshot.units.update(await in_parts(call.actor, partial(call.read, linearizable=False), UNITS, _with_routes))
-    held = [claim for claim in await _held(snapshot, call.fleet.stored_units(), pace) if claim.unit not in gone]
+    changing = await _held(snapshot, call.fleet.stored_units(), pace)
+    index = await _current_index(call, pace)
+    is_near_limit = index.route_count + len({claim.route for claim in (*changing, *new)}) > ROUTES_MAX
+    stored = index.claims(None if is_near_limit else new)
+    held = [claim for claim in (*stored, *changing) if claim.unit not in gone]
     if reason := conflict(held, new, updated):
         raise BadRequest(reason)
     return Reservation(snapshot.revision)
+
+
+async def _current_index(call: Call, pace: Pace) -> RouteIndex:
+    """Return the index with every change that this replica has applied."""
+    fleet = call.fleet
+    index = fleet.index(RouteIndex)
+    for _ in range(_MIRROR_TRIES):
+        await call.actor.events_taken()
+        await index.refresh(pace)
+        if fleet.follows(UNITS):
+            return index
+        await call.until(lambda: fleet.follows(UNITS) or None, _MIRROR_S)
+    raise ReplicaError(NO_LEADER, "this host is reloading its list of units; try again")
 
 
 async def routed_units(call: Call) -> tuple[Reservation, dict[str, UnitRecord]]:

@@ -1,0 +1,86 @@
+"""The routes that the stored units claim, by host name, so that a command checks only those of its own hosts."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+
+from brain.store import Item
+from fleet.ingress.claims import MARK, Claim
+from fleet.ingress.routes import TLS, host_of
+from fleet.records import UNITS, key_of, name_in
+from fleet.scheduling.edges import Edges
+
+from ..ingress.route_keeper import stored_claims
+from ..pace import Pace
+from ..replica.window import scan_items
+from .fleet_mirror import FleetMirror
+
+
+def _host(claim: Claim) -> str:
+    """Return what two claims must have in common to conflict."""
+    return host_of(claim.route.removeprefix(TLS))
+
+
+class RouteIndex:
+    """It is built at its first use.  A change only marks its unit, which the next use reads."""
+
+    def __init__(self, fleet: FleetMirror) -> None:
+        self._fleet = fleet
+        self.reset()
+
+    def reset(self) -> None:
+        """Forget everything."""
+        self._unread: Iterator[tuple[bytes, Item]] | None = scan_items(self._fleet.items(UNITS))
+        self._changed: set[str] = set()
+        self._claims: dict[str, list[Claim]] = {}  # by unit
+        self._hosts = Edges()  # from each unit to the hosts of its claims
+        self._routes = Counter[str]()  # the number of claims of each
+
+    def changed(self, prefix: bytes, key: bytes) -> None:
+        """Mark a unit that has or had a route."""
+        if prefix != UNITS:
+            return
+        unit, item = name_in(UNITS, key), self._fleet.items(UNITS).get(key)
+        if unit in self._claims or (item is not None and MARK.encode() in item.value):
+            self._changed.add(unit)
+        else:
+            self._changed.discard(unit)
+
+    async def refresh(self, pace: Pace) -> None:
+        """Catch up with the mirror.  Several commands may do so at once, and then share the work."""
+        while self._changed or self._unread is not None:
+            if self._changed:
+                await pace.spend(self._read(self._changed.pop()))
+            elif self._unread is not None and (pair := next(self._unread, None)) is not None:
+                if MARK.encode() in pair[1].value:
+                    self._changed.add(name_in(UNITS, pair[0]))
+                await pace.count()
+            else:
+                self._unread = None
+
+    def _read(self, unit: str) -> int:
+        """Bring the claims of a unit up to date, and return the size of its record."""
+        item = self._fleet.items(UNITS).get(key_of(UNITS, unit))
+        for claim in self._claims.pop(unit, ()):
+            self._routes[claim.route] -= 1
+            if not self._routes[claim.route]:
+                del self._routes[claim.route]
+        claims = stored_claims(unit, item)
+        if claims:
+            self._claims[unit] = claims
+        self._routes.update(claim.route for claim in claims)
+        self._hosts.replace(unit, map(_host, claims))
+        return len(item.value) if item is not None else 0
+
+    @property
+    def route_count(self) -> int:
+        """The number of routes that are claimed."""
+        return len(self._routes)
+
+    def claims(self, beside: Iterable[Claim] | None = None) -> list[Claim]:
+        """Return the claims of the units that could conflict with the given ones, or else those of all units."""
+        units = set(self._claims) if beside is None else set[str]()
+        for host in set(map(_host, beside or ())):
+            units |= self._hosts.sources(host)
+        return [claim for unit in sorted(units) for claim in self._claims[unit]]
