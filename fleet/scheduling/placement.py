@@ -39,6 +39,8 @@ BRAKE_SHARE = 0.5
 PREEMPT_BY = 10
 #: How many instances of a template must wait before a machine gets several in a row, and how many it gets at most.
 SERIES_FROM, SERIES_MAX = 1_000, 40
+#: The number of templates whose machines are remembered for Spread=.
+_TEMPLATES_MAX = 4_096
 #: The key that stands for a machine's name in Spread= and Affinity=.
 MACHINE_KEY = "machine"
 #: Why a machine takes no units except those whose data it has.
@@ -152,6 +154,15 @@ class Placements:
     image_platforms: dict[str, dict[str, tuple[str, ...]]] = field(default_factory=dict)
     #: if it is not None, it collects the units that are placed, removed or given another spec
     touched: set[str] | None = None
+    #: (reserved share, number of units, id) of each machine, and the same by id; computed on first use
+    _by_share: SortedList[tuple[float, int, str]] | None = None
+    _shares: dict[str, tuple[float, int, str]] = field(default_factory=dict)
+    #: the machines whose entries in those may be wrong
+    _resized: set[str] = field(default_factory=set)
+    #: by template, at least the machines that have an instance; computed on first use
+    _hosts: dict[str, set[str]] = field(default_factory=dict)
+    #: by key of Spread=, the value of each machine and the number of different values; computed on first use
+    _domains: dict[str, tuple[dict[str, str], int]] = field(default_factory=dict)
 
     def rules(self, unit: str) -> UnitSpec | None:
         """A unit's spec, perhaps with the name of another instance."""
@@ -186,6 +197,7 @@ class Placements:
             self._by_load.discard((len(here), machine))
             self._by_load.add((len(here) + 1, machine))
         here.add(unit)
+        self._note_change(unit, machine)
         if machine in self._loads:
             self._loads[machine].count(self.rules(unit), 1)
         if machine in self._binding and self._binds(unit):
@@ -203,6 +215,7 @@ class Placements:
             self._by_load.discard((len(here), machine))
             self._by_load.add((len(here) - 1, machine))
         here.discard(unit)
+        self._note_resized(machine)
         if machine in self._loads:
             self._loads[machine].count(self.rules(unit), -1)
         if machine in self._binding:
@@ -213,9 +226,13 @@ class Placements:
         if candidate.id not in self.machines and self._by_load is not None:
             self._by_load.add((len(self.on.get(candidate.id, ())), candidate.id))
         self.machines[candidate.id] = candidate
+        self._domains = {}
+        self._note_resized(candidate.id)
 
     def drop_machine(self, machine: str) -> None:
         """Remove a machine; its units are removed one by one."""
+        self._domains = {}
+        self._note_resized(machine)
         if self.machines.pop(machine, None) is not None and self._by_load is not None:
             self._by_load.discard((len(self.on.get(machine, ())), machine))
 
@@ -238,6 +255,7 @@ class Placements:
             if self._pods is not None and known is not None and known.container is not None and known.container.pod:
                 keep(self._pods, known.container.pod, unit, is_member)
         for machine in self.where.get(unit, ()):
+            self._note_change(unit, machine)
             if machine in self._binding:
                 self._binding[machine].discard(unit)
                 if self._binds(unit):
@@ -252,6 +270,49 @@ class Placements:
             self._by_load = SortedList((len(self.on.get(machine, ())), machine) for machine in self.machines)
         for _, machine in self._by_load:  # compiled, a generator expression would list all machines
             yield machine
+
+    def _note_resized(self, machine: str) -> None:
+        if self._by_share is not None:
+            self._resized.add(machine)
+
+    def _note_change(self, unit: str, machine: str) -> None:
+        """Note that a unit on a machine is new there, or has another spec."""
+        self._note_resized(machine)
+        if self._hosts:
+            hosts = self._hosts.get(_template(self, unit))
+            if hosts is not None:
+                hosts.add(machine)
+
+    def _least_reserved_first(self) -> Iterable[str]:
+        """Yield the machines by their reserved share, then by their number of units, then by id."""
+        order = self._by_share
+        if order is None:
+            order = self._by_share = SortedList()
+            self._resized = set(self.machines)
+        for machine in self._resized.union(self.leaving):
+            if machine in self._shares:
+                order.remove(self._shares.pop(machine))
+            if machine in self.machines:
+                self._shares[machine] = (_share(self.machines[machine], self), len(self.on.get(machine, ())), machine)
+                order.add(self._shares[machine])
+        self._resized = set(self.leaving)  # its changes are not reported
+        for _, _, machine in order:
+            yield machine
+
+    def _hosts_of(self, template: str) -> set[str]:
+        """Return the machines that have an instance of a template, and perhaps some that had one."""
+        if template not in self._hosts:
+            if len(self._hosts) >= _TEMPLATES_MAX:
+                self._hosts = {}
+            self._hosts[template] = {machine for machine in self.on if template in self.load(machine).instances}
+        return self._hosts[template]
+
+    def _domains_of(self, key: str) -> tuple[dict[str, str], int]:
+        """Return each machine's value of a key, and the number of different values."""
+        if key not in self._domains:
+            values = {machine: candidate.facts.get(key, "") for machine, candidate in self.machines.items()}
+            self._domains[key] = (values, len(set(values.values())))
+        return self._domains[key]
 
     def linked(self, spec: UnitSpec) -> set[str]:
         """Live machines on which a unit should create its volumes, so that other units find all of theirs together."""
@@ -652,13 +713,13 @@ def ranked(spec: UnitSpec, state: Placements) -> list[str]:
 
 
 def _best_first(spec: UnitSpec, state: Placements) -> Iterable[str]:
-    """Machines from the best to the worst for a unit; without preferences, the order is kept up to date."""
+    """Machines from the best to the worst for a unit."""
     linked = state.linked(spec)
     if linked:
         yield from sorted(linked, key=_ranking(spec, state))
     yield from state.beside_application(spec)
     if _has_preferences(spec):
-        yield from sorted(state.machines, key=_ranking(spec, state))
+        yield from _preferred_first(spec, state)
         return
     failed = state.failed_on.get(spec.name.full, ())
     worse = []
@@ -670,12 +731,47 @@ def _best_first(spec: UnitSpec, state: Placements) -> Iterable[str]:
     yield from sorted(worse, key=_ranking(spec, state))
 
 
-def _ranking(spec: UnitSpec, state: Placements) -> Callable[[str], tuple[bool, bool, int, int, float, int, str]]:
-    """The sort key of machines for a unit: the best one is the smallest."""
+def _preferred_first(spec: UnitSpec, state: Placements) -> Iterable[str]:
+    """Yield the machines in the order of :func:`_ranking`, but rank only as many as the caller asks for.
+
+    The machines are kept in the order of their load.  Those that meet all other preferences as well as any machine
+    could are the best, in that order.  The others are sorted only if all of those refuse.
+    """
+    together = _together(spec, state)
+    rank = _ranking(spec, state, together)
+    if spec.placement == "pack":
+        yield from sorted(state.machines, key=rank)
+        return
+    values, count = state._domains_of(spec.spread) if spec.spread else ({}, 0)
+    fewest = min(together.values()) if together and len(together) == count else 0
+    best = (False, False, -sum([max(wish.weight, 0) for wish in spec.affinity]), fewest)
+    worse = []
+    for machine in state._least_reserved_first() if spec.cpu or spec.memory else state.by_load():
+        if together.get(values.get(machine, ""), 0) == fewest and rank(machine)[:4] == best:
+            yield machine
+        else:
+            worse.append(machine)
+    yield from sorted(worse, key=rank)
+
+
+def _together(spec: UnitSpec, state: Placements) -> dict[str, int]:
+    """Count the other instances of a unit's template by the value that Spread= names, leaving out zeros."""
+    found: dict[str, int] = {}
+    if spec.spread and spec.name.template:
+        values = state._domains_of(spec.spread)[0]
+        for machine in state._hosts_of(spec.name.template):
+            count = _sibling_count(spec, state, machine) if machine in values else 0
+            if count:
+                found[values[machine]] = found.get(values[machine], 0) + count
+    return found
+
+
+def _ranking(
+    spec: UnitSpec, state: Placements, counted: dict[str, int] | None = None
+) -> Callable[[str], tuple[bool, bool, int, int, float, int, str]]:
+    """The sort key of machines for a unit: the best one is the smallest.  ``counted``: see :func:`_together`."""
     failed = state.failed_on.get(spec.name.full, set())
-    together = Counter[str]()  # instances of the template by the value that Spread= names
-    for machine, candidate in state.machines.items() if spec.spread else ():
-        together[candidate.facts.get(spec.spread, "")] += _sibling_count(spec, state, machine)
+    together = _together(spec, state) if counted is None else counted
 
     def rank(machine: str) -> tuple[bool, bool, int, int, float, int, str]:
         candidate, units = state.machines[machine], state.on.get(machine, set())
@@ -684,7 +780,7 @@ def _ranking(spec: UnitSpec, state: Placements) -> Callable[[str], tuple[bool, b
         count, used = len(units), _share(candidate, state) if spec.cpu or spec.memory else 0.0
         if spec.placement == "pack":
             count, used = -count, -used
-        near = together[facts.get(spec.spread, "")]
+        near = together.get(facts.get(spec.spread, ""), 0)
         return machine in failed, candidate.flapping, -wishes, near, used, count, machine
 
     return rank
