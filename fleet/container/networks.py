@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import re
 
-from . import values
-from .default_names import ALIAS
+from . import default_names, values
 from .section import ContainerSpec, PrivateNetwork
 
 #: The maximum number of networks of one container, and of its aliases in each.
@@ -13,6 +12,7 @@ NETWORKS_MAX, ALIASES_MAX = 16, 32
 #: The network of the containers on the private network that name no ``.network`` file.
 DEFAULT = "default"
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,199}")
+ALIAS = default_names.ALIAS
 NO_ADDRESS = "a unit moves between machines and cannot own an address; NetworkAlias= gives it a name"
 #: Podman's networks that the engine replaces with its own default.
 _PODMANS = ("pasta", "slirp4netns", "private", "podman")
