@@ -8,11 +8,13 @@ from collections.abc import Collection, Mapping
 from fleet.apps.clones.isolation import runnable
 from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, release_key
 from fleet.records import name_in
+from fleet.scheduling.edges import Edges
 from fleet.troubles.report import PROBLEMS_MAX, Check, Problem, some
 from fleet.troubles.trouble import deploy_again
 
 from ...pace import Pace
 from ..call import Call
+from ..fleet_mirror import FleetMirror
 
 #: A release names each network of its containers in such a line, so most releases need not be parsed.
 _NETWORK_NAME = re.compile(rb"NetworkName=([\w.-]+)")
@@ -26,7 +28,8 @@ _Claims = dict[str, dict[str, set[str]]]
 async def warnings(call: Call, application: str, new: Contents) -> list[str]:
     """One warning for each network in which a release claims a name that another application has."""
     own = new.dump()
-    releases = await _live_releases(call) | {application: own}
+    neighbours = await call.fleet.index(_Members).of(_networks_in(own), Pace(call.actor))
+    releases = await _live_releases(call, neighbours) | {application: own}
     found = []
     for network, claims in (await _claims(call, releases, _networks_in(own))).items():
         if shared := {name: apps for name, apps in claims.items() if application in apps and len(apps) > 1}:
@@ -41,7 +44,8 @@ async def warnings(call: Call, application: str, new: Contents) -> list[str]:
 async def problems(call: Call) -> list[Problem]:
     """One problem for each network in which several applications claim one name."""
     found = []
-    for network, claims in (await _claims(call, await _live_releases(call), None)).items():
+    applications = [name_in(APPS, key) for key in call.fleet.items(APPS)]
+    for network, claims in (await _claims(call, await _live_releases(call, applications), None)).items():
         if shared := {name: apps for name, apps in claims.items() if len(apps) > 1}:
             owners = set().union(*shared.values())
             found.append(
@@ -61,15 +65,46 @@ def _networks_in(release: bytes) -> set[str]:
     return {name.decode() for name in _NETWORK_NAME.findall(release)}
 
 
-async def _live_releases(call: Call) -> dict[str, bytes]:
-    """The stored contents of each application's live release."""
-    fleet, pace, found = call.fleet, Pace(call.actor), {}
-    for name in sorted(name_in(APPS, key) for key in fleet.items(APPS)):
-        record = fleet.find(AppRecord, APPS, name)
-        if record is not None and (item := fleet.items(RELEASES).get(release_key(name, record.current))) is not None:
-            found[name] = item.value
+def _live_release(fleet: FleetMirror, application: str) -> bytes:
+    """Return the stored contents of an application's live release, which are empty if it has none."""
+    record = fleet.find(AppRecord, APPS, application)
+    item = fleet.items(RELEASES).get(release_key(application, record.current)) if record is not None else None
+    return item.value if item is not None else b""
+
+
+async def _live_releases(call: Call, applications: Collection[str]) -> dict[str, bytes]:
+    """The stored contents of the live release of each of these applications."""
+    pace, found = Pace(call.actor), {}
+    for name in sorted(applications):
+        if release := _live_release(call.fleet, name):
+            found[name] = release
         await pace.count()
     return found
+
+
+class _Members:
+    """The applications whose live releases name each network.  A change only marks its application."""
+
+    def __init__(self, fleet: FleetMirror) -> None:
+        self._fleet = fleet
+        self.reset()
+
+    def reset(self) -> None:
+        self._networks = Edges()
+        self._changed = {name_in(APPS, key) for key in self._fleet.items(APPS)}
+
+    def changed(self, prefix: bytes, key: bytes) -> None:
+        if prefix in (APPS, RELEASES):
+            self._changed.add(name_in(prefix, key).partition("/")[0])
+
+    async def of(self, networks: Collection[str], pace: Pace) -> set[str]:
+        """Return the applications in any of these networks."""
+        while self._changed:
+            application = self._changed.pop()
+            release = _live_release(self._fleet, application)
+            self._networks.replace(application, _networks_in(release))
+            await pace.count(1 + len(release) // 1024)
+        return {application for network in networks for application in self._networks.sources(network)}
 
 
 async def _claims(call: Call, releases: Mapping[str, bytes], only: Collection[str] | None) -> _Claims:
