@@ -90,6 +90,7 @@ class FleetView:
         self.with_volumes: set[str] = set()  # units
         self.changed: set[str] = set()  # units that must be read again
         self._changed_machines: set[str] = set()
+        self._changed_volumes: set[str] = set()
         self._changed_keys: dict[bytes, bytes] = {}  # the prefix of each other key that must be read again
         self._leaving: dict[str, set[str]] = {}  # the machines of each such unit
         self._machines: dict[str, Candidate] = {}  # the live ones, as they are stored
@@ -151,6 +152,10 @@ class FleetView:
         self._changed_keys = {}
         for key, prefix in changed.items():
             await self._read_key(prefix, key)
+        while self._changed_volumes:
+            volume = self._changed_volumes.pop()
+            self._read_volume(volume)
+            await self._pace.count(len(self._copies.get(volume, ())))
 
     async def _read_key(self, prefix: bytes, key: bytes) -> None:
         item = self._fleet.items(prefix).get(key)
@@ -164,12 +169,13 @@ class FleetView:
         else:
             machine, volume = names_in(VOLUMES, key)
             keep(self._copies, volume, machine, item is not None)
-            self._read_volume(volume, machine)
+            self._changed_volumes.add(volume)
+            self._volumes.set(volume, machine, None)
         await self._pace.count()
 
-    def _read_volume(self, volume: str, changed: str) -> None:
+    def _read_volume(self, volume: str) -> None:
         """Read all copies of a volume again, because their order matters."""
-        for machine in {changed, *self._volumes.copies(volume)}:
+        for machine in list(self._volumes.copies(volume)):
             self._volumes.set(volume, machine, None)
         for machine in sorted(self._copies.get(volume, ())):
             if (item := self._fleet.items(VOLUMES).get(key_of(VOLUMES, machine, volume))) is not None:
