@@ -8,6 +8,7 @@ from collections import Counter
 import pytest
 
 from fleet.scheduling import placement
+from fleet.scheduling.load import Load
 from fleet.scheduling.members import keep
 from fleet.scheduling.placement import Candidate, Placements
 from fleet.unitfile import parser
@@ -17,18 +18,6 @@ RULES = ["Spread=machine", "Spread=zone", "Memory=64M", "Spread=zone\nCpu=0.5", 
 
 def _spec(unit, rules):
     return parser.load_shared(unit, f"[Service]\nExecStart=/bin/serve\n[X-Argosy]\n{rules}\n")
-
-
-class _Counting(dict):
-    """Counts how often the units of a machine are looked up."""
-
-    def __init__(self, contents, looks):
-        super().__init__(contents)
-        self._looks = looks
-
-    def get(self, *args):
-        self._looks.append(args[0])
-        return super().get(*args)
 
 
 def _all_ranked(spec, state):
@@ -68,7 +57,7 @@ def test_the_order_is_that_of_ranking_all_machines(seed):
 @pytest.mark.parametrize("rules", RULES[:4])
 def test_a_placement_does_not_rank_more_machines_in_a_larger_cluster(rules, monkeypatch):
     def ranked_among(machines):
-        state, looks = Placements(), []
+        state, looks, getattr_of = Placements(), [], object.__getattribute__
         for number in range(machines):
             state.set_machine(Candidate(f"{number:04}", f"m{number}", (("zone", "abc"[number % 3]),), memory=2**36))
         with monkeypatch.context() as patch:
@@ -77,7 +66,7 @@ def test_a_placement_does_not_rank_more_machines_in_a_larger_cluster(rules, monk
                 state.set_spec(spec.name.full, spec)
                 state.place(spec.name.full, placement.choose(spec, state).machine)
                 if not number:  # the first choice has built the indexes
-                    patch.setattr(state, "on", _Counting(state.on, looks))
+                    patch.setattr(Load, "__getattribute__", lambda *args: looks.append(1) or getattr_of(*args))
         return len(looks)
 
     assert 0 < ranked_among(600) == ranked_among(30)
