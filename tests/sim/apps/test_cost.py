@@ -1,0 +1,76 @@
+"""A command about one application costs the leader the same among few and among many others."""
+
+from __future__ import annotations
+
+import sys
+from collections import Counter
+
+import pytest
+
+from kernel.sim import Faults, World
+
+from ..stage import Stage
+
+#: The code whose calls are counted: commands, the leader's decisions, and what they index and parse.
+COUNTED = ("/actors/operator/", "/actors/leader/", "/actors/stored_", "/actors/record_", "/fleet/scheduling/")
+FEW = 2
+MANY = 22
+FILE = "[Service]\nExecStart=/bin/serve {version}\nRestart=always\n[X-Argosy]\nApplication={name}\nUpdate=monitor 1s\n"
+WEB = "StartAfter={name}-db.service\nSpread=machine\nPort=http\nRoute={name}.test\n"
+
+
+def _deploy(stage, name, version=1):
+    web = f"{name}-web@.service"
+    texts = {f"{name}-db.service": FILE, web: FILE + WEB}
+    files = [{"name": unit, "content": text.format(name=name, version=version)} for unit, text in texts.items()]
+    stage.fleet.do("app.deploy", name=name, files=files, replicas={web: 1})
+
+
+def _calls(stage, work):
+    calls = Counter()
+
+    def count(frame, event, _):
+        if event == "call" and any(part in frame.f_code.co_filename for part in COUNTED):
+            calls[frame.f_code.co_qualname] += 1
+
+    sys.setprofile(count)
+    try:
+        work()
+        stage.world.run(4)
+    finally:
+        sys.setprofile(None)
+    return calls
+
+
+def _costs(stage, name):
+    _deploy(stage, f"before-{name}")  # the indexes catch up with the other applications
+    stage.world.run(4)
+    _deploy(stage, f"before-{name}", 2)
+    stage.world.run(6)
+    return {
+        "deploy": _calls(stage, lambda: _deploy(stage, name)),
+        "status": _calls(stage, lambda: stage.fleet.do("app.status", name=name)),
+        "scale": _calls(stage, lambda: stage.fleet.do("app.scale", name=name, replicas={"web": 2})),
+        "update": _calls(stage, lambda: _deploy(stage, name, 2)),
+    }
+
+
+@pytest.fixture(scope="module")
+def costs():
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1, size=1)
+        found = []
+        for first, count in ((0, FEW), (FEW, MANY)):
+            for number in range(first, count):
+                _deploy(stage, f"app{number}")
+            found.append(_costs(stage, f"new{count}"))
+            world.run(8)
+        assert {row["state"] for row in stage.fleet.do("app.list")} == {"running"}
+        return found
+
+
+@pytest.mark.parametrize("command", ["deploy", "status", "scale", "update"])
+def test_a_command_makes_no_more_calls_among_more_applications(costs, command):
+    few, many = (calls[command] for calls in costs)
+    assert few.total() > 0
+    assert many.total() < 1.1 * few.total(), (many - few).most_common(12)
