@@ -61,7 +61,7 @@ from bench import (
     watches,
 )
 
-from .deploy import code, everyday, imports, pushes, releases, single
+from .deploy import code, crowded, everyday, imports, pushes, releases, single
 from .lab import FULL, QUICK, Lab, MissingError
 from .storage import clones, costs, faults, pauses, restores, service, visitors
 from .table import Row
@@ -86,6 +86,7 @@ WORKS: dict[str, Work] = {
     "deploy-update": releases.update,
     "deploy-unchanged": releases.unchanged,
     "deploy-single": single.single,
+    "deploy-crowded": crowded.crowded,
     "deploy-push": pushes.push,
     "deploy-everyday": everyday.everyday,
     "deploy-import-large": imports.large_files,
@@ -153,6 +154,7 @@ WORKS: dict[str, Work] = {
     "churn": churn.churn,
     "fleet-update": fleet_update.updating,
     "hollow": hollow_rows.fleets,
+    "compose-growth": compose_rows.growth,
     "compose-fleet": compose_rows.fleet,
     "ingresses": ingresses.updates,
 }

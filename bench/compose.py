@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import argparse
 import shutil
+import statistics
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
@@ -35,6 +36,10 @@ _EXTRA = "extra"
 _EXTRA_CONTAINERS = 3
 #: Addresses that the extra application needs during an update.
 _EXTRA_ADDRESSES = 5
+#: The deployments of which the median is taken, for each number of applications.
+_REPETITIONS = 3
+#: The machines on which those applications run.
+_GROWTH_MACHINES = 12
 #: The machine that is lost alone.
 _FIRST_LOST = range(1, 2)
 #: The losses, in their order.
@@ -197,6 +202,28 @@ class _Run:
         release = fleet.applications[_EXTRA].release + 1 if _EXTRA in fleet.applications else 1
         fleet.deploy({_EXTRA: Application(_EXTRA_CONTAINERS, release)}, self._leader, self._patience_s)
 
+    def growth(self, counts: Iterable[int]) -> list[float]:
+        """Return the leader's milliseconds for one more deployment, among each number of small applications."""
+        fleet, found = self._fleet, []
+        fleet.start()
+        fleet.start_machines(self._patience_s, is_bare=False)
+        fleet.enable_features(self._patience_s)
+        self._leader = fleet.leader()
+
+        def deploy(count: int) -> None:
+            first = len(fleet.applications)
+            more = {f"app{number}": Application(2) for number in range(first, first + count)}
+            fleet.deploy(more, self._leader, self._patience_s)
+
+        for count in counts:
+            deploy(count - len(fleet.applications))
+            fleet.settle()
+            self._idle = self._idle_shares()
+            found.append(statistics.median(self._cost(1, lambda: deploy(1)).leader_ms for _ in range(_REPETITIONS)))
+        if fleet.leader() != self._leader:
+            raise RuntimeError("the leader changed, so its CPU times are wrong")
+        return found
+
     def _await(self, what: str, condition: Callable[[], bool]) -> None:
         def holds() -> bool:
             self._fleet.journals.read()
@@ -292,6 +319,16 @@ def measure(
     result.lapses = len(fleet.journals.expired.keys() - fleet.lost)
     result.doubled = fleet.journals.doubled()
     return result
+
+
+def measure_growth(counts: Iterable[int], folder: Path, say: Callable[[str], None]) -> list[float]:
+    """Return the leader's milliseconds for one more deployment, among each number of applications."""
+    size = Size(_GROWTH_MACHINES, 0, 0)
+    fleet = ComposeFleet(folder, size.machines, size.ingresses, 1.0, say)
+    try:
+        return _Run(fleet, Result(size), PATIENCE_S).growth(counts)
+    finally:
+        fleet.stop()
 
 
 def parse_size(text: str) -> Size:

@@ -14,6 +14,9 @@ from .table import Row
 
 #: The leader's CPU time for a container, relative to a plain unit.
 _RATIO = 5.0
+#: The leader's CPU time for a deployment among many applications, relative to that among few.
+_GROWTH = 2.0
+_FEW_APPLICATIONS = 5
 #: Seconds from the loss of one machine until its containers run again.
 _FAILOVER_S = 10.0
 
@@ -22,6 +25,16 @@ def fleet(lab: Lab) -> list[Row]:
     """Compose applications on hollow machines: what a container costs, and the loss of machines and of a voter."""
     with tempfile.TemporaryDirectory(dir=lab.folder, ignore_cleanup_errors=True) as folder:
         return rows(compose.measure(compose.Size(*lab.effort.compose_fleet), Path(folder), lab.say))
+
+
+def growth(lab: Lab) -> list[Row]:
+    """One more deployment among many applications, and among few."""
+    many = max(lab.effort.compose_fleet[2], 2 * _FEW_APPLICATIONS)
+    with tempfile.TemporaryDirectory(dir=lab.folder, ignore_cleanup_errors=True) as folder:
+        few_ms, many_ms = compose.measure_growth((_FEW_APPLICATIONS, many), Path(folder), lab.say)
+    work = f"the leader's CPU time for one more deployment among {many} applications; the peer has {_FEW_APPLICATIONS}"
+    ratio = many_ms / few_ms
+    return [Row(work, f"{many_ms:.0f} ms", f"{few_ms:.0f} ms", f"{ratio:.1f}x", f"<= {_GROWTH:g}x", ratio <= _GROWTH)]
 
 
 def rows(result: Result) -> list[Row]:
