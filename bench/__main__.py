@@ -23,6 +23,8 @@ from bench import (
     backups,
     churn,
     comparisons,
+    compose,
+    compose_rows,
     containers,
     crowd,
     dicts,
@@ -37,6 +39,7 @@ from bench import (
     hollow_rows,
     hostile,
     idle,
+    ingresses,
     installs,
     kubernetes,
     large,
@@ -58,7 +61,7 @@ from bench import (
     watches,
 )
 
-from .deploy import code, everyday, imports, pushes, releases, single
+from .deploy import code, crowded, everyday, imports, pushes, releases, single
 from .lab import FULL, QUICK, Lab, MissingError
 from .storage import clones, costs, faults, migration, pauses, rebuilds, restores, service, visitors
 from .table import Row
@@ -83,6 +86,7 @@ WORKS: dict[str, Work] = {
     "deploy-update": releases.update,
     "deploy-unchanged": releases.unchanged,
     "deploy-single": single.single,
+    "deploy-crowded": crowded.crowded,
     "deploy-push": pushes.push,
     "deploy-everyday": everyday.everyday,
     "deploy-import-large": imports.large_files,
@@ -152,6 +156,9 @@ WORKS: dict[str, Work] = {
     "churn": churn.churn,
     "fleet-update": fleet_update.updating,
     "hollow": hollow_rows.fleets,
+    "compose-growth": compose_rows.growth,
+    "compose-fleet": compose_rows.fleet,
+    "ingresses": ingresses.updates,
 }
 #: The headline figures of docs/internals/performance.md.
 GOALS = ["tell", "start", "put", "get64", "quorum64", "grpc", "ceiling", "hostile", "pysyncobj", "hollow"]
@@ -174,6 +181,12 @@ def _arguments() -> argparse.Namespace:
         type=hollow.size,
         metavar="MACHINESxUNITS",
         help="measure a hollow fleet of this size instead of the usual ones; repeatable",
+    )
+    parser.add_argument(
+        "--compose",
+        type=compose.parse_size,
+        metavar="MACHINESxCONTAINERSxAPPLICATIONS",
+        help="the size of the row 'compose-fleet'",
     )
     parser.add_argument("--seeds", type=faults.seeds, metavar="FIRST:END", help="a part of the row 'faults': 0:100")
     parser.add_argument("--goals", action="store_true", help="the headline figures of docs/internals/performance.md")
@@ -227,6 +240,7 @@ def main() -> int:
     effort = QUICK if arguments.quick else FULL
     effort = replace(effort, hollow=tuple(arguments.hollow) or effort.hollow, faults=arguments.seeds or effort.faults)
     effort = replace(effort, updated_fleet=arguments.hollow[0]) if arguments.hollow else effort
+    effort = replace(effort, compose_fleet=arguments.compose or effort.compose_fleet)
     signal.alarm(_LIMIT_S[arguments.quick] + _HOLLOW_S * len(arguments.hollow))
     rows: list[Row] = []
     known: dict[str, object] = {}

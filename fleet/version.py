@@ -97,6 +97,7 @@ HAS_MAINTENANCE = Feature("0.6.0", Scope.ALL, "a maintenance window")
 BACKS_UP_ITSELF = Feature("0.6.0", Scope.ALL, "'cluster backup' or 'cluster rebuild'")
 APPLIES_SETTINGS = Feature("0.6.0", Scope.VOTERS, "'cluster apply'")
 BACKS_UP_ONE_MOMENT = Feature("0.6.0", Scope.ALL, "backing up replicated volumes from one moment")
+RAISES_LIMITS = Feature("0.6.0", Scope.ALL, "keeping more than 1,000 secrets or 2,000 images")
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))
 

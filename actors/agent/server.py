@@ -9,16 +9,17 @@ from collections.abc import Awaitable, Callable, Iterator
 from functools import lru_cache, partial
 from typing import Any
 
+from msgspec import ValidationError, convert
 from msgspec.structs import asdict, replace
 
 from brain import commands
 from brain.commands import Command
-from brain.store import Store, StoreError
+from brain.store import Store, StoreError, is_well_formed
 from fleet.apps.records import AppRecord
 from fleet.apps.synced import for_agents
 from fleet.cluster.leases import LARGE_FLEET
 from fleet.files.records import version_in
-from fleet.records import AGENTS, REMOVED, AgentRecord
+from fleet.records import AGENTS, ORDERS, PLACES, REMOVED, AgentRecord
 from kernel.actor import handles
 from kernel.mailbox import Promise
 from metrics.sample import Sample
@@ -41,9 +42,22 @@ from ..store_client import StoreClient
 from . import rights
 from .errors import NotAllowed, UnknownAgent
 from .follows import ANSWER_BYTES_MAX, UNUSED_S, Follows
-from .messages import AgentFollow, AgentPropose, AgentRange, AgentStatus, VoterStatus, packed, removal_request, unpacked
+from .messages import (
+    STREAM_ADDED_MAX,
+    AgentFollow,
+    AgentPropose,
+    AgentRange,
+    AgentStatus,
+    AgentStream,
+    VoterStatus,
+    packed,
+    removal_request,
+    unpacked,
+)
 from .renewals import Renewals
-from .writes import SharedWrites, can_share
+from .streams import Streams
+from .urgency import serves_stop
+from .writes import SharedWrites, can_share, too_many_writes
 
 #: Parts of a result that show keys as they were before, with the ids of their leases.
 _PREVIOUS = frozenset({"prev", "prevs", "responses"})
@@ -54,8 +68,10 @@ LEASE_MS_PER_AGENT, LEASE_MS_LONGEST = 4, 16_000
 AGENTS_MAX = 16_384
 #: Keys in one answer.
 ANSWER_KEYS_MAX = 10_000
-#: Seconds in the mailbox after which reads and requests for the status are refused in a large fleet.
+#: Seconds in the mailbox after which a request is refused in a large fleet, if it can be put off.
 _QUEUED_S_MAX = 2.0
+#: Seconds after which nobody waits for a read any more.
+_READ_S = 6.0
 
 
 def is_known(raft_ref: Any, agent: str) -> bool:
@@ -74,6 +90,13 @@ def _operation_count(command: Command) -> int:
     return len(txn.success) + len(txn.failure)
 
 
+def _can_be_put_off(agent: str, command: list[Any]) -> bool:
+    if not is_well_formed(command) or not can_share(agent, Command(command)):
+        return False
+    txn = commands.TxnView(Command(command))
+    return not serves_stop(txn)
+
+
 class AgentServer(StoreClient):
     """Serves the store to agents, within the rights of each."""
 
@@ -83,14 +106,17 @@ class AgentServer(StoreClient):
         super().__init__(raft_ref)
         self._secret_keys = secret_keys
         self._known: Any = None
-        self._follows = Follows(self)
-        self._shared = SharedWrites(self)
+        self._follows = Follows(self)  # of agents before 0.6.0
+        self._streams = Streams(self)
+        self._shared = SharedWrites(self, lambda: len(self._known.items))
         self._renewals = Renewals(self, self._lease_ms, self._renew_alone)
         self._granted: dict[str, int] = {}  # the last lease of each agent
         self.asked: dict[str, int] = {}
 
     def metrics(self) -> Iterator[Sample]:
-        """Requests of agents."""
+        """Requests and watches of agents."""
+        yield Sample("argosy_desk_streams", len(self._streams))
+        yield Sample("argosy_desk_watches", self._streams.watches)
         for kind, count in self.asked.items():
             yield Sample("argosy_desk_requests", count, (kind,))
 
@@ -98,29 +124,41 @@ class AgentServer(StoreClient):
         """Mirror the records of the agents."""
         self._known = self.mirror(AGENTS)
         self.every(UNUSED_S / 4, self._follows.end_unused)
+        self.every(UNUSED_S / 4, self._streams.sweep)
 
-    def _refuse_if_overdue(self, agent: str, arrived: float) -> None:
-        """Make room for renewals.  The code ``overloaded`` would send the agent, with its watches, to another voter."""
-        if self.now() - arrived > _QUEUED_S_MAX and len(self._known.items) >= LARGE_FLEET:
+    def _refuse_overdue(self, agent: str, message: Any) -> None:
+        """Refuse a request that has waited too long, unless a lease or a stop depends on it.
+
+        The code ``overloaded`` would send the agent, with its watches, to another voter.
+        """
+        if isinstance(message, AgentPropose) and _can_be_put_off(agent, message.command):
+            raise too_many_writes()
+        is_read = isinstance(message, AgentRange) and not message.key.startswith((PLACES, ORDERS))
+        if is_read or isinstance(message, AgentStatus):
             self._follows.keep(agent)
+            self._streams.keep(agent)
             raise ReplicaError(TIMED_OUT, "too many requests are waiting at this voter; try again later")
 
     @handles(ReplicaUp)
     def _on_replica_up(self, message: ReplicaUp) -> None:
         super()._on_replica_up(message)
         self._follows.end_all()
+        self._streams.end_all()
 
     @handles(FromAgent)
     def _from_agent(self, envelope: FromAgent) -> Awaitable[Any]:
         """No coroutine: the requests of an idle fleet need none."""
         agent, message = envelope.agent, envelope.message
+        if type(message) is dict:
+            message = _as_stream_request(message)
         kind = type(message).__name__
         serve = _SERVES.get(type(message))
         if serve is None:
             raise NotAllowed(f"agents may not ask for {kind}")
         self.asked[kind] = self.asked.get(kind, 0) + 1
-        if envelope.arrived is not None and isinstance(message, AgentRange | AgentStatus):
-            self._refuse_if_overdue(agent, envelope.arrived)
+        queued_s = self.now() - envelope.arrived if envelope.arrived is not None else 0.0
+        if queued_s > _QUEUED_S_MAX and len(self._known.items) >= LARGE_FLEET:
+            self._refuse_overdue(agent, message)
         if AGENTS + agent.encode() in self._known.items:
             return serve(self, agent, message)
         return self._from_newcomer(agent, message)
@@ -183,8 +221,11 @@ class AgentServer(StoreClient):
         rights.check_range(agent, message.key, message.end)
         secret, file = rights.secret_named(message.key), version_in(message.key)
         application = rights.application_named(message.key)
+        deadline = self.now() + _READ_S
 
         def read(store: Store) -> list[Any]:
+            if self.now() > deadline:
+                raise ReplicaError(TIMED_OUT, "the read has waited too long at this voter")
             if secret and not rights.uses_secret(store, agent, secret):
                 raise NotAllowed(f"no unit on machine {agent} uses the secret {secret}")
             if file and not rights.uses_file(store, agent, file):
@@ -202,7 +243,7 @@ class AgentServer(StoreClient):
                 items.append(packed(agent, key, shown))
             return [revision, items, False]
 
-        revision, items, more = await self.ask(self.raft_ref, Query(read, linearizable=True), 6.0)
+        revision, items, more = await self.ask(self.raft_ref, Query(read, linearizable=True), _READ_S)
         if secret and items:  # an agent has no keys: it gets the value
             key, item = unpacked(items[0])
             assert item is not None
@@ -239,23 +280,33 @@ class AgentServer(StoreClient):
     async def _status(self, agent: str, _: AgentStatus) -> VoterStatus:
         status: ReplicaStatus = await self.ask(self.raft_ref, Status(), 3.0)
         is_large = len(self._known.items) >= LARGE_FLEET
-        return VoterStatus(**asdict(status), quiet=await self._follows.quiet(agent), is_large=is_large)
+        quiet = await self._follows.quiet(agent)
+        self._streams.keep(agent)
+        return VoterStatus(**asdict(status), quiet=quiet, is_large=is_large, stream=self._streams.progress(agent))
 
     def _follow(self, agent: str, message: AgentFollow) -> Promise:
-        rights.check_range(agent, message.key, message.end)
-        if rights.secret_named(message.key):
-            raise NotAllowed("an agent may read secrets, but not watch them")
-        if version_in(message.key):
-            raise NotAllowed("an agent may read shipped files, but not watch them")
-        if rights.application_named(message.key):
-            raise NotAllowed("an agent may read the progress of a deployment, but not watch it")
+        rights.check_watch(agent, message.key, message.end)
         return self._follows.ask(agent, message)
+
+    def _stream(self, agent: str, message: AgentStream) -> Promise:
+        return self._streams.ask(agent, message)
+
+
+def _as_stream_request(fields: dict[Any, Any]) -> AgentStream:
+    try:
+        request = convert(fields, AgentStream, builtin_types=(bytes,))
+    except ValidationError as error:
+        raise NotAllowed(f"not a request of a stream: {error}") from None
+    if len(request.added) > STREAM_ADDED_MAX:
+        raise NotAllowed(f"a request of a stream may add at most {STREAM_ADDED_MAX} watches")
+    return request
 
 
 _SERVES: dict[type, Callable[[AgentServer, str, Any], Awaitable[Any]]] = {
     AgentPropose: AgentServer._propose,
     AgentRange: AgentServer._range,
     AgentFollow: AgentServer._follow,
+    AgentStream: AgentServer._stream,
     AgentStatus: AgentServer._status,
     KeepAlive: AgentServer._keep_alive,
     TimeToLive: AgentServer._time_to_live,

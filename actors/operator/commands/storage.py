@@ -143,7 +143,10 @@ def new_members(call: Call, cluster: StorageCluster, args: EnableArguments) -> d
     count = len(cluster.members) + len(new)
     if count > membership.MEMBERS_MAX or (count < COPIES and not cluster.members):
         remedy = "choose them with --machine, or add some with 'argosy machine add --storage'"
-        raise BadRequest(f"the storage needs {COPIES} to {membership.MEMBERS_MAX} machines, not {count}; {remedy}")
+        limit = "members_max: " if count > membership.MEMBERS_MAX else ""
+        raise BadRequest(
+            f"{limit}the storage needs {COPIES} to {membership.MEMBERS_MAX} machines, not {count}; {remedy}"
+        )
     return new
 
 
