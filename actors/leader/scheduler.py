@@ -1,13 +1,15 @@
-"""The scheduler: decides which machine each unit runs on.
+"""The scheduler decides which machine each unit runs on.
 
-Every voter has one, which keeps its view up to date; only the one on the Raft leader acts.  It compares the units that
-are wanted with the machines, placements and states that are stored, and writes placements until they
-agree.  A pass starts from what is stored, not from events, so a lost event does no harm.  It examines
-only units that have changed, those that depend on them, and those that wait: its cost does not grow with the fleet.
+Every voter runs a scheduler and keeps its *view*, an index of the stored fleet, up to date. Only the scheduler on the
+Raft leader acts. It works in *passes*: a pass compares the desired units with the stored machines, placements and
+states, and writes the placements that make them agree.
 
-A unit never runs twice: it is placed elsewhere only in a transaction that finds no state of it on
-any other machine.  A machine writes that state before it starts the unit and removes it after the
-unit has ended; the state of a lost machine ends with its lease.
+A pass decides from what is stored, not from events, so a missed event does no harm. It examines only the units that
+have changed, the units that depend on them, and the units that are waiting, so its cost does not grow with the fleet.
+
+A unit never runs twice, because it is placed elsewhere only by a transaction that finds no state of it on any other
+machine. A machine *claims* a unit by writing that state before it starts the unit, and deletes the state after the unit
+has ended. The states of a lost machine are deleted when its lease expires.
 """
 
 from __future__ import annotations
@@ -69,34 +71,37 @@ from .view import View, spec_of
 
 logger = logging.getLogger("argosy.scheduler")
 
-#: Seconds to collect changes before a pass.
+#: Seconds to wait before a pass, so that it handles a burst of changes together.
 DEBOUNCE_S = 0.02
-#: Once a machine is lost, others count as lost, too, when the renewals of their leases are overdue by so long.
+#: A machine is *silent* when the renewal of its lease is overdue by this many seconds. Soon after a machine is lost,
+#: silent machines count as lost too in the decision whether to engage the brake (see :attr:`Scheduler.braking`).
 SILENT_S = LEASE_S / 2 - KEEP_ALIVE_S
-#: Upper bounds in seconds of the histogram of recoveries.
+#: The buckets, in seconds, of the histogram of the time from a machine's loss until its units run again.
 RECOVERY_BOUNDS_S = (0.25, 0.5, 1.0, 2.0, 3.0, 5.0, 7.5, 10.0, 20.0, 30.0, 60.0, 300.0)
-#: Refused units that one line of the log names.
+#: The maximum number of units that are named in one warning about units that no machine accepts.
 REFUSED_LOGGED_MAX = 10
-#: Seconds between passes while units wait for time to pass.
+#: Seconds between passes while any unit is unplaced or is waiting for a delay to end.
 RETRY_S = 1.0
 #: Seconds before the next pass after a write has failed.
 WRITE_RETRY_S = 0.2
-#: Units that one pass examines; the next one takes the others, after the host has handled other messages.
+#: The maximum number of units that a pass takes from the backlog. The host handles other messages between passes.
 PASS_UNITS_MAX = 500
-#: The number of unconfirmed placements that makes the next pass wait.
+#: The next pass waits while this many placements are *unconfirmed*: written, but not yet claimed by their machines.
 UNCONFIRMED_MAX = 2_000
-#: Seconds for which an unconfirmed placement counts.
+#: Seconds after which the scheduler stops waiting for a placement to be confirmed.
 UNCONFIRMED_S = LEASE_S
-#: The same time in a large fleet.  It outlasts several attempts of a claim, or overloaded voters would get ever more.
+#: Replaces ``UNCONFIRMED_S`` in a large fleet. It covers several attempts to claim a unit; with a shorter time, the
+#: scheduler would keep adding work for voters that are already overloaded.
 _UNCONFIRMED_LARGE_S = 20.0
-#: The number of machines that a pass should reach.  Each costs the voters three requests, however few units it gets, so
-#: thousands at once would delay all commands.
+#: The number of machines on which one pass aims to place units. Each machine sends the voters three requests, however
+#: few units it gets, so placing units on thousands of machines at once would delay all commands.
 PASS_MACHINES = 100
 #: The next pass waits while more machines than this have unconfirmed placements.
 UNCONFIRMED_MACHINES_MAX = 100
-#: Units of the last changes that every voter remembers: the previous leader may not have acted on these.
+#: The number of recently changed units that every voter remembers. A new leader examines them before the unchanged
+#: ones, because the previous leader may not have acted on them.
 RECENT_MAX = 20_000
-#: Keys that are read into a new view in one turn.
+#: The number of keys that are loaded into a new view before the host gets to handle other messages.
 READ_KEYS_MAX = 200
 #: The budget of a pass for retrying unplaced units, as the number of units times the number of machines.
 RETRY_COMPARISONS = 50_000
@@ -108,27 +113,36 @@ RETRY_MAX = 2_000
 
 @dataclass(frozen=True, slots=True)
 class Unplaced:
-    """Ask the scheduler, on its own host: the units that have no machine, and why; only of ``units``, if given."""
+    """Ask the local scheduler which units could not be placed.
+
+    The reply maps each such unit to the reason. If ``units`` is given, the reply is limited to those units.
+    """
 
     units: tuple[str, ...] | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Obstacles:
-    """Ask the scheduler, on its own host: what keeps each of these units from being placed, if that has a remedy."""
+    """Ask the local scheduler what prevents these units from being placed, so that a remedy can be suggested.
+
+    The reply maps each unplaced unit to its :class:`Obstacle`, or to None if the obstacle is not of a known kind.
+    """
 
     units: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Stranded:
-    """Ask the scheduler, on its own host: those of these units that wait for a machine or a volume to come back."""
+    """Ask the local scheduler which of these units are waiting for a machine or a volume to become available again.
+
+    The reply is the set of those units.
+    """
 
     units: tuple[str, ...]
 
 
 class Scheduler(LeaderActor):
-    """Reconciles the placements with the wanted units and the live machines, while this host leads."""
+    """Reconciles the placements with the desired units and the live machines, while this host is the leader."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (
         UNITS,
@@ -155,39 +169,59 @@ class Scheduler(LeaderActor):
 
     def __init__(self, ports: Ports, raft_ref: Any) -> None:
         super().__init__(ports, raft_ref)
-        self._next: Timer | None = None  # the next pass; it is kept while that pass asks for silent machines
+        #: The timer of the next pass. It stays set while that pass asks for silent machines, so no second one begins.
+        self._pass_timer: Timer | None = None
         self._view: View | None = None
-        self._is_reading = False  # the view is not complete yet
-        self._is_view_new = False  # no pass of this term has used it
+        #: Whether the view is still being loaded.
+        self._is_reading = False
+        #: Whether the view has yet to be used by a pass of this term.
+        self._is_view_new = False
         self._losses = Losses()
+        #: The backlog of units that the coming passes must examine.
         self._due = Backlog()
+        #: The units that the latest changes affected, oldest first.
         self._recent: deque[str] = deque(maxlen=RECENT_MAX)
-        self._just_placed: set[str] = set()  # the next pass checks them: their machines may have changed meanwhile
-        self._final: set[str] = set()  # those that need no check, unless something else changes first
+        #: Units whose placements were just written. The next pass checks them, as their machines may have changed.
+        self._just_placed: set[str] = set()
+        #: Units that the last pass placed and that can skip this check, unless something else changes first.
+        self._final: set[str] = set()
         self._unconfirmed = Unconfirmed()
-        self._units_per_machine = 1  # examined by the last large pass, for each machine that it gave some
-        self._waiting: set[str] = set()  # units to examine again after a delay
-        self._is_pending = False  # another pass is due after a delay
-        self._machines_changed = False  # global units may belong elsewhere
-        self._room_changed = False  # units that found no machine may find one
-        self._first_retried = 0
-        self._is_draining = False  # a machine is drained or shuts down: any state may matter
-        self._upheld: dict[str, float] = {}  # when a unit was last started because another upholds it
-        self._recovering: dict[str, float] = {}  # by unit of a lost machine: when that was lost
-        self._refused: set[str] = set()  # units that every machine refuses, and that have been logged
-        #: units that have no machine, and why
+        #: How many units the last large pass examined for each machine on which it placed any.
+        self._units_per_machine = 1
+        #: Units to examine again after a delay.
+        self._waiting: set[str] = set()
+        #: Whether the last pass left work, such as a drain, that needs another pass after a delay.
+        self._is_pending = False
+        #: Whether machines may have changed, so that the placements of all global units must be checked.
+        self._machines_changed = False
+        #: Whether the next pass retries the unplaced and the waiting units, for example because capacity was freed.
+        self._room_changed = False
+        #: Where the next round-robin retry begins in the list of unplaced units.
+        self._retry_offset = 0
+        #: Whether a machine is being drained or is shutting down. A change of any unit's state may matter then.
+        self._is_draining = False
+        #: When each unit was last started because another unit names it in ``Upholds=``.
+        self._upheld: dict[str, float] = {}
+        #: For each unit that is failing over, the time at which its machine was lost.
+        self._recovering: dict[str, float] = {}
+        #: Units that every machine refuses, and about which a warning has been logged already.
+        self._refused: set[str] = set()
+        #: The units that could not be placed, each with the reason.
         self.unplaced: dict[str, str] = {}
+        #: The time from the loss of a machine until each of its units was running elsewhere.
         self.recovery_seconds = Histogram(RECOVERY_BOUNDS_S)
+        #: The number of placements that this scheduler has decided on.
         self.placements = 0
-        self.reschedules = Counter[Reason]()  # by reason
+        #: The number of units that had to leave their machines, by reason.
+        self.reschedules = Counter[Reason]()
 
     @property
     def braking(self) -> bool:
-        """Whether so many machines are lost that nothing moves."""
+        """Whether the brake is engaged: so many machines were lost at once that their units are not failed over."""
         return self._losses.braking
 
     def metrics(self) -> Iterator[Sample]:
-        """Decisions, and what could not be decided."""
+        """Yield the scheduler's metrics: its placements and moves, the unplaced units, and the failover times."""
         yield Sample("argosy_scheduler_active", self.active)
         yield Sample("argosy_scheduler_unplaced_units", len(self.unplaced))
         yield Sample("argosy_scheduler_brake", self.braking)
@@ -197,29 +231,36 @@ class Scheduler(LeaderActor):
             yield Sample("argosy_scheduler_reschedules", self.reschedules[reason], (reason,))
 
     def on_start(self) -> None:
-        """Wait for leadership; periodically retry what waits for a delay."""
+        """Subscribe to changes of leadership, and start the timer that retries unplaced and waiting units."""
         super().on_start()
         self.every(RETRY_S, self._retry)
 
     @handles(Unplaced)
     def _on_unplaced(self, message: Unplaced) -> dict[str, str]:
+        """Reply with the reason why each unplaced unit has no machine."""
         if message.units is None:
             return dict(self.unplaced)
         return {unit: self.unplaced[unit] for unit in message.units if unit in self.unplaced}
 
     @handles(Obstacles)
     def _on_obstacles(self, message: Obstacles) -> dict[str, Obstacle | None]:
-        if (view := self._view) is None:
+        """Reply with the obstacle of each requested unit that is unplaced and has a valid unit file."""
+        view = self._view
+        if view is None:
             return {}
         specs = {unit: view.specs.get(unit) for unit in message.units if unit in self.unplaced}
         return {unit: find_obstacle(spec, view.placements) for unit, spec in specs.items() if spec is not None}
 
     @handles(Stranded)
     def _on_stranded(self, message: Stranded) -> set[str]:
-        return {unit for unit in message.units if self._view is not None and is_stranded(self._view, unit)}
+        """Reply with the requested units that are waiting for a machine or a volume to become available again."""
+        view = self._view
+        if view is None:
+            return set()
+        return {unit for unit in message.units if is_stranded(view, unit)}
 
     def on_lead(self) -> None:
-        """Forget another term's losses and moves."""
+        """Discard the previous term's bookkeeping when the leader changes. The view remains valid, and is kept."""
         self._losses = Losses()
         self._recovering = {}
         self.unplaced = {}
@@ -233,36 +274,46 @@ class Scheduler(LeaderActor):
         self._is_view_new = True
 
     def on_current(self) -> None:
-        """Continue the work of the previous leader."""
-        self._arm()
+        """Schedule the first pass of this term, now that the mirrors have all that earlier leaders committed."""
+        self._schedule_pass()
 
     def on_mirror_ready(self) -> None:
-        """Build the view once all mirrors are complete."""
+        """Discard the view, because a mirror was loaded anew, and build a new one once all mirrors are complete."""
         self._view = None
         if self.is_mirrored:
-            view = self._view = View(self.items, spec_of, self._ports.clock.wall(), True)
+            view = View(self.items, spec_of, self._ports.clock.wall(), True)  # True: load the units gradually
+            self._view = view
             self._is_view_new = True
             self.start_task(self._read_view(view))
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
-        """Keep the view up to date; the leader examines the units that a change affects."""
+        """Apply a changed key to the view and, on the leader, queue the units that it affects for the next pass.
+
+        ``item`` is None if the key was deleted, and ``before`` is None if it was created.
+        """
         touched = self._view.update(key) if self._view is not None else set()
-        if key.startswith(APPS):  # its platforms matter only to the units that the release stores afterwards
+        if key.startswith(APPS):
+            # The view needs only an application's platforms, which apply to units that its release stores later.
             return
         self._recent.extend(touched)
         if not self.active:
-            self._arm()
+            self._schedule_pass()
             return
         if key.startswith(STATES):
             self._on_state(names_in(STATES, key)[1], item)
             return
         if key.startswith((MACHINES, ALIVE, ORDERS, STALLS)):
-            self._machines_changed = self._room_changed = True
+            self._machines_changed = True
+            self._room_changed = True
         elif key.startswith((VOLUME_OPERATIONS, REPLICATED)) or (item is None and key.startswith((PLACES, VOLUMES))):
             self._room_changed = True
-        is_own = self._is_own(key, item, touched)
+
+        # A change that the last pass did not make may invalidate its placements, unless it only creates a unit.
+        is_own = self._is_own_change(key, item, touched)
         if self._final and not is_own and not (before is None and key.startswith(UNITS)):
             self._final = set()
+
+        # Track the placements that machines have yet to claim. The units of a lost machine jump the queue.
         is_placed = item is not None and key.startswith(PLACES)
         if is_placed and before is None:
             machine, unit = names_in(PLACES, key)
@@ -272,14 +323,19 @@ class Scheduler(LeaderActor):
             self._due.add_urgent(touched)
         elif item is None and key.startswith(PLACES):
             self._unconfirmed.remove_placement(*names_in(PLACES, key))
+
         if is_placed or is_own:
             self._just_placed.update(touched)
         else:
             self._due.add(touched)
-        self._arm()
+        self._schedule_pass()
 
-    def _is_own(self, key: bytes, item: Item | None, units: set[str]) -> bool:
-        """Whether a change is a part of a final placement of the last pass."""
+    def _is_own_change(self, key: bytes, item: Item | None, units: set[str]) -> bool:
+        """Return whether a change is only the result of the last pass placing units that need no further check.
+
+        Such a pass writes the new placement. In a failover it also records the move, and deletes the placement on the
+        lost machine. ``units`` are the units that the change affects.
+        """
         if self._view is None or not units <= self._final:
             return False
         if item is None:
@@ -287,91 +343,123 @@ class Scheduler(LeaderActor):
         return key.startswith((PLACES, MOVES))
 
     def _on_state(self, unit: str, item: Item | None) -> None:
-        """Most changes of states need no decision: only ends, and those that others wait for."""
+        """Handle a change of a unit's state: confirm its placement, and record the recovery time after a failover.
+
+        Most state changes need no decision. The unit is queued for a pass only if its state was deleted, a machine is
+        being drained or shut down, or the state matters to a job, to ``Reschedule=`` or to a dependency.
+        """
         self._unconfirmed.remove(unit)
         view = self._view
         is_awaited = view is not None and (unit in view.watched or view.dependencies.is_involved(unit))
         if item is None or self._is_draining or is_awaited:
-            self._room_changed = self._room_changed or item is None
+            if item is None:
+                self._room_changed = True
             self._due.add([unit])
-            self._arm()
+            self._schedule_pass()
         if item is not None and unit in self._recovering:
             state = StateRecord.load(item.value)
             if state.active == "active" and state.health != "failing":
-                self.recovery_seconds.observe(self.now() - self._recovering.pop(unit))
+                lost_at = self._recovering.pop(unit)
+                self.recovery_seconds.observe(self.now() - lost_at)
 
     def _retry(self) -> None:
+        """Schedule a pass if any work is waiting, because a delay can end without any change in the store."""
         if self.active and (self.unplaced or self._is_pending or self._waiting):
             self._room_changed = True
-            self._arm()
+            self._schedule_pass()
 
-    def _arm(self) -> None:
-        if self._next is None:
-            self._next = self.after(DEBOUNCE_S, self._pass)
+    def _schedule_pass(self) -> None:
+        """Schedule a pass after the debounce delay, unless one is already scheduled."""
+        if self._pass_timer is None:
+            self._pass_timer = self.after(DEBOUNCE_S, self._pass)
 
-    def _hurry(self) -> None:
-        """Begin the next pass at once: there is no need to collect changes."""
-        if self._next is not None:
-            self._next.cancel()
-        self._next = self.after(0, self._pass)
+    def _schedule_pass_now(self) -> None:
+        """Schedule the next pass without the debounce delay, replacing one that is already scheduled."""
+        if self._pass_timer is not None:
+            self._pass_timer.cancel()
+        self._pass_timer = self.after(0, self._pass)
 
     # -- one pass ------------------------------------------------------------------------
 
     async def _pass(self) -> None:
-        """Decide and write; soon after a loss, only once it is known which other machines are silent."""
+        """Run one pass: decide on the units that are due, and write the decisions to the store.
+
+        Soon after a machine is lost, the pass first asks the Raft peer which other machines are silent, so that a large
+        outage engages the brake before any unit is moved. On a follower, a pass only updates the view's indexes.
+        """
         if not self.active:
-            self._next = None
+            self._pass_timer = None
             if self._view is not None:
                 self._view.begin(self._ports.clock.wall())
             return
-        silent: set[int] = set()
+        silent_leases: set[int] = set()
         was_ready = self._is_ready()
         if was_ready:
             self._losses.note(self._current_view(), self.now())
             if self._losses.are_recent:
                 try:
-                    silent = await self.ask(self.raft_ref, Silent(SILENT_S, KEEP_ALIVE_SHARE), 2.0)
-                except Exception:  # the Raft peer is restarting, or is no longer the leader
-                    self._next = None
-                    self._arm()
+                    silent_leases = await self.ask(self.raft_ref, Silent(SILENT_S, KEEP_ALIVE_SHARE), timeout=2.0)
+                except Exception:  # The Raft peer is restarting, or is no longer the leader.
+                    self._pass_timer = None
+                    self._schedule_pass()
                     return
-        self._next = None
+        self._pass_timer = None
+        # Readiness is checked again, because other messages were handled during the request above.
         if was_ready and self._is_ready() and not self._is_ahead():
-            await self._write(self._decide(silent))
+            turn = self._decide(silent_leases)
+            await self._write(turn)
         elif self._is_ready():
-            self._arm()
+            self._schedule_pass()
 
     def _is_ready(self) -> bool:
-        """Whether decisions can be made now."""
+        """Return whether a pass may decide now: this host leads, no write is in flight, and the view is complete."""
         return self.may_decide and self._view is not None and not self._is_reading
 
     async def _read_view(self, view: View) -> None:
-        """Complete a view in short turns."""
+        """Load a new view in small batches, so that the event loop stays responsive, and then schedule a pass.
+
+        Loading is abandoned if the view is replaced in the meantime.
+        """
         self._is_reading = True
         while self._view is view and not view.read_more(READ_KEYS_MAX):
             await self.sleep(0)
         if self._view is view:
             self._is_reading = False
-            self._arm()
+            self._schedule_pass()
 
     def _is_ahead(self) -> bool:
-        """Whether the machines are behind: with more placements, their claims would time out and be repeated."""
+        """Return whether so many placements are unconfirmed that the scheduler must let the machines catch up.
+
+        This is backpressure: with more placements, the machines' claims would time out and be repeated. Placements that
+        have been unconfirmed for too long are dropped from the count first.
+        """
         is_large = len(self.items(ALIVE)) >= LARGE_FLEET
-        self._unconfirmed.expire(self.now() - (_UNCONFIRMED_LARGE_S if is_large else UNCONFIRMED_S))
-        self._unconfirmed.expire(min(self._unconfirmed.lost_at, self.now() - UNCONFIRMED_S))  # a failover is waiting
+        timeout_s = _UNCONFIRMED_LARGE_S if is_large else UNCONFIRMED_S
+        self._unconfirmed.expire(self.now() - timeout_s)
+        # A failover must not wait long, so placements from before the latest loss always get the shorter timeout.
+        self._unconfirmed.expire(min(self._unconfirmed.lost_at, self.now() - UNCONFIRMED_S))
         return self._unconfirmed.units >= UNCONFIRMED_MAX or self._unconfirmed.machines > UNCONFIRMED_MACHINES_MAX
 
-    def _decide(self, silent: set[int]) -> Pass:
+    def _decide(self, silent_leases: set[int]) -> Pass:
+        """Run all phases of a pass on the units that are due, and return the decisions without writing them.
+
+        The order matters, because each phase sees the earlier phases' decisions in the view. ``silent_leases`` are the
+        IDs of the leases whose renewal is overdue.
+        """
         view = self._current_view()
         units = self._next_units(view)
         self._losses.note(view, self.now())
-        self._losses.brake(view, silent)
+        self._losses.brake(view, silent_leases)
         machines_changed = self._machines_changed
         self._machines_changed = False
         turn = Pass(view, units, self._losses)
+
+        # Bring the records of volumes up to date, since they restrict where units can run.
         mark_volumes(turn)
         create_volumes(turn)
         keep_data(turn)
+
+        # Take units off the machines that they must leave.
         drop_unwanted(turn)
         drain(turn)
         leave_halted(turn)
@@ -379,114 +467,160 @@ class Scheduler(LeaderActor):
         leave_engineless(turn)
         rebalance(turn, self.items(REBALANCE).get(REBALANCE))
         leave_failed(turn)
+
+        # Update the remaining placements, and find machines for the units and volumes that need one.
         update_places(turn)
         place_globals(turn, machines_changed)
         place_missing(turn, len(self.unplaced))
         move_volumes(turn)
+
+        # Act on units that have ended or were destroyed.
         react(turn, self._upheld)
         finish_jobs(turn)
         forget_destroyed(turn)
-        self._store_data(turn)
+
+        self._record_volume_locations(turn)
         self._keep_results(turn)
         return turn
 
     def _current_view(self) -> View:
-        """The view of what is stored now."""
+        """Return the view, reset to what is stored now: assumptions of the previous pass are dropped.
+
+        The first use of a view in a term also queues every unit, because the previous leader may have left work undone.
+        Units with a missing or outdated placement come first. The others are examined when nothing else is due,
+        beginning with those that changed most recently.
+        """
         view = self._view
         assert view is not None
         view.begin(self._ports.clock.wall())
         if self._is_view_new:
             self._is_view_new = False
-            self._due.set_idle(chain(dict.fromkeys(reversed(self._recent)), view.all_names()))
-            self._due.add(sorted(view.outdated.union(*view.missing.values())))
+            newest_first = dict.fromkeys(reversed(self._recent))
+            self._due.set_idle(chain(newest_first, view.all_names()))
+            outdated_or_missing = view.outdated.union(*view.missing.values())
+            self._due.add(sorted(outdated_or_missing))
             self.unplaced = {}
-            self._machines_changed = self._room_changed = True
+            self._machines_changed = True
+            self._room_changed = True
         return view
 
     def _next_units(self, view: View) -> list[str]:
-        """Return the units to examine: those that are due, and those whose decisions depend on them."""
+        """Take the next batch from the backlog, and return the sorted names of all units that this pass examines.
+
+        Besides the batch, these are the units that were just placed and need a check, and the units whose decisions
+        depend on the batch or on a new placement.
+        """
         if self._room_changed:
             self._room_changed = False
-            self._due.add([*self._unplaced_again(view), *sorted(self._waiting)])
+            self._due.add([*self._unplaced_to_retry(view), *sorted(self._waiting)])
             self._waiting = set()
-        most = PASS_MACHINES * self._units_per_machine if len(view.alive) > PASS_MACHINES else PASS_UNITS_MAX
-        knows_waits = not self._due.has_idle  # every unit has been examined in this term
-        units = self._due.take(min(most, PASS_UNITS_MAX), view.importance)
-        for unit in units:
-            if unit not in view.units:
+        batch_size = PASS_UNITS_MAX
+        if len(view.alive) > PASS_MACHINES:
+            batch_size = min(PASS_MACHINES * self._units_per_machine, PASS_UNITS_MAX)
+        # The view knows which units wait for which only after every unit has been examined in this term.
+        knows_waits = not self._due.has_idle
+        batch = self._due.take(batch_size, view.importance)
+        for unit in batch:
+            if unit not in view.units:  # The unit was destroyed.
                 self._recovering.pop(unit, None)
                 self._upheld.pop(unit, None)
-        placed = self._just_placed
+        just_placed = self._just_placed
         self._just_placed = set()
-        examined = view.dependencies.affected(placed.union(units), knows_waits)
-        examined.update(units, placed - self._final)
+        examined = view.dependencies.affected(just_placed.union(batch), knows_waits)
+        examined.update(batch, just_placed - self._final)
         view.dependencies.forget_waits(examined)
         return sorted(examined)
 
-    def _unplaced_again(self, view: View) -> list[str]:
-        """Units to try again that found no machine: the most important ones, and some of the others in turn."""
-        again = [unit for unit in view.ranked(self.unplaced) if unit not in self._due]
-        most = min(max(RETRY_COMPARISONS // max(1, len(view.alive)), RETRY_MIN), RETRY_MAX)
-        if len(again) <= most:
-            return again
-        first = self._first_retried % len(again)
-        self._first_retried += most // 2
-        return again[: most // 2] + (again[first:] + again[:first])[: most // 2]
+    def _unplaced_to_retry(self, view: View) -> list[str]:
+        """Return the unplaced units that this pass retries, within a budget that shrinks as the fleet grows.
 
-    def _store_data(self, turn: Pass) -> None:
-        """Store where volumes are, once no earlier version can lead: it would move their units regardless."""
+        If they do not all fit, half of the budget goes to the most important units. The other half goes round-robin
+        through all of them, so that none is starved.
+        """
+        candidates = [unit for unit in view.ranked(self.unplaced) if unit not in self._due]
+        affordable = RETRY_COMPARISONS // max(1, len(view.alive))
+        budget = min(max(affordable, RETRY_MIN), RETRY_MAX)
+        if len(candidates) <= budget:
+            return candidates
+        half = budget // 2
+        offset = self._retry_offset % len(candidates)
+        self._retry_offset += half
+        rotated = candidates[offset:] + candidates[:offset]
+        return candidates[:half] + rotated[:half]
+
+    def _record_volume_locations(self, turn: Pass) -> None:
+        """Add the writes that record which machine holds each volume that this pass has bound or changed.
+
+        Nothing is recorded while a voter runs a version that ignores these records, because as leader it would move
+        units away from their data regardless. The units with volumes are then examined again later.
+        """
         steps = list(turn.view.data_steps())
-        if steps and lacking(KEEPS_VOLUMES, (MachineRecord.load(item.value) for item in self.items(MACHINES).values())):
-            specs = turn.view.specs
-            turn.waiting.update(u for u in turn.units if (spec := specs.get(u)) is not None and spec.volumes)
+        if not steps:
+            return
+        machines = (MachineRecord.load(item.value) for item in self.items(MACHINES).values())
+        if lacking(KEEPS_VOLUMES, machines):
+            for unit in turn.units:
+                spec = turn.view.specs.get(unit)
+                if spec is not None and spec.volumes:
+                    turn.waiting.add(unit)
             return
         for guard, step in steps:
             turn.steps.add([guard], [step])
 
     def _keep_results(self, turn: Pass) -> None:
-        """Keep what later passes and the metrics need."""
+        """Copy from a finished pass what later passes and the metrics need, and warn of newly refused units."""
         self._final = turn.final
         self._waiting |= turn.waiting | turn.view.successors
         self._is_pending = turn.is_pending
-        if turn.view.is_checking:
+        if turn.view.is_checking:  # A MaxUnavailable= check needs more passes to cover all instances.
             self._room_changed = True
-            self._arm()
+            self._schedule_pass()
         self._is_draining = bool(turn.view.draining or turn.view.shutting_down)
         self.placements += turn.placed
         if len(turn.units) >= PASS_MACHINES:
-            self._units_per_machine = len(turn.units) // (len(turn.targets) or 1) or 1
+            machine_count = len(turn.targets) or 1
+            self._units_per_machine = len(turn.units) // machine_count or 1
         self.reschedules += turn.moved
-        for unit, seconds in turn.recovering.items():
-            self._recovering.setdefault(unit, self.now() - seconds)
+        for unit, seconds_since_loss in turn.recovering.items():
+            self._recovering.setdefault(unit, self.now() - seconds_since_loss)
         for unit in turn.units:
             self.unplaced.pop(unit, None)
         self.unplaced |= turn.unplaced
-        fresh = [unit for unit in turn.refused if unit not in self._refused]
-        self._refused = {unit for unit in self._refused if unit in self.unplaced}.union(fresh)
-        if fresh:
-            some = "; ".join(f"{unit}: {self.unplaced[unit]}" for unit in fresh[:REFUSED_LOGGED_MAX])
-            logger.warning("units that no machine takes, %d: %s (`argosy unit why UNIT`)", len(fresh), some)
+
+        newly_refused = [unit for unit in turn.refused if unit not in self._refused]
+        still_refused = {unit for unit in self._refused if unit in self.unplaced}
+        self._refused = still_refused.union(newly_refused)
+        if newly_refused:
+            reasons = "; ".join(f"{unit}: {self.unplaced[unit]}" for unit in newly_refused[:REFUSED_LOGGED_MAX])
+            logger.warning("units that no machine takes, %d: %s (`argosy unit why UNIT`)", len(newly_refused), reasons)
 
     async def _write(self, turn: Pass) -> None:
-        """Write the decisions, round by round; examine units again whose conditions failed."""
+        """Write the decisions of a pass to the store, and schedule the next pass if there may be more to do.
+
+        The transactions are written in rounds, each of which relies on the rounds before it. If a transaction's
+        conditions fail or its outcome is unknown, the remaining rounds are dropped and all units of the pass are queued
+        again.
+        """
         rounds = turn.steps.rounds()
         for transactions in rounds:
-            pause = 0.0
+            retry_delay_s = 0.0
             try:
                 if await self.decide_all(transactions):
                     continue
             except NotWritten as error:
                 logger.info("placements were not written: %s", error)
-                pause = WRITE_RETRY_S
+                retry_delay_s = WRITE_RETRY_S
+            # The round has failed, so the pass must be decided again from what is stored.
             self._final = set()
             self._due.add(turn.units)
-            self._machines_changed = self._room_changed = True
-            if pause:
-                self.after(pause, self._arm)
+            self._machines_changed = True
+            self._room_changed = True
+            if retry_delay_s:
+                self.after(retry_delay_s, self._schedule_pass)
             else:
-                self._arm()
+                self._schedule_pass()
             return
         if rounds and self._due.has_queued:
-            self._hurry()
+            self._schedule_pass_now()
         elif rounds or self._due:
-            self._arm()
+            self._schedule_pass()
