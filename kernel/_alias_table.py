@@ -405,6 +405,7 @@ NAMES = {
     "cli.unit_commands:read_file": "cli.units.files:read_file",
     "cli.unit_commands:unit_logs": "cli.commands.logs:unit_logs",
     "cli.volume_commands:PIECE_S": "actors.blobs.kinds:VOLUME_TIMEOUT_S",
+    "fleet.apps.confinement:written_volumes": "fleet.apps._retired:written_volumes",
     "fleet.apps.release:CANCELED": "fleet.apps.release_history:CANCELED",
     "fleet.apps.release:CHECKED_SETTLE_S": "fleet.deploy.health:CHECKED_SETTLE_S",
     "fleet.apps.release:SETTLE_S": "fleet.deploy.health:SETTLE_S",

@@ -231,6 +231,7 @@ def test_no_file_is_unused() -> None:
         "cli.main",
         "cli.etcd",
         "cli.apps.backups.__main__",
+        "fleet.apps._retired",
         "host.backup",
         "host.removal",
         "runners.backup.tracer",

@@ -12,6 +12,8 @@ from contextlib import suppress
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
+from kernel._aliases import keep_old_names
+
 from ..container.powers import written_by
 from ..container.seal import time_zone_mounts
 from ..container.section import ContainerSpec, named_volumes
@@ -197,13 +199,8 @@ def _without_samples(text: str, replacement: str) -> str:
     return re.sub("|".join(_SAMPLES), replacement, text)
 
 
-def written_volumes(unit: str, text: str) -> set[str]:
-    """The volumes that the containers of a file may change; ``*`` stands for the name of any instance."""
-    return {storage.name for storage in written_by_file(unit, text) if storage.kind == VOLUME}
-
-
 def synced_volumes(unit: str, text: str) -> set[tuple[str, str]]:
-    """Likewise, the volumes that get the edits of a folder, each with the version of that."""
+    """Return the volumes that get a folder's edits, each with the folder's version; ``*`` stands for any instance."""
     found: set[tuple[str, str]] = set()
     for name in variants(unit, text) if unit.endswith(".service") else ():
         with suppress(ValueError):
@@ -355,3 +352,6 @@ def _powers(inner: ContainerSpec, harmless: Collection[str] = ()) -> list[str]:
         *(["a privileged hook, and so control"] if inner.has_privileged_hook else []),
         *(f"a {key}= with a variable" for key in sorted(inner.late_keys & _NEEDED_EARLY)),
     ]
+
+
+keep_old_names(globals())

@@ -398,10 +398,6 @@ def _timeout_both(draft: Draft[UnitSpec], value: str) -> None:
     draft.spec.timeout_stop_sec = draft.spec.timeout_start_sec
 
 
-def _dump_command(draft: Draft[UnitSpec], value: str) -> None:
-    draft.spec.dump_command = tuple(draft.words(value))
-
-
 _volume_storage = _list("volume_storage", lambda draft, value: [volume_storage.parse(draft.words(value))])
 
 
