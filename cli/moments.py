@@ -69,7 +69,8 @@ def _time_of_day(text: str, now: float, after: float) -> float:
 
 def _as_printed(text: str, now: float) -> float:
     """``Nov 23 08:00:00``, as events and logs are printed."""
-    year, seconds = time.localtime(now).tm_year, ":%S" * (text.count(":") == 2)
+    year = time.localtime(now).tm_year
+    seconds = ":%S" if text.count(":") == 2 else ""
     moment = datetime.strptime(f"{year} {text}", f"%Y %b %d %H:%M{seconds}")
     return (moment if moment.timestamp() <= now + 86400 else moment.replace(year=year - 1)).timestamp()
 

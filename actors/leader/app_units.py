@@ -53,7 +53,10 @@ class UnitStates:
 
     def _part(self, application: str, name: str) -> Seen:
         stored = self.stored
-        units = stored.instances(name) if names.parse(name).is_template else [name] * (name in stored)
+        if names.parse(name).is_template:
+            units = stored.instances(name)
+        else:
+            units = [name] if name in stored else []
         runs = {unit: self._run(unit, stored[unit].record) for unit in units}
         if name not in stored:
             is_foreign = any(self.owner(unit) != application for unit in units)

@@ -123,12 +123,11 @@ class VolumeWork:
         if operation.spares and room.size and not prepared.is_shared:
             space = (await self._workers.inspect(operation.target, volume)).space
             if space.free - room.size < (reserve := 2 * kept.low_mark(space.size)):
+                alternative = kept.NO_KEEP if operation.keeps else ""
                 raise VolumeError(
                     f"on {operation.target_name}: {format_size(room.size)} are needed, {format_size(space.free)} are "
                     f"free, and {format_size(reserve)} must stay free while the disk keeps data from before a restore; "
-                    "make room, for example with 'argosy volume snapshots VOLUME --delete NAME'"
-                    + kept.NO_KEEP
-                    * operation.keeps
+                    f"make room, for example with 'argosy volume snapshots VOLUME --delete NAME'{alternative}"
                 )
         return prepared
 

@@ -143,7 +143,10 @@ class VolumeUpkeep(LeaderActor):
 
     async def _take(self, key: bytes, began: float, name: str, records: dict[str, ReplicatedVolume]) -> str:
         known, spent_s = self._attempted.pop(key, (began, 0.0))
-        spent_s, started, users = spent_s * (known == began), self.now(), moments.users_of(self.items, records.values())
+        if known != began:
+            spent_s = 0.0
+        started = self.now()
+        users = moments.users_of(self.items, records.values())
         try:
             return await moments.take(self._workers, self._taker(), name, records, users, spent_s < _ATTEMPTS_S)
         except Exception:

@@ -217,7 +217,8 @@ def snapshots(lab: Lab) -> list[Row]:
         tags.reverse()
         file.write_text(original.replace("\nvolumes:\n", "\n" + _SIDE.format(image=tags[0])))
         with _writing(album, waits[name]):
-            album.project.deploy(*[name] * (name != "argosy"))
+            options = [] if name == "argosy" else [name]
+            album.project.deploy(*options)
         release = album.site.json("app", "releases", "album")[-1]
         if release["warning"] or (name == "argosy") != bool(album.site.json("volume", "snapshots", PHOTOS)):
             raise RuntimeError(f"release {release['release']} has other snapshots than it should: {release['warning']}")
@@ -248,7 +249,8 @@ def _writing(album: Album, waits: list[float]) -> Iterator[None]:
         while not is_over.wait(0.05):
             begun, caption = time.monotonic(), f"{time.time_ns():x}"
             is_acknowledged = album.request("photos", "--data", caption)
-            album.acknowledged += [caption] * bool(is_acknowledged)
+            if is_acknowledged:
+                album.acknowledged.append(caption)
             waits.append(time.monotonic() - begun if is_acknowledged else float("inf"))
 
     (writer := threading.Thread(target=write)).start()

@@ -39,8 +39,9 @@ def notes(session: ClientSession, application: str, folders: Mapping[str, Synced
         try:
             answer = session.try_call(file_verbs.COMPARE(application, volume, sync.pack(folder.tree.without_data())))
         except (RemoteError, ClientTimeout, UnreachableError) as error:
-            then = "what the service has written stays, and its log names conflicts"
-            warnings += [f"it was not compared with {folder.path}: {error}; {then}"] * bool(folder.tree.children)
+            if folder.tree.children:
+                then = "what the service has written stays, and its log names conflicts"
+                warnings.append(f"it was not compared with {folder.path}: {error}; {then}")
         else:
             for report in msgspec.convert(answer, list[sync.Report]):
                 yield from (Note(volume, text) for text in report.changes())

@@ -127,9 +127,10 @@ def _in_namespace(application: str, files: list[UnitFile], network: str) -> Unit
 
     def completed(file: UnitFile, parts: list[DropIn]) -> list[DropIn]:
         added = space.additions(file.name, whole(file, parts), network)
-        return [DropIn(part.path, space.rewrite(part.content)) for part in parts] + [DropIn(_ADDED, added)] * bool(
-            added
-        )
+        dropins = [DropIn(part.path, space.rewrite(part.content)) for part in parts]
+        if added:
+            dropins.append(DropIn(_ADDED, added))
+        return dropins
 
     space, found = Namespace(application, [(file.name, whole(file, file.dropins)) for file in files]), Units([], {})
     for file in files:

@@ -93,7 +93,7 @@ def deploy(
     """Rehearse a release, and return its plan once it has begun in production; otherwise print the report and exit."""
     name, fields = release.name, msgspec.structs.asdict(release)
     plan: dict[str, Any] = session.call(
-        app_verbs.PLAN.of(msgspec.structs.replace(release, backed_up="later" * backs_up))
+        app_verbs.PLAN.of(msgspec.structs.replace(release, backed_up="later" if backs_up else ""))
     )
     if not plan["changes"]:
         return plan

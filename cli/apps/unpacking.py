@@ -54,7 +54,8 @@ def unpack(stream: IO[bytes], folder: Path, name: str, keeps_owners: bool = Fals
         top = parts if top is None else top
         if ".." in parts or parts[: len(top)] != top:
             raise tarfile.TarError(f"{path!r} is outside of what was asked for")
-        return (name,) * bool(name) + parts[len(top) :]
+        inside = parts[len(top) :]
+        return (name, *inside) if name else inside
 
     with tarfile.TarFile(fileobj=_Forward(stream)) as archive:  # type: ignore[arg-type]
         while (member := archive.next()) is not None:

@@ -116,7 +116,8 @@ def app_backup(
     task = session.fetch(verbs.BACKUP.query_of(request), REPOSITORY_S)
     if verify not in (None, NOW):
         warn(str(rehearsals.run_or_schedule(session, Purpose.DRILL, drill, no_block).parts[0]))
-    made = task_outcome(session, task, no_block, f"{name} is {'being ' * no_block}backed up")
+    message = f"{name} is being backed up" if no_block else f"{name} is backed up"
+    made = task_outcome(session, task, no_block, message)
     if verify == NOW and not made.status:
         return rehearsals.run_or_schedule(session, Purpose.DRILL, drill, no_block)
     return made
@@ -217,7 +218,8 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
     task = session.fetch(verbs.RESTORE.query_of(replace(args, snapshot=backup.id)), REPOSITORY_S)
     can_undo = plan.keeps and plan.replaces and not args.data_only
     undo = f"argosy app rollback {args.name} --data" if can_undo else ""
-    return task_outcome(session, task, no_block, f"{args.name} is {'being ' * no_block}restored", undo)
+    message = f"{args.name} is being restored" if no_block else f"{args.name} is restored"
+    return task_outcome(session, task, no_block, message, undo)
 
 
 def back_up_now(session: ClientSession, name: str) -> str:

@@ -74,7 +74,8 @@ def _lines(report: Report) -> Iterator[tuple[str, str]]:
         if names:
             yield f"{label}: {', '.join(names)}", style
     count = len(report.problems)
-    found = f"{count} problem{'s' * (count != 1)}" if count else "no problems"
+    noun = "problem" if count == 1 else "problems"
+    found = f"{count or 'no'} {noun}"
     yield found + (" in what could be checked" if report.unchecked else ""), "bold"
 
 

@@ -106,6 +106,7 @@ def image_prune(session: ClientSession, dry_run: bool) -> Answer:
     machines = sorted(answer["machines"].items())
     for machine, cleaned in machines:
         lines += [f"{machine}: removed {show.cell(names.shortened(one))} from its engine" for one in cleaned["images"]]
-        lines += [f"{machine}: freed {format_size(cleaned['bytes'])} of layers"] * bool(cleaned["bytes"])
+        if cleaned["bytes"]:
+            lines.append(f"{machine}: freed {format_size(cleaned['bytes'])} of layers")
     problems = [f"{machine}: {cleaned['problem']}" for machine, cleaned in machines if cleaned["problem"]]
     return Answer(answer, *(lines or ["no image is unused"]), warnings=problems, status=FAILED if problems else 0)

@@ -55,10 +55,9 @@ def secret_list(session: ClientSession) -> Answer:
 
 def _names(session: ClientSession, kind: str) -> Answer:
     rows = [row for row in session.call(secret_verbs.LIST()) if row["kind"] == kind]
-    return Answer(
-        rows,
-        Table(rows, [(kind.upper(), "name"), *[("USER", lambda row: row.get("username", ""))] * (kind == "registry")]),
-    )
+    if kind == "registry":
+        return Answer(rows, Table(rows, [("REGISTRY", "name"), ("USER", lambda row: row.get("username", ""))]))
+    return Answer(rows, Table(rows, [(kind.upper(), "name")]))
 
 
 @secret.command("delete")

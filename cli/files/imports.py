@@ -74,10 +74,10 @@ def import_folders(
     for volume, folder in imports.items():
         if volume in known:
             place = known[volume]["machine"] or "the replicated storage"
-            edits = ", and gets only your edits" * (volume in synced)
+            edits = ", and gets only your edits" if volume in synced else ""
             notes.append(f"{folder} is not imported: the volume {volume} exists on {place}{edits}")
         elif (size := _measure(folder, volume, dry_run)) is not None:
-            once = ", once" * (volume not in synced)
+            once = "" if volume in synced else ", once"
             notes.append(f"{folder} ({format_size(size)}) is imported into the new volume {volume}{once}")
             sizes[volume] = size
     if sizes and not dry_run:

@@ -113,7 +113,8 @@ def build(name: str, wanted: BuildFile, folder: Path, tags: list[str]) -> str:
         done = _run(*arguments, folder=folder, shows_output=sys.stderr.isatty(), variables=wanted.variables)
         if done.returncode:
             tail = "".join(f"\n  {line}" for line in (done.stdout or "").splitlines()[-TAIL_LINES:])
-            raise ImageError(f"{folder / name}: the build failed{':' * bool(tail)}{tail}")
+            failure = f"{folder / name}: the build failed"
+            raise ImageError(f"{failure}:{tail}" if tail else failure)
     return image_id(tags[0])  # with BuildKit and the containerd store, --iidfile has a digest that is no id
 
 

@@ -109,10 +109,8 @@ class FileReader:
         if path.endswith(companions.SUFFIXES):
             return UnitFile("any.container", companions.user_of(file.name), _shown(path), [self._companion(file)])
         self._read.add(file.absolute())
-        if file.suffix == ".pod":  # Quadlet takes one without any key
-            content += "\n\n[Pod]\nServiceName=\n" * (
-                not any(s.section == "Pod" for s in syntax.read("", content).settings)
-            )
+        if file.suffix == ".pod" and not any(setting.section == "Pod" for setting in syntax.read("", content).settings):
+            content += "\n\n[Pod]\nServiceName=\n"  # Quadlet accepts a pod without any key
         try:
             file_name = names.of_file(file.name)
             name = names.parse(file_name)

@@ -50,7 +50,7 @@ def skipped_note(folder: Path, skipped: list[Path], wanted: str) -> str:
         return ""
     kinds = (*names.FILE_SUFFIXES, *names.FOREIGN, ".d")
     ordered = sorted(skipped, key=lambda path: not any(suffix.lower() in kinds for suffix in path.suffixes))
-    shown = ", ".join(path.name + "/" * path.is_dir() for path in ordered[:SKIPPED_SHOWN_MAX])
+    shown = ", ".join(f"{path.name}/" if path.is_dir() else path.name for path in ordered[:SKIPPED_SHOWN_MAX])
     more = f" and {len(skipped) - SKIPPED_SHOWN_MAX} more" if len(skipped) > SKIPPED_SHOWN_MAX else ""
     return f"{folder}: skipped, because hidden or not {wanted}: {shown}{more}"
 

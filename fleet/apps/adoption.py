@@ -210,9 +210,10 @@ class Adopter:
                 if place in new:
                     yield _Candidate(new[place], mount.source, machine, finding, mount.project)
                 elif place not in kept and (not mount.source.startswith("/") or place in untied):
+                    source = mount.source if mount.source.startswith("/") else f"the volume {mount.source}"
                     self._result.warnings.append(
                         f"Compose's service {mount.service} has data at {mount.target}, which no unit keeps: it stays "
-                        f"in {'the volume ' * (mount.source[0] != '/')}{mount.source} on {self._name(machine)}"
+                        f"in {source} on {self._name(machine)}"
                     )
 
     def _may_adopt(self, one: _Candidate) -> bool:
@@ -374,7 +375,8 @@ class Adopter:
             result.copies.append(Copy(volume, one.source, self._name(one.machine), one.finding.stamp))
             result.notes.append(f"{self._where(one)} is copied into {volume}, and kept; --no-adopt starts without it")
         else:
-            result.notes.append(f"{one.use.unit} uses {self._where(one)}{', which is empty' * one.finding.is_empty}")
+            remark = ", which is empty" if one.finding.is_empty else ""
+            result.notes.append(f"{one.use.unit} uses {self._where(one)}{remark}")
 
     def _leave(self, one: _Candidate, obstacle: str, is_meant: bool) -> None:
         text = f"{one.use.unit} does not get {self._where(one)}: {obstacle}"

@@ -44,7 +44,7 @@ _DROPPED = {
 def unit_names(service: str) -> list[str]:
     """The names for the one-off containers of a unit or template; of the latter they are the first instance."""
     name = names.parse(service)
-    instance = "@1" * ("@" in service)
+    instance = "@1" if "@" in service else ""
     return [f"{name.prefix}-run-{number}{instance}.service" for number in range(1, RUNS_MAX + 1)]
 
 
@@ -80,13 +80,17 @@ def lines_of(spec: UnitSpec, content: str, options: RunOptions, machine: str) ->
         if not (machine and section == "X-Fleet"):
             lines.append((section, key, value))
     lines += [*given, ("Container", "HealthCmd", "none"), ("Service", "Type", "oneshot")]
-    lines += [("X-Argosy", "Priority", "0")] * (spec.container is not None and spec.container.is_sealed)
+    if spec.container is not None and spec.container.is_sealed:
+        lines.append(("X-Argosy", "Priority", "0"))
     if options.is_detached:
         lines += [("X-Argosy", "OneOff", "detached"), ("X-Argosy", "RemoveAfter", "10s")]
     else:  # its output may be a dump, which belongs in no log
         lines += [("Service", "RemainAfterExit", "yes"), ("Container", "LogDriver", "none")]
         lines += [("Container", "OpenStdin", "yes"), ("X-Argosy", "OneOff", "attached")]
-    return [*lines, ("X-Argosy", "OnPartition", "stop"), *[("X-Fleet", "MachineID", machine)] * bool(machine)]
+    lines.append(("X-Argosy", "OnPartition", "stop"))
+    if machine:
+        lines.append(("X-Fleet", "MachineID", machine))
+    return lines
 
 
 def read_only(lines: list[Line], targets: Collection[str]) -> list[Line]:
@@ -166,8 +170,8 @@ def _of_options(application: str, options: RunOptions) -> Iterator[tuple[str, st
         "PublishPort": [*options.ports],
         "AddCapability": [*options.cap_add],
         "DropCapability": [*options.cap_drop],
-        "Privileged": ["yes" * options.is_privileged],
-        "Tty": ["yes" * options.has_terminal],
+        "Privileged": ["yes"] if options.is_privileged else [],
+        "Tty": ["yes"] if options.has_terminal else [],
     }
     yield from ((key, value) for key, values in plain.items() for value in values if value)
 

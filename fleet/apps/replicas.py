@@ -32,10 +32,10 @@ def template_text(spec: UnitSpec, content: str) -> str:
     is_placed = spec.machine_id or spec.machine_of or spec.conflicts or spec.is_global
     if not is_placed and set(writes.written(spec)).difference(spec.movable_volumes):
         text += f"\n\n[X-Fleet]\nMachineOf={spec.name.full}"
-    return dialect.marked(
-        f"{text}\n\n[X-Argosy]\nReachable=healthy\nSpread=machine\n" + "[Install]\nAlias=\n" * bool(spec.aliases),
-        like=content,
-    )
+    text += "\n\n[X-Argosy]\nReachable=healthy\nSpread=machine\n"
+    if spec.aliases:
+        text += "[Install]\nAlias=\n"
+    return dialect.marked(text, like=content)
 
 
 def refusal(first: UnitSpec, second: UnitSpec, count: int, machines: int) -> str:

@@ -90,7 +90,7 @@ class Replicator:
             result.refusals.append(f"the volume {volume} is replicated, but {why}; 'argosy volume localize' it first")
         for line in choices.asked(volume, users):
             if line.kind != record.kind:
-                then = ", then 'argosy volume replicate'," * (line.kind != "local")
+                then = "" if line.kind == "local" else ", then 'argosy volume replicate',"
                 result.warnings.append(
                     f"{volume} stays a {record.kind} volume; 'argosy volume localize {volume}'{then} converts it"
                 )
@@ -142,7 +142,9 @@ class Replicator:
 
     def _describe(self, volume: str, record: ReplicatedVolume, verb: str) -> None:
         result, users = self._result, self._users[volume]
-        size = format_size(record.size) + ", growing as it fills" * record.grows
+        size = format_size(record.size)
+        if record.grows:
+            size += ", growing as it fills"
         writes = "every write waits for replication" if record.sync else "only synced writes wait for replication"
         result.notes.append(f"{volume} {verb} a replicated {record.kind} volume ({size}); {writes}")
         templates = [spec.name.template for spec in users if spec.name.template]

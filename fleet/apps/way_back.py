@@ -40,7 +40,9 @@ def alternatives(record: AppRecord, now: float) -> list[int]:
 
 def command(name: str, leave: Sequence[str] = (), before: int = 0) -> str:
     """The command line of a rollback with data."""
-    options = [*["--before", str(before)] * bool(before), *(word for volume in leave for word in ("--leave", volume))]
+    options = ["--before", str(before)] if before else []
+    for volume in leave:
+        options += ["--leave", volume]
     return shlex.join(["argosy", "app", "rollback", name, "--data", *options])
 
 
@@ -51,6 +53,8 @@ def advice(name: str, record: AppRecord, now: float) -> tuple[str, str]:
         text = f"If release {undone.number} has changed the data, restore the data from before that release"
         local = () if undone.backed_up else undone.before.local
         if undone.backed_up or not undone.before.problem:
-            return text + f", except in {', '.join(local)}, which has no copy" * bool(local), command(name, local)
+            if local:
+                text += f", except in {', '.join(local)}, which has no copy"
+            return text, command(name, local)
     text = "There is no snapshot to return to. Deploy a version that works with the data as it is, or restore a backup"
     return text, f"argosy app backups {shlex.quote(name)}"

@@ -170,7 +170,7 @@ def _add_options(context: Context, unit: Unit, build: Build, text: UnitText) -> 
             f"{name}={_location(context, text, origin, place)}" for name, place in build.additional_contexts.items()
         ],
     }
-    text.add_words("no_cache", "PodmanArgs", ["--no-cache"] * build.no_cache)
+    text.add_words("no_cache", "PodmanArgs", ["--no-cache"] if build.no_cache else [])
     for option, values in options.items():
         text.add_words("", "PodmanArgs", [f"--{option}={value}" for value in values])
 

@@ -49,10 +49,13 @@ def decide(context: Context) -> Reading:
         expands = had if had is not None or not has_templates else not against
     in_doubt = [unit for unit in context.units.values() if lacks_policy(unit)]
     if has_templates or (in_doubt and (kind != COMPOSE or any(unit.service.deploy != Deploy() for unit in in_doubt))):
-        effects = [_RESTARTS[kind]] * bool(in_doubt)
-        effects += [f"templates such as {{{{.Task.Slot}}}} {'are replaced' if expands else 'stay'}"] * has_templates
+        effects = [_RESTARTS[kind]] if in_doubt else []
+        if has_templates:
+            effects.append(f"templates such as {{{{.Task.Slot}}}} {'are replaced' if expands else 'stay'}")
         others = " or ".join(f"'{EXTENSION}: {{kind: {one}}}'" for one in (COMPOSE, STACK) if one != kind)
-        assumption = f"assumed to be {_NAMES[kind]}" + f", because {why}" * bool(why)
+        assumption = f"assumed to be {_NAMES[kind]}"
+        if why:
+            assumption += f", because {why}"
         report.note(_PLACE, f"{assumption}: {', and '.join(effects)}; to change that, add {others} at the top")
     return Reading(kind, context.source.version, expands)
 
@@ -70,10 +73,10 @@ def _kind_of_new_file(context: Context, against: str) -> tuple[str, str]:
     if overlay and not against:
         return STACK, f"of {overlay}"
     if sign := overlay or next((f"the template in {name}" for name, one in services.items() if _templates(one)), ""):
-        return EITHER, f"of {sign}" + f" and {against}" * bool(against)
+        return EITHER, f"of {sign} and {against}" if against else f"of {sign}"
     if not against and (hint := next(_hints_of_swarm(context, services), "")):
         return EITHER, f"of {hint}"
-    return COMPOSE, f"of {against}" * bool(against)
+    return COMPOSE, f"of {against}" if against else ""
 
 
 # -- applications that are deployed ---------------------------------------------------------------------
@@ -129,7 +132,8 @@ def _deployed_expansion(context: Context) -> bool | None:
             if value and TEMPLATE.search(value):
                 expanded = _expanded(value, values)
                 if live.get(key) == value:
-                    found.update([False] * (expanded != value))
+                    if expanded != value:
+                        found.add(False)
                 elif live.get(key) == expanded or any(f"{key}={expanded}{end}" in texts for end in '"\n'):
                     found.add(True)
     return any(found) if found else None

@@ -94,13 +94,19 @@ def _dependencies(context: Context, unit: Unit, awaited: Collection[str]) -> Non
 
 def _add_start_order(unit: Unit, other: Unit, is_required: bool, restarts: bool) -> None:
     """A template is named as a whole, so that scaling it changes no other file."""
-    for key in [START_REQUIRES if is_required else START_AFTER] + [RESTART_WITH] * restarts:
+    keys = [START_REQUIRES if is_required else START_AFTER]
+    if restarts:
+        keys.append(RESTART_WITH)
+    for key in keys:
         unit.text.add("depends_on", f"X-Argosy.{key}", other.file.removesuffix(".container") + ".service")
 
 
 def _add_systemd_dependency(unit: Unit, other: Unit, is_required: bool, restarts: bool) -> None:
     """The nearest that machines before 0.4.0 can read."""
-    for key in ["Requires", "After"] if is_required else ["Wants", "After"] + ["PartOf"] * restarts:
+    keys = ["Requires" if is_required else "Wants", "After"]
+    if restarts and not is_required:  # Requires= already passes restarts on
+        keys.append("PartOf")
+    for key in keys:
         unit.text.add("depends_on", f"Unit.{key}", " ".join(other.instances()))
 
 

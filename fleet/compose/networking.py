@@ -149,9 +149,9 @@ def _ports(unit: Unit) -> None:
     for port, published, count in runs:
         address = f"[{port.host_ip}]" if ":" in port.host_ip else port.host_ip
         written = f"{address}:{_range(published, count) if published else ''}:{_range(port.target, count)}"
-        unit.network_text.add(
-            "ports", "PublishPort", written.lstrip(":") + f"/{port.protocol}" * (port.protocol != "tcp")
-        )
+        if port.protocol != "tcp":
+            written += f"/{port.protocol}"
+        unit.network_text.add("ports", "PublishPort", written.lstrip(":"))
         _explain_address(unit, port)
     text.add("expose", "ExposeHostPort", *service.expose)
     if runs:

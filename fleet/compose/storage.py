@@ -174,7 +174,9 @@ class Storage:
             elif mount.type == "tmpfs":
                 limits = {"size": mount.tmpfs.size, "mode": contents.octal(mount.tmpfs.mode)}
                 given = [f"{key}={value}" for key, value in limits.items() if value]
-                _add_tmpfs(unit, _ORIGIN, mount.target, given + ["ro"] * mount.read_only)
+                if mount.read_only:
+                    given.append("ro")
+                _add_tmpfs(unit, _ORIGIN, mount.target, given)
             else:
                 text.refuse(_ORIGIN, f"the type {mount.type} is not supported: use volume, bind or tmpfs")
 
@@ -201,7 +203,7 @@ class Storage:
         else:
             self._check_nesting(unit, path)
             is_writable = kind is Kind.FILE and self._may_write_to_copy(unit, mount)
-            contents.ship(context, unit, _ORIGIN, path, mount.target, mount=WRITABLE * is_writable)
+            contents.ship(context, unit, _ORIGIN, path, mount.target, mount=WRITABLE if is_writable else "")
             if mount.read_only:
                 text.note(_ORIGIN, f"{shown} is shipped with each release")
             elif is_writable:
@@ -294,7 +296,7 @@ class Storage:
     def _add_path(self, unit: Unit, mount: Mount) -> None:
         path, options = mount.source, mount.bind or BindOptions(create_host_path=False)
         creates = options.create_host_path and not path.endswith(".sock")
-        _add_mount(unit, path, mount, [options.selinux, options.propagation, "create" * creates])
+        _add_mount(unit, path, mount, [options.selinux, options.propagation, "create" if creates else ""])
         if folders.is_engine_socket(path):
             unit.text.warn(
                 _ORIGIN, f"{path} shows only the containers of one machine, and gives root access to that machine"
@@ -324,7 +326,7 @@ class Storage:
             self.needs[unit.name].external.update([name] if model.has_own_name(key, volume) else ())
         elif not mount.read_only:
             self.needs[unit.name].writes_remotely = True
-        _add_mount(unit, f"{name}.volume", mount, ["nocopy" * mount.volume.nocopy, self._subpath(unit, mount)])
+        _add_mount(unit, f"{name}.volume", mount, ["nocopy" if mount.volume.nocopy else "", self._subpath(unit, mount)])
 
     def _subpath(self, unit: Unit, mount: Mount) -> str:
         """The option of Volume= that mounts only a part of a volume; empty for the whole."""
@@ -351,8 +353,9 @@ class Storage:
         if kind not in KINDS:
             unit.text.refuse(origin, f"storage: {kind[:80]!r} is not one of {', '.join(KINDS)}")
         elif self._context.source.is_upgraded:
-            options = [f"size={str(extension.size).upper().removesuffix('B')}"] * (extension.size != "")
-            options += [f"sync={'yes' if extension.sync else 'no'}"] * (extension.sync is not None)
+            options = [f"size={str(extension.size).upper().removesuffix('B')}"] if extension.size != "" else []
+            if extension.sync is not None:
+                options.append("sync=yes" if extension.sync else "sync=no")
             unit.text.add_words(origin, "X-Argosy.VolumeStorage", [name, kind, *options])
         elif kind != "local":
             unit.text.refuse(origin, "needs Argosy 0.4.0 on all machines; finish the upgrade first")
@@ -369,7 +372,7 @@ class Storage:
         waits = of_images.is_database(
             unit.service.image, (one.target for one in self._mounts(unit.name) if not one.source)
         )
-        text.add_verbatim(_ORIGIN, "Volume", f"{name}:{target}" + ":nocopy" * mount.volume.nocopy)
+        text.add_verbatim(_ORIGIN, "Volume", f"{name}:{target}:nocopy" if mount.volume.nocopy else f"{name}:{target}")
         text.add_verbatim(_ORIGIN, "X-Argosy.MovableVolumes", name)
         text.add(_ORIGIN, "X-Argosy.OnVolumeLoss", "wait" if waits else "start-empty")
         text.note(_ORIGIN, f"the volume at {target} is kept as {name.replace('%i', 'N')}; {of_images.fate(waits)}")
@@ -398,7 +401,7 @@ class Storage:
 
 
 def _add_mount(unit: Unit, source: str, mount: Mount, options: list[str]) -> None:
-    given = ",".join(filter(None, ["ro" * mount.read_only, *options]))
+    given = ",".join(filter(None, ["ro" if mount.read_only else "", *options]))
     unit.text.add(_ORIGIN, "Volume", f"{source}:{mount.target}:{given}".removesuffix(":"))
 
 

@@ -77,7 +77,8 @@ def _mounts_system(spec: ContainerSpec) -> bool:
         path = _normal(written)
         if f"{path}/".startswith(own) or (_USERS_DEVICES.fullmatch(path) and not is_written):
             continue
-        if path.endswith((".sock", ".socket")) or any(_overlaps(path, one) for one in _PRIVATE + _TRUSTED * is_written):
+        protected = _PRIVATE + _TRUSTED if is_written else _PRIVATE
+        if path.endswith((".sock", ".socket")) or any(_overlaps(path, other) for other in protected):
             return True
     return False
 

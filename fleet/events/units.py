@@ -78,7 +78,8 @@ def of_state(names: str, now: StateRecord | None, before: StateRecord | None, ti
     if not is_first and count > len(ended) == len(now.runs) > 0:
         reason = "its machine could not report them in time; the unit's log may say why"
         unlisted = count - len(ended)
-        yield Note("restarted", f"has restarted {unlisted} time{'s' * (unlisted > 1)}", TROUBLE, unit, machine, reason)
+        noun = "times" if unlisted > 1 else "time"
+        yield Note("restarted", f"has restarted {unlisted} {noun}", TROUBLE, unit, machine, reason)
     restarted = ended[:count] if before is not None else ended[-1:] * count
     for run in restarted:
         reason, cause = _why(run.result, run.exit, now, before)
@@ -138,8 +139,10 @@ def _why(result: str, how: str, now: StateRecord, before: StateRecord | None) ->
         reason = _RESULTS[result]
     elif not how:
         reason = {"success": "ended", "signal": "killed"}.get(result, "one of its commands failed")
+    elif how.startswith("exit"):
+        reason = how
     else:
-        reason = how if how.startswith("exit") else f"killed by {how}" + " (core dumped)" * (result == "core-dump")
+        reason = f"killed by {how} (core dumped)" if result == "core-dump" else f"killed by {how}"
     if now.problem:
         reason += f": {now.problem}"
     for state in (now, before):

@@ -111,7 +111,8 @@ class Paths(msgspec.Struct):
 
     def __str__(self) -> str:
         more = self.count - len(self.named)
-        return ", ".join(self.named) + f" and {more} more" * bool(more)
+        named = ", ".join(self.named)
+        return f"{named} and {more} more" if more else named
 
 
 class Report(msgspec.Struct):

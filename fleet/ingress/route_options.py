@@ -68,8 +68,8 @@ class RouteOptions(Record, frozen=True, omit_defaults=True):
             ("timeout", f"{self.timeout_s}s" if self.timeout_s else ""),
             ("protocol", self.protocol),
         ]
-        switches = ["sticky"] * self.is_sticky + ["strip-prefix"] * self.strips_prefix
-        return [f"{key}={value}" for key, value in values if value] + switches
+        switches = [("sticky", self.is_sticky), ("strip-prefix", self.strips_prefix)]
+        return [f"{key}={value}" for key, value in values if value] + [key for key, is_on in switches if is_on]
 
 
 NO_OPTIONS = RouteOptions()

@@ -195,7 +195,10 @@ def _login(route: str, users: str) -> Iterator[str]:
 def _stickiness(route: str, has_tls: bool) -> Iterator[str]:
     """The cookie names a server, alike on all machines.  HAProxy's own cookies would keep a draining one in use."""
     digest = short_digest(route.encode())
-    cookie, attributes = f"argosy-{digest[:8]}", "Path=/; HttpOnly; SameSite=Lax" + "; Secure" * has_tls
+    cookie = f"argosy-{digest[:8]}"
+    attributes = "Path=/; HttpOnly; SameSite=Lax"
+    if has_tls:
+        attributes += "; Secure"
     yield f"http-request set-var(txn.server) req.cook({cookie})"
     yield f"acl is_draining var(txn.server),concat(:{digest}) -m str -f {FLAGS}"
     yield "use-server %[var(txn.server)] if { var(txn.server) -m sub : } !is_draining"

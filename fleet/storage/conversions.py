@@ -64,7 +64,10 @@ def refusal(operation: VolumeOperation, ledger: Ledger) -> str:
         return f"the backup has {format_size(operation.total_bytes)}, and the volume {format_size(record.size)}; {how}"
     read = [one for one in ledger.snapshots_of(record) if one.name == operation.snapshot]
     why = "" if operation.discards else ledger.snapshot_shortage([record], read)
-    return why and f"there is no room for a snapshot of the present data: {why}" + kept.NO_KEEP * bool(operation.clone)
+    if not why:
+        return ""
+    alternative = kept.NO_KEEP if operation.clone else ""
+    return f"there is no room for a snapshot of the present data: {why}{alternative}"
 
 
 def record_after(before: VolumeOperation, after: VolumeOperation, ledger: Ledger) -> ReplicatedVolume | None:

@@ -55,7 +55,10 @@ def _of_survey(cluster: StorageCluster, survey: Survey, now: float) -> Iterator[
 
 def _of_clocks(cluster: StorageCluster, clocks: Mapping[str, float], now: float) -> Iterator[Notice]:
     if clocks and (spread := max(clocks.values()) - min(clocks.values())) >= SKEW_S:
-        middle = median([*clocks.values(), *[0.0] * (len(clocks) == 2)])  # the leader's decides between two
+        offsets = list(clocks.values())
+        if len(offsets) == 2:
+            offsets.append(0.0)  # the leader's clock decides between two members
+        middle = median(offsets)
         worst = max(sorted(clocks), key=lambda name: abs(clocks[name] - middle))
         detail = f"{spread:.1f} s {'ahead of' if clocks[worst] > middle else 'behind'} another member's"
         yield from (

@@ -88,12 +88,13 @@ def name_for(cause: str, subject: int | str, time: float) -> str:
 
 def release_name(number: int, time: float, yields: bool) -> str:
     """The name of a snapshot before a release."""
-    return name_for(RELEASE, f"{number}{_YIELDS * yields}", time)
+    return name_for(RELEASE, f"{number}{_YIELDS}" if yields else str(number), time)
 
 
 def restore_name(operation: str, source: str, time: float) -> str:
     """The name for the data that an operation with this id replaces; ``source``: its backup or snapshot."""
-    return name_for(RESTORE, operation.lower() + _RETURNS * is_name(source), time)
+    suffix = _RETURNS if is_name(source) else ""
+    return name_for(RESTORE, operation.lower() + suffix, time)
 
 
 def repair_name(time: float) -> str:

@@ -44,11 +44,12 @@ def of_quorum(voters: Voters) -> list[Problem]:
         f"{some(names)}: {what}" for names, what in ((silent, "not responding"), (unable, "cannot write")) if names
     ]
     reason = f"{count - len(silent) - len(unable)} of {count} voters are working ({'; '.join(causes)})"
+    noun = "voter" if count == 1 else "voters"
     problem = Problem(
         check=Check.QUORUM,
         id="quorum-margin",
         summary="the cluster stops if one more voter fails",
-        reason=reason if causes else f"it has only {count} voter{'s' * (count != 1)}",
+        reason=reason if causes else f"it has only {count} {noun}",
         remedy="Add machines until the cluster has three voters",
         fix=argosy("machine", "add", "USER@HOST"),
         details=argosy("cluster", "status"),
@@ -58,7 +59,7 @@ def of_quorum(voters: Voters) -> list[Problem]:
             problem,
             id=id_of(Kind.NO_QUORUM),
             severity=Severity.CRITICAL,
-            summary="the cluster has no quorum" + " that can write" * bool(unable),
+            summary="the cluster has no quorum that can write" if unable else "the cluster has no quorum",
             reason=reason if causes else "no leader is known",
         )
     if unable:
@@ -210,7 +211,7 @@ def no_backup(volume: str, machine: str, has_service: bool, app: str = "", is_re
         check=Check.BACKUPS,
         id=f"no-backup/{volume}",
         machine=machine,
-        summary=f"volume {volume} has no {'regular ' * has_service}backup",
+        summary=f"volume {volume} has no regular backup" if has_service else f"volume {volume} has no backup",
         reason=risk if not has_service else "no backup schedule is active for it",
         remedy="Set a password once (argosy secret set restic-password), and schedule backups to a repository "
         "elsewhere",
@@ -236,12 +237,13 @@ def slow_default() -> Problem:
 
 def no_health_check(unit: str, app: str) -> Problem:
     """A service counts as well for as long as its process exists."""
+    in_compose = "healthcheck: to its Compose service, or " if app else ""
     return Problem(
         check=Check.HEALTH_CHECKS,
         id=f"no-health-check/{unit}",
         summary=f"{unit} has no health check",
         reason="if it hangs, it keeps getting requests, and an update that breaks it is not rolled back",
-        remedy=f"Add {'healthcheck: to its Compose service, or ' * bool(app)}HealthCheck= to [X-Argosy] in its file",
+        remedy=f"Add {in_compose}HealthCheck= to [X-Argosy] in its file",
         fix=deploy_again(app),
     )
 

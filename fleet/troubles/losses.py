@@ -13,13 +13,14 @@ from .trouble import Severity, Trouble, argosy, deploy_again
 
 def volume_gone(unplaced: Trouble, volume: str, machine: str, has_repository: bool) -> Trouble:
     """The trouble of a unit whose volume is on a machine that has left the cluster."""
+    repository = [] if has_repository else ["REPOSITORY"]
     return replace(
         unplaced,
         machine=machine,
         reason=f"its volume {volume} was on {machine}, which is no longer in the cluster",
         remedy=f"Restore the volume; without a backup, '{argosy('volume', 'forget', volume)}' starts the unit with an "
         "empty volume",
-        fix=argosy("volume", "restore", volume, *["REPOSITORY"] * (not has_repository), "--machine", "MACHINE"),
+        fix=argosy("volume", "restore", volume, *repository, "--machine", "MACHINE"),
     )
 
 
@@ -54,10 +55,11 @@ def voided(access: Access) -> Access:
 
 def void_grants(grants: Sequence[tuple[str, Access]], shows_names: bool) -> list[Problem]:
     """One problem for each of these grants; for a caller who may not list them, one for all."""
+    noun = "grant" if len(grants) == 1 else "grants"
     problem = Problem(
         check=Check.CERTIFICATES,
         id="void-grant",
-        summary=f"{len(grants)} grant{'s' * (len(grants) != 1)} of the old cluster must be renewed",
+        summary=f"{len(grants)} {noun} of the old cluster must be renewed",
         reason="the cluster was restored from a snapshot, and accepts no earlier certificate or token",
         remedy="An administrator can see the commands that renew them",
         fix=argosy("doctor"),

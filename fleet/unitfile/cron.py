@@ -66,7 +66,8 @@ def _of_cron(words: list[str]) -> list[str]:
     minute, hour, day, month = (_listed(own, *field[1:3]) for own, field in zip(values[:4], _FIELDS, strict=False))
     weekdays = ",".join(_DAYS[number].title() for number in sorted({number % 7 for number in values[4]}))
     if words[2].startswith("*") or words[4].startswith("*"):
-        return [f"{weekdays} " * (words[4] != "*") + f"*-{month}-{day} {hour}:{minute}"]
+        event = f"*-{month}-{day} {hour}:{minute}"
+        return [event if words[4] == "*" else f"{weekdays} {event}"]
     return [f"*-{month}-{day} {hour}:{minute}", f"{weekdays} *-{month}-* {hour}:{minute}"]
 
 

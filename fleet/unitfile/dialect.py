@@ -40,7 +40,9 @@ def dialect_of(stored: str) -> Dialect:
 
 def marked(text: str, like: str = "") -> str:
     """The stored text of a file that is to be read in the current dialect; with the stamp if ``like`` has it."""
-    text = unmarked(text) + _STAMP * is_stamped(like)
+    text = unmarked(text)
+    if is_stamped(like):
+        text += _STAMP
     return text + _marker(text)
 
 
@@ -60,7 +62,8 @@ def unmarked(stored: str) -> str:
     end = len(stored)
     while _ends_in_marker(stored, end):
         end -= _MARKER_CHARS
-        end -= len(_STAMP) * stored.endswith(_STAMP, 0, end)
+        if stored.endswith(_STAMP, 0, end):
+            end -= len(_STAMP)
     return stored[:end]
 
 

@@ -88,9 +88,10 @@ def parse(source: str, options: str) -> ShippedFile:
     parts = [part for part in target.split("/") if part not in ("", ".")]
     if not parts or ".." in parts or "\0" in target:
         raise ValueError(f"target={target}: expected a name or a path without .., such as target=site")
+    root = "/" if target.startswith("/") else ""
     return ShippedFile(
         source,
-        "/" * target.startswith("/") + "/".join(parts),
+        root + "/".join(parts),
         secrets.number(given, "mode", 0, 8) if "mode" in given else None,
         secrets.number(given, "uid", 0, 10),
         secrets.number(given, "gid", 0, 10),

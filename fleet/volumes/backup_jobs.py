@@ -176,7 +176,10 @@ class BackupJob:
         """The file of the service that makes one backup of each volume."""
         options = [f"--keep={self.rules.plain_keep}", f"--max-pause={self.max_pause:g}"]
         options += [f"--tag={tag}" for tag in self.tags]
-        options += [f"--series={self.series}"] * bool(self.series) + ["--with-files"] * self.with_files
+        if self.series:
+            options.append(f"--series={self.series}")
+        if self.with_files:
+            options.append("--with-files")
         secrets = backups.secrets_of(self.repository).items()
         return _UNIT.format(
             volumes=" ".join(self.volumes),

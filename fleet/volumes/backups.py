@@ -178,7 +178,7 @@ def choose_dump(snapshots: Sequence[Snapshot], volume: str, wanted: str) -> Snap
 
 def warning(snapshot: Snapshot) -> str:
     """What to tell whoever restores a backup; empty if it is safe, and not another cluster's."""
-    found = [f"was made by {origin(snapshot.cluster, False)}"] * snapshot.is_foreign
+    found = [f"was made by {origin(snapshot.cluster, False)}"] if snapshot.is_foreign else []
     if snapshot.is_damaged:
         found.append("is damaged in the repository, so its restore will probably fail")
     elif not snapshot.is_safe:

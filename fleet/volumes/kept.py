@@ -61,7 +61,11 @@ class Reclaimed(Record, frozen=True):
 def of_operation(operation: VolumeOperation) -> list[Kept]:
     """What a restore keeps once it is done: the volume's own data first, then what ``--overwrite`` has replaced."""
     is_left = operation.source not in ("", operation.target) and not operation.sets_aside
-    places = [False] * is_left + [True] * operation.replaces if operation.keeps else []
+    places = []  # for each copy, whether it is staged
+    if operation.keeps and is_left:
+        places.append(False)
+    if operation.keeps and operation.replaces:
+        places.append(True)
     found = []
     for digits, is_staged in enumerate(places, 6):
         name = snapshots.restore_name(operation.id[:digits], operation.snapshot, operation.began)

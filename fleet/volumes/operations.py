@@ -289,7 +289,8 @@ def _end(operation: VolumeOperation, facts: Facts, reason: str) -> Update:
 def _complete(operation: VolumeOperation, facts: Facts) -> Update:
     """The volumes belong to the target.  A restore on another machine deletes nothing: the source may be newer."""
     done = replace(operation, phase=DONE, since=facts.now, leftovers=(operation.target,))
-    done = replace(done, done_bytes=done.total_bytes, kept_until=(facts.now + snapshots.KEPT_S) * done.keeps)
+    kept_until = facts.now + snapshots.KEPT_S if done.keeps else 0.0
+    done = replace(done, done_bytes=done.total_bytes, kept_until=kept_until)
     copies = _released(operation, facts)
     if facts.is_shared:
         local = VolumeCopy(operation.target_name, operation.units[-VOLUME_UNITS_MAX:])

@@ -239,7 +239,8 @@ class BackupRun:
         info = os.stat(folder)
         root = f"{backups.ROOT_TAG}{info.st_uid}:{info.st_gid}:{stat.S_IMODE(info.st_mode):o}"
         options = [*self._options(volume, tag, root, *_layout_tags(folder)), repository.time_option(instant)]
-        options += ["--force"] * reads_all
+        if reads_all:
+            options.append("--force")
         if any(not name.startswith(backups.STAGING_PREFIX) for name in os.listdir(folder)):
             snapshot, self._has_saved = repository.save_files(folder, options, check), True
             return snapshot

@@ -123,9 +123,12 @@ class _Merge:
                 if entry is not None and entry.is_link and entry.has_content_of(child):
                     continue  # its token would let a release delete it
                 has_arrived = self._update(folder, entry, child, known) if entry else self._add(folder, child)
-            tokens += [child.token] * has_arrived
+            if has_arrived:
+                tokens.append(child.token)
             is_complete &= has_arrived
-        self._remember(folder, [node.token] * (is_complete and not folder.path) + tokens)
+        if is_complete and not folder.path:
+            tokens.insert(0, node.token)
+        self._remember(folder, tokens)
         return is_complete
 
     def _mark(self, entry: _Entry, known: set[bytes]) -> Mark | None:
@@ -163,14 +166,17 @@ class _Merge:
     def _add(self, folder: _Entry, node: Node) -> bool:
         path = os.path.join(folder.path, node.name)
         if self._is_dry or (node.kind is not Kind.FOLDER and _write(folder, node, Origin.RELEASE)):
-            self._report.added.add(path + b"/" * (node.kind is Kind.FOLDER))
+            self._report.added.add(path + b"/" if node.kind is Kind.FOLDER else path)
             return True
         if node.kind is Kind.FOLDER:
             with suppress(FileExistsError):
                 os.mkdir(folder.at(node.name))
             with folder.child(node.name) as made:
                 if made is not None and made.is_folder:
-                    _give(made.handle, folder, stat.S_IMODE(folder.info.st_mode) & ~(0o077 * node.is_private))
+                    mode = stat.S_IMODE(folder.info.st_mode)
+                    if node.is_private:
+                        mode &= ~0o077
+                    _give(made.handle, folder, mode)
                     return self._folder(_Entry(made.descriptor, path), node)
         self._report.conflicts.add(path)
         return False

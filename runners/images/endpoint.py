@@ -130,7 +130,7 @@ class Endpoint:
         kind = manifest.MEDIA_TYPE if is_manifest else "application/octet-stream"
         head = _head(HTTPStatus.OK, self._blobs[digest], kind, f"Docker-Content-Digest: {digest}")
         if is_manifest or not with_body:
-            writer.write(head + self._manifest * with_body)
+            writer.write(head + self._manifest if with_body else head)
             return
         try:
             async with aclosing(self._read(digest)) as parts:

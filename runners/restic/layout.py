@@ -87,7 +87,8 @@ def scan(path: str) -> Layout:
                     if not _is_utf8(target := os.readlink(entry.name, dir_fd=entry.parent)):
                         links[os.fsencode(entry.path[1:])] = os.fsencode(target)
             elif stat.S_ISREG(info.st_mode) and info.st_ino not in linked:
-                linked.update([info.st_ino] * (info.st_nlink > 1))
+                if info.st_nlink > 1:
+                    linked.add(info.st_ino)
                 empty = _hole_bytes(entry) if info.st_blocks * 512 + len(_BLOCK) <= info.st_size else 0
                 size, holes = size + info.st_size - empty, holes + empty
                 if empty >= max(HOLE_BYTES_MIN, info.st_size // 4) and info.st_nlink == 1 and _is_utf8(entry.path):

@@ -264,7 +264,9 @@ class Restic:
         is_locking = "--no-lock" not in arguments and arguments[0] != "init"
         holder = locks.Holder(self._holders if is_locking else None, self.address)
         # it must not outlive this process: it would save a copy that is being deleted
-        command = ["setpriv", "--pdeathsig", "KILL", *(locks.named(holder.name) * (is_locking and locks.can_name()))]
+        command = ["setpriv", "--pdeathsig", "KILL"]
+        if is_locking and locks.can_name():
+            command += locks.named(holder.name)
         may_have_lock = False
         try:
             with (

@@ -52,7 +52,9 @@ def salvaged(pack: bytes, blobs: Iterable[Blob], key: MasterKey) -> bytes:
         if len(sealed) == blob.length >= _NONCE_BYTES + _CODE_BYTES and hmac.compare_digest(
             code, _code(key, nonce, text)
         ):
-            kind = int(blob.type == "tree") + 2 * bool(blob.uncompressed_length)
+            kind = 1 if blob.type == "tree" else 0
+            if blob.uncompressed_length:
+                kind += 2  # the types of compressed blobs are 2 and 3
             lengths = [blob.length, *filter(None, [blob.uncompressed_length])]
             header += struct.pack(f"<B{len(lengths)}I", kind, *lengths) + bytes.fromhex(blob.id)
             data += sealed

@@ -86,7 +86,8 @@ class Search:
         """The output of grep.  The expression is not among its arguments, which every user of the machine can see."""
         with open(linux.memfd_create("expression"), "w+b", buffering=0) as file:
             file.write(self._wanted.pattern.encode(errors="replace") + b"\n")
-            command = [*_GREP, *["--ignore-case"] * self._wanted.ignore_case, f"--file=/dev/fd/{file.fileno()}"]
+            options = ["--ignore-case"] if self._wanted.ignore_case else []
+            command = [*_GREP, *options, f"--file=/dev/fd/{file.fileno()}"]
             environment = {"PATH": os.environ.get("PATH", os.defpath), "LC_ALL": "C.UTF-8"}
             pipe = subprocess.PIPE
             with subprocess.Popen(

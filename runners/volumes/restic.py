@@ -53,7 +53,8 @@ def snapshots(repository: Repository, create: bool, cluster: str = "") -> list[S
     if create:  # first: for a bucket that does not exist, restic 0.18 tries to list it for 15 minutes
         try:
             must_ask = FIRST_FORMAT in repository.variables and driver(repository).version() >= _SECOND_FORMAT_SINCE
-            _query(repository, ["init", *["--repository-version=1"] * must_ask], OPEN_S)
+            options = ["--repository-version=1"] if must_ask else []
+            _query(repository, ["init", *options], OPEN_S)
         except VolumeError as error:
             refusal = None if re.search("already (exists|initialized)", str(error)) else error
     try:
@@ -116,7 +117,8 @@ def _restore(restic: Restic, snapshot: str, folder: str, target: int, layout: La
     """The sparse files come first, so that restic sets the attributes of their directories afterwards."""
     sparse = layout.sparse[: layouts.SPARSE_FILES_MAX]
     options = [_excluded(one.path) for one in sparse if _restore_sparse(restic, snapshot, target, one, check)]
-    options += ["--sparse"] * _restores_holes(restic, layout)
+    if _restores_holes(restic, layout):
+        options.append("--sparse")
     with restic.reading(["restore", "--quiet", *options, "--target", folder, snapshot], check) as call:
         call.read(-1)
     if layout.holes >= layouts.HOLE_BYTES_MIN:

@@ -200,7 +200,7 @@ async def check_others(call: Call, address: str, machines: Iterable[str]) -> Non
     """Open a repository on these machines, and on those that may run the service; this one has opened it."""
     fleet = call.fleet
     voters = [machine for machine, one in fleet.machines().items() if one.role != "agent" and fleet.is_alive(machine)]
-    share = ", so a directory must be a share that they all mount" * address.startswith("/")
+    share = ", so a directory must be a share that they all mount" if address.startswith("/") else ""
     rule, here = f"the voters and the volumes' machines must open the same repository{share}", call.host.machine
 
     async def ids_on(machine: str) -> set[str]:

@@ -65,7 +65,9 @@ async def plan_data(
         async with view_of(call) as view:
             result = Adopter(name, search, survey, view.state).decide(specs, wanted, live)
     if result.adopted and call.keeps_rights:
-        how = "an administrator deploys this release" + ", or --no-adopt starts without it" * bool(result.copies)
+        how = "an administrator deploys this release"
+        if result.copies:
+            how += ", or --no-adopt starts without it"
         raise Forbidden(f"only administrators can adopt data, such as {result.adopted[0]}: {how}")
     for copy in result.copies:
         if host_paths.is_copy_of_path(copy.volume, copy.source):

@@ -188,7 +188,7 @@ def _check_room(ledger: Ledger, found: DataRollback, no_keep: bool) -> None:
     overwritten = [one for one in records.values() if one.kind != "block" or found.backup]
     needing = overwritten if no_keep else list(records.values())
     if needing and (why := ledger.snapshot_shortage(needing, read)):
-        how = kept.NO_KEEP * (len(needing) > len(overwritten))
+        how = kept.NO_KEEP if len(needing) > len(overwritten) else ""
         raise Failed(f"nothing was stopped, because there is no room to keep the present data: {why}{how}")
 
 
@@ -197,11 +197,11 @@ def _refusal(call: Call, record: AppRecord, found: DataRollback, moment: Moment,
     if lacking:
         why = f" ({moment.problem})" if moment.problem and not moment.copies else ""
         problem = f"there is no copy of {', '.join(lacking[:5])} from before release {found.undoes}{why}"
-    leave = "--leave VOLUME keeps the present data of a volume; " * bool(moment.copies)
+    leave = "--leave VOLUME keeps the present data of a volume; " if moment.copies else ""
     return f"nothing was stopped, because {problem}; {leave}{_other_ways(call, found.app, record, found.undoes)}"
 
 
 def _other_ways(call: Call, name: str, record: AppRecord, tried: int) -> str:
     others = [str(one) for one in way_back.alternatives(record, call.wall()) if one != tried]
-    before = f"--before {' or '.join(others[-3:])} chooses another moment; " * bool(others)
+    before = f"--before {' or '.join(others[-3:])} chooses another moment; " if others else ""
     return f"{before}'argosy app backups {name}' lists what 'argosy app restore' can bring back"

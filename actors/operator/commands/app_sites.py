@@ -49,7 +49,8 @@ async def sites_of(call: Call, units: Iterable[str]) -> list[Site]:
     for route, tls in routes[:SITES_MAX]:
         host = host_of(route)
         scheme, port, usual = ("http", http, 80) if tls is Tls.NONE else ("https", https, 443)
-        url = f"{scheme}://{host}{f':{port}' * (port != usual)}{route.removeprefix(host) or '/'}"
+        authority = host if port == usual else f"{host}:{port}"
+        url = f"{scheme}://{authority}{route.removeprefix(host) or '/'}"
         state, detail = _certificate(certificates.get(host)) if tls is not Tls.NONE else ("none", "")
         if route in passed:
             state, detail = "passthrough", ""

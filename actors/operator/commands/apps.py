@@ -303,7 +303,8 @@ def _condition(part: Part, seen: Seen, units: list[str], down: list[str]) -> tup
     ailing = [unit for unit in down if unit in seen.runs and seen.runs[unit].is_launched]
     if ailing:
         first = seen.runs[ailing[0]].state
-        return "failed" if first.failed else "degraded", f"{ailing[0]}: " * (len(units) > 1) + first.reason
+        reason = f"{ailing[0]}: {first.reason}" if len(units) > 1 else first.reason
+        return "failed" if first.failed else "degraded", reason
     if down:
         return "stopped" if len(down) == len(units) else "degraded", f"not started: {', '.join(down[:5])}"
     if failed := [run.state.reason for run in seen.runs.values() if run.state.failed and not units]:
@@ -350,7 +351,7 @@ def _about_stage(unit: str, stage: str, deployment: Deployment, seen: Seen, part
         return "the job is not interrupted; 'argosy app rollback' stops it"
     for name, run in seen.runs.items() if stage in ("starting", "updating") else ():
         if (run.is_ailing or run.is_held) and run.is_launched:
-            return f"{name}: " * (name != unit) + run.state.reason
+            return run.state.reason if name == unit else f"{name}: {run.state.reason}"
     return seen.active.reason if seen.active is not None else ""
 
 
@@ -368,9 +369,8 @@ def _summary(fleet: FleetMirror, name: str, record: AppRecord, services: list[Se
     elif ailing := [row for row in services if row.healthy < row.units or row.state == "missing"]:
         is_stopped = all(row.state in ("stopped", "completed", "idle") for row in services)
         state, detail = "stopped" if is_stopped else "degraded", ", ".join(f"{r.unit}: {r.state}" for r in ailing[:3])
-        detail += f"; it has been failing since release {newest.number} was rolled back" * bool(
-            newest.relapse and not is_stopped
-        )
+        if newest.relapse and not is_stopped:
+            detail += f"; it has been failing since release {newest.number} was rolled back"
     else:
         state = "running" if record.window is None else "maintenance"
     if record.window is not None and state != "maintenance":
@@ -493,7 +493,7 @@ async def _backup_units(call: Call, name: str) -> dict[str, str]:
     prefixes = [key_of(UNITS, f"{kind}.{name}.") for kind in ("backup", "restore")]
     keys = await call.read(lambda store: [key for one in prefixes for key, _ in store.range(one, prefix_end(one))])
     units = [unit for key in keys if tasks.is_unit_of(name, unit := name_in(UNITS, key))][:_BACKUP_UNITS_MAX]
-    return {unit: _repository(call.fleet, unit) * (unit == tasks.backup_unit(name)) for unit in units}
+    return {unit: _repository(call.fleet, unit) if unit == tasks.backup_unit(name) else "" for unit in units}
 
 
 async def _end_volume_backups(call: Call, deleted: list[str], within: float) -> dict[str, str]:

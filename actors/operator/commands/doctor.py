@@ -131,8 +131,13 @@ async def _unused_programs(call: Call) -> list[Program]:
     config = config_of(await call.read(lambda store: store.live.get(CONFIG), linearizable=False))
     if config is None:
         return [HAPROXY, LEGO]
-    # an ingress that is limited to some machines refuses to start there, which is reported as the unit's problem
-    return [HAPROXY] * bool(config.machine_metadata) + [LEGO] * (not config.acme_dns)
+    programs = []
+    if config.machine_metadata:
+        # an ingress that is limited to some machines refuses to start there, which is reported as the unit's problem
+        programs.append(HAPROXY)
+    if not config.acme_dns:
+        programs.append(LEGO)
+    return programs
 
 
 async def _check_units(call: Call, findings: Findings) -> None:

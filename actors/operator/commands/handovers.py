@@ -71,7 +71,7 @@ def _some_units(known: StoredUnits, name: str) -> list[str]:
     """A stored unit, or as many instances of a template as can be replaced at once."""
     if name in known and names.parse(name).is_template:
         return list(islice(known.scan_instances(name), AT_ONCE_MAX))
-    return [name] * (name in known)
+    return [name] if name in known else []
 
 
 def refuse_older_machines(fleet: FleetMirror, handovers: Collection[Handover]) -> None:

@@ -96,8 +96,10 @@ def _check_machines(call: Call, args: BeginArguments) -> list[str]:
             f"{args.name} is for {args.platform}, and the machines are {', '.join(others)}; "
             "build it for them, with --platform or with Arch= in its .build file"
         )
+    if not others:
+        return []
     remedy = f"give its units MachineMetadata=architecture={manifest.architecture_of(args.platform)}"
-    return [f"{args.name} is for {args.platform}, and some machines are {', '.join(others)}: {remedy}"] * bool(others)
+    return [f"{args.name} is for {args.platform}, and some machines are {', '.join(others)}: {remedy}"]
 
 
 def _check_count(store: Store, name: str, digest: str, older: list[str]) -> None:

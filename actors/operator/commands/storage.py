@@ -116,7 +116,8 @@ async def enable(call: Call, args: EnableArguments) -> StorageReport:
         raise Failed("the storage's machines are being changed; 'argosy storage status' shows the progress")
     if devices:
         changed, applicants = await _admit(call, cluster, devices, args.size)
-        seed = AES256K * (item is None and await _all_have_aes256k(call, applicants)) + draw() + draw()
+        uses_aes256k = item is None and await _all_have_aes256k(call, applicants)
+        seed = (AES256K if uses_aes256k else "") + draw() + draw()
         keys = {SERVER_SEED: seed, CLIENT_KEY: derive_key(seed, f"client.{cluster.user}")} if item is None else {}
         await _store(call, item, changed, [await _secret(call, name, value) for name, value in keys.items()])
     report = await _settled(call, args.within)

@@ -219,13 +219,13 @@ def _planned(call: Call, view: FleetView, draft: VolumeOperation) -> VolumeOpera
     movable = {volume for unit in plan.units for volume in view.state.units[unit].movable_volumes}
     is_restore = operations.title(draft) == "restore" and not draft.application
     stale = _dependents(view, draft.volume, plan.units) if is_restore else []
-    notes = [
-        f"restart {', '.join(stale[dependents.DEPENDENTS_MAX :][:5])} and other dependents yourself: there are too many"
-    ]
+    notes = []
+    if left_out := stale[dependents.DEPENDENTS_MAX :]:
+        notes.append(f"restart {', '.join(left_out[:5])} and other dependents yourself: there are too many")
     return replace(
         draft,
         dependents=tuple(stale[: dependents.DEPENDENTS_MAX]),
-        notes=(*draft.notes, *notes * (len(stale) > dependents.DEPENDENTS_MAX)),
+        notes=(*draft.notes, *notes),
         spares=draft.keeps or any(one.kept_until and one.kept_bytes and one.target == draft.target for one in stored),
         volumes=plan.volumes,
         copied=plan.copied,

@@ -101,7 +101,8 @@ def choose_snapshot(fleet: FleetMirror, ledger: Ledger, volume: str, wanted: str
         return snapshots.choose(snapshots_of(fleet, ledger, volume), volume, wanted)
     except ValueError as error:
         is_local = ledger.active(volume) is None and wanted.startswith(snapshots.RELEASE)
-        raise Missing(str(error) + "; only replicated volumes get one before a release" * is_local) from None
+        hint = "; only replicated volumes get one before a release" if is_local else ""
+        raise Missing(f"{error}{hint}") from None
 
 
 async def _draft_from_backup(call: Call, args: RestoreArguments, record: ReplicatedVolume | None) -> VolumeOperation:

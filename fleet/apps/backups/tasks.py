@@ -60,7 +60,7 @@ class RestoreRecord(Record, frozen=True, omit_defaults=True):
 
 def backup_unit(application: str, is_extra: bool = False) -> str:
     """The service that backs an application up; ``is_extra``: once, to another repository than its timer does."""
-    return f"backup.{application}{'.extra' * is_extra}.service"
+    return f"backup.{application}.extra.service" if is_extra else f"backup.{application}.service"
 
 
 def backup_timer(application: str) -> str:

@@ -79,7 +79,9 @@ class CloneRecord(Record, frozen=True, omit_defaults=True):
 
     def summary(self, now: float) -> str:
         """What it is, and how long it stays."""
-        what = f"clone of {self.source}" + f" (backup {self.backup[:8]})" * bool(self.backup)
+        what = f"clone of {self.source}"
+        if self.backup:
+            what += f" (backup {self.backup[:8]})"
         if not self.is_live:
             return "; ".join(filter(None, (what, self.reason, self.problem)))
         if self.phase is ClonePhase.COPYING and self.progress is not None:
@@ -89,10 +91,11 @@ class CloneRecord(Record, frozen=True, omit_defaults=True):
 
     def unavailable(self, name: str) -> str:
         """Why a command cannot use it in its present phase."""
-        why = f" ({self.reason})" * bool(self.reason)
+        why = f" ({self.reason})" if self.reason else ""
         if self.phase is ClonePhase.ENDED:
             how = f"clone {self.source} again, or free the name with 'argosy app remove {name}'"
             return f"the clone {name} is gone{why}; {how}"
         if self.phase is ClonePhase.REMOVING:
-            return f"the clone {name} is being removed{why}" + f"; {self.problem}" * bool(self.problem)
+            problem = f"; {self.problem}" if self.problem else ""
+            return f"the clone {name} is being removed{why}{problem}"
         return f"the clone {name} is still being copied; see 'argosy app status {name}'"

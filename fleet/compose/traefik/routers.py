@@ -93,7 +93,12 @@ def _of_service(reference: str, services: Mapping[str, Labels]) -> list[str]:
     if scheme not in ("http", "h2c") or not is_true(keys.get("passhostheader", "true")):
         raise Untranslatable("only http and h2c backends with passhostheader=true are supported")
     is_sticky = any(key.startswith("sticky") and value != "false" for key, value in keys.items())
-    return [f"port={port}"] * bool(port) + ["protocol=h2c"] * (scheme == "h2c") + ["sticky"] * is_sticky
+    options = [f"port={port}"] if port else []
+    if scheme == "h2c":
+        options.append("protocol=h2c")
+    if is_sticky:
+        options.append("sticky")
+    return options
 
 
 def _stripping(path: str, stripped: list[str]) -> list[str]:

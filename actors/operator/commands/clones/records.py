@@ -58,7 +58,9 @@ async def update(
     key = key_of(CLONES, clone.name)
     for _ in range(EDIT_TRIES):
         after = change(before := await confirm(call, clone))
-        own = [commands.put(key, after.dump()) if after is not None else commands.delete(key)] * (after != before)
+        own = []
+        if after != before:
+            own.append(commands.put(key, after.dump()) if after is not None else commands.delete(key))
         if not own and not steps:
             return
         if await call.transaction([commands.modified_at(key, call.fleet.items(CLONES)[key].mod)], [*own, *steps]):

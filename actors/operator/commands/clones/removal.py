@@ -140,7 +140,9 @@ async def _remove_units(call: Call, clone: Clone) -> bool:
             step = commands.put(key, replace(app, deployment=Deployment(Phase.REMOVING)).dump())
             await call.transaction([commands.modified_at(key, fleet.items(APPS)[key].mod)], [step])
         return False
-    left = await _units(call, clone.name) + [job] * (fleet.unit(job) is not None)
+    left = await _units(call, clone.name)
+    if fleet.unit(job) is not None:
+        left = [*left, job]
     for unit in left:
         await update(call, clone, steps=[commands.delete(key_of(UNITS, unit))])
     return not left and not fleet.has_state(job)

@@ -53,7 +53,8 @@ async def sealed(call: Call, args: DeployArguments, source: str, origin: str) ->
         files.append(UnitFile(renamed := renaming.file_name(name), renaming.rewrite(text), renamed))
         await pace.spend(len(text))
     replicas = {renaming.file_name(name): count for name, count in args.replicas.items()}
-    notes = [f"left out of the clone: {', '.join(sorted(renaming.dropped)[:MESSAGES_MAX])}"] * bool(renaming.dropped)
+    dropped = sorted(renaming.dropped)[:MESSAGES_MAX]
+    notes = [f"left out of the clone: {', '.join(dropped)}"] if dropped else []
     return replace(args, files=files, replicas=replicas), notes
 
 
