@@ -11,14 +11,11 @@ the latter lose power when their numbers are written to its standard input, one 
 from __future__ import annotations
 
 import asyncio
-import cProfile
 import gc
-import itertools
 import logging
 import math
 import os
 import random
-import signal
 import socket
 import ssl
 import sys
@@ -66,10 +63,11 @@ from transport import ca, tls
 from transport.handshake import AGENT
 from transport.tcp import BACKLOG_MAX, TcpNet
 
+from . import sampling
 from .bare_units import BareMachine
 from .pacing import PacedMachine, Pacer
 
-#: Names the files for profiles of a voter, which SIGUSR1 begins and SIGUSR2 ends; meanwhile it has half of its speed.
+#: Names the files for profiles of a voter, which SIGUSR1 begins and SIGUSR2 ends.
 PROFILE_VARIABLE = "BENCH_PROFILE"
 #: How many times slower than real the clocks of all hosts run, so that a busy machine can simulate a large fleet.
 SLOWER = float(os.environ.get("BENCH_SLOWER", "1"))
@@ -259,30 +257,12 @@ def voter(home: Path, journal: str, kind: type[Machines]) -> int:
             if self.actors.scheduler is not None:
                 self.actors.system.spawn(Observer, self.actors.raft, self.config.name, self._books, name="observer")
             if PROFILE_VARIABLE in os.environ:
-                _profile_on_signal(self._loop, f"{os.environ[PROFILE_VARIABLE]}.{self.config.name}")
+                sampling.profile_on_signal(self._loop, f"{os.environ[PROFILE_VARIABLE]}.{self.config.name}")
 
     host.process.HostProcess = HollowHost  # type: ignore[misc]  # the function that serves a host has no other way in
     host.process.LoopDispatcher = slow_dispatcher  # type: ignore[misc]  # as above
     log_to_stderr()
     return host.process.run(load(str(home / "host.toml"), {"engine": f"unix://{home.absolute()}/no-engine"}))
-
-
-def _profile_on_signal(loop: asyncio.AbstractEventLoop, path: str) -> None:
-    """Begin a profile of this thread at SIGUSR1, and write it at SIGUSR2."""
-    running: list[cProfile.Profile] = []
-    numbers = itertools.count(1)
-
-    def begin() -> None:
-        running.append(cProfile.Profile(time.thread_time))
-        running[-1].enable()
-
-    def end() -> None:
-        profile = running.pop()
-        profile.disable()
-        profile.dump_stats(f"{path}.{next(numbers)}")
-
-    loop.add_signal_handler(signal.SIGUSR1, begin)
-    loop.add_signal_handler(signal.SIGUSR2, end)
 
 
 # -- machines ----------------------------------------------------------------------------------------

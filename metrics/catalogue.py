@@ -93,6 +93,7 @@ CATALOGUE = {
         Metric("gauge", "argosy_transport_links", "Open outgoing connections to other hosts."),
         Metric("counter", "argosy_transport_dropped_frames", "Frames that were not sent, by reason.", ("reason",)),
         Metric("counter", "argosy_transport_refused_links", "Incoming connections that were refused."),
+        Metric("counter", "argosy_transport_guard_reports", "Reports that container guards have sent to this voter."),
         Metric("counter", "argosy_transport_bad_frames", "Frames that violate the protocol."),
         Metric("counter", "argosy_transport_dead_letters", "Frames for actors that do not exist here."),
         Metric(

@@ -20,6 +20,8 @@ class GuardReports:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._last: OrderedDict[str, tuple[Finding, float]] = OrderedDict()
+        #: The number of well-formed reports so far.
+        self.received = 0
 
     def of(self, guard: str) -> GuardReport | None:
         """The last report whose token has this hash."""
@@ -46,6 +48,7 @@ class GuardReports:
         return True
 
     def _note(self, guard: str, finding: Finding) -> None:
+        self.received += 1
         self._last[guard] = finding, time.monotonic()
         self._last.move_to_end(guard)
         if len(self._last) > GUARDS_MAX:

@@ -733,6 +733,7 @@ class TcpNet:
         for reason in ("no_link", "queue_full"):
             yield Sample("argosy_transport_dropped_frames", counters.dropped.get(reason, 0), (reason,))
         yield Sample("argosy_transport_refused_links", sum(counters.refused.values()))
+        yield Sample("argosy_transport_guard_reports", self._guard_reports.received)
         for (machine, lane), peer in self._peers.items():
             round_trips = peer.link.round_trips_s() if peer.link is not None else []
             if round_trips:

@@ -73,7 +73,9 @@ def _signature(kind: type[Struct]) -> str:
         return repr(field.default) if type(field.default) in (*_SCALARS, NoneType) else COMPUTED
 
     fields = sorted(structs.fields(kind), key=lambda field: field.encode_name)
-    return render([Parameter(field.encode_name, Parameter.KEYWORD_ONLY, default=default(field)) for field in fields])
+    names = [field.encode_name.replace("-", "_") for field in fields]  # a key's own line has its exact spelling
+    pairs = zip(names, fields, strict=True)
+    return render([Parameter(name, Parameter.KEYWORD_ONLY, default=default(field)) for name, field in pairs])
 
 
 def _is_subclass(kind: Any, base: Any) -> bool:

@@ -60,6 +60,9 @@ GUARANTEES = {
     "a restart opens no seal": (
         "real/apps/test_apart.py::test_restarting_docker_opens_no_seal_while_the_host_is_stopped"
     ),
+    "a half-dead machine gives up its database": (
+        "real/storage/test_half_dead.py::test_the_database_moves_with_its_synced_writes[stuck]"
+    ),
     "the fence acts without the guard": (
         "real/containers/test_guard_failures.py::test_the_host_kills_exclusive_containers_while_the_guard_is_stopped[True]"
     ),

@@ -56,6 +56,7 @@ SLOW_CLUSTERS = (
     "tests/real/membership/",
     "tests/real/security/test_auth.py",
     "tests/real/security/test_unit_identity.py",
+    "tests/real/storage/",
     "tests/real/systemd/",
     "tests/real/units/test_volumes.py",
     "tests/real/updates/test_upgrade.py",

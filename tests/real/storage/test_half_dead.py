@@ -49,6 +49,20 @@ def append(machine: Machine, container: str, word: str) -> list[str]:
     return machine.ok("docker", "exec", container, "sh", "-c", script).split()
 
 
+def guard_reports(machine: Machine) -> float:
+    page = machine.ok("curl", "--silent", "--noproxy", "*", "127.0.0.1:4001/metrics")
+    (line,) = [line for line in page.splitlines() if line.startswith("argosy_transport_guard_reports_total ")]
+    return float(line.split()[1])
+
+
+def await_guard(site: Site, home: Machine) -> None:
+    """Wait until the other voters hear from a machine's guard, which finds a new container only at its next poll."""
+    before = {machine: guard_reports(machine) for machine in site.machines.values() if machine is not home}
+    wait_until(
+        "the guard's report", lambda: all(guard_reports(voter) > count for voter, count in before.items()), look_s=1
+    )
+
+
 def settled_home(site: Site) -> tuple[Machine, str]:
     def is_settled() -> bool:
         return all(row["state"] == "ready" and not row["problems"] for row in site.json("machine", "list"))
@@ -80,6 +94,7 @@ def test_a_container_that_outlives_its_engine_serves_until_a_drain_moves_it(site
 def test_the_database_moves_with_its_synced_writes(site: Site, fault: str) -> None:
     victim, container = settled_home(site)
     rows = append(victim, container, fault)
+    await_guard(site, victim)
     with getattr(half_dead, fault)(victim, list(site.machines.values())):
         assert append(*successor(site, victim), "moved") == [*rows, "moved"]
     assert append(*settled_home(site), "back") == [*rows, "moved", "back"]
