@@ -113,6 +113,22 @@ def test_a_stored_route_is_kept_rolled_back_listed_and_removed(shop):
 
 
 @thorough
+def test_the_readmes_file_gets_its_route_without_an_edit(shop):
+    readme = ROOT / "README.md"
+    compose = readme.read_text().partition("```yaml\n")[2].partition("```")[0]
+    assert "x-argosy" not in compose
+    # Simulated engines neither build images nor resolve tags.
+    compose = compose.replace("build: .", f"image: {IMAGE}").replace("postgres:17", IMAGE)
+    (shop.folder / "compose.yaml").write_text(compose)
+    (shop.folder / ".env").write_text("DB_PASSWORD=only-for-tests\n")
+    shop.enable_ingress()
+    (deploy,) = (command.text for command in commands(readme) if "app deploy" in command.text)
+    output = shop.yard.ok(*shlex.split(deploy, comments=True)[1:], cwd=shop.folder)
+    assert "https://shop.example.com/" in output and shop.published() == ["shop.example.com"]
+    assert [kind for kind, _, _ in shop.obstacles()] == ["local-volume"]
+
+
+@thorough
 def test_the_commands_of_the_guide_work_as_written(shop):
     shop.enable_ingress()
     shop.write(web={"ports": ["8080:80"]})
