@@ -23,9 +23,9 @@ class Kind(StrEnum):
     REMOVAL = "removal"
     REHEARSAL = "rehearsal"
     REHEARSED_RELEASE = "rehearsed release"
-    DRILL = "backup drill"
+    DRILL = "backup verification"
     SCHEDULED_UPDATE = "scheduled update"
-    SCHEDULED_DRILL = "scheduled drill"
+    SCHEDULED_DRILL = "scheduled verification"
     CLONE = "clone"
     BACKUP_CLONE = "clone of a backup"
     BACKUP = "backup"
@@ -130,7 +130,7 @@ _DURING_RELEASE = {
 }
 _ONE_RELEASE = "An application has one release in progress at a time."
 _ENDED_BY_REMOVAL = _cancel("The application is going away.", Kind.REMOVAL)
-_ONE_RUN = "An application has one rehearsal or drill at a time."
+_ONE_RUN = "An application has one rehearsal or backup verification at a time."
 _SCHEDULE_WAITS = _refuse("The schedule waits for its turn.", *_SCHEDULED)
 _SCHEDULE_YIELDS = _cancel("A person's command comes first. The scheduled run is repeated after it.", *_REQUESTED_RUNS)
 _OUTDATES_REHEARSAL = {

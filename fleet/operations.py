@@ -56,11 +56,11 @@ def of_release(app: str, record: AppRecord) -> Operation | None:
 
 
 def of_rehearsal(app: str, record: Rehearsals) -> Operation | None:
-    """Describe the newest rehearsal or backup drill of an application."""
+    """Describe the newest rehearsal or backup verification of an application."""
     if not record.runs:
         return None
     run = record.runs[-1]
-    kind = "drill" if run.purpose is Purpose.DRILL else "rehearsal"
+    kind = "verification" if run.purpose is Purpose.DRILL else "rehearsal"
     if run.outcome is not None:  # its reason may quote the application's output
         return Operation(kind, app, run.outcome.value, is_over=True, application=app)
     return Operation(

@@ -120,7 +120,7 @@ def app_update(
 @lists
 @pass_session
 def app_rehearsals(session: ClientSession, name: str, number: int | None, cancel: bool) -> Answer:
-    """List an application's rehearsals, updates and backup drills, or show the report of one."""
+    """List an application's rehearsals, updates and backup verifications, or show the report of one."""
     if cancel and number:
         die("--cancel ends the rehearsal that is under way, and takes no number", USAGE)
     record = rehearsals.request(session, verbs.CANCEL(name) if cancel else verbs.SHOW(name))

@@ -59,7 +59,7 @@ _OPTIONS = [
         "--check-days",
         type=click.IntRange(0, 3650),
         metavar="DAYS",
-        help="Verify all data in the repository over this many days; 0 disables it. Default: the previous setting, "
+        help="Check all data in the repository over this many days; 0 disables it. Default: the previous setting, "
         f"or {CHECK_DAYS}.",
     ),
 ]
