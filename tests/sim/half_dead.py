@@ -1,7 +1,7 @@
 """Machines whose kernels answer although their services do not work, mixed with stalls and deaths.
 
 Beside the invariants of ``fleet.py``: a volume has one writer, and a service that is down, and that could run elsewhere,
-runs again within the time that docs/concepts/failover.md states.
+runs again within the time that docs/reference/faults.md states.
 """
 
 from __future__ import annotations
