@@ -1,10 +1,12 @@
-"""The reference pages match the code, links lead somewhere, and every benchmark run that is kept is cited."""
+"""The reference and the quoted messages match the code, links lead somewhere, and every kept benchmark run is cited."""
 
 from __future__ import annotations
 
+import ast
 import re
 import subprocess
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -79,3 +81,58 @@ def test_the_source_files_that_a_page_names_exist(name: str) -> None:
     text = (ROOT / "docs" / "internals" / name).read_text()
     named = re.findall(r"`((?:actors|brain|cli|fleet|gateway|host|kernel|runners)/[\w/]+(?:\.py|/))`", text)
     assert named and not [path for path in named if not (ROOT / path).exists()]
+
+
+def test_the_index_of_decisions_lists_each_by_its_title() -> None:
+    folder = ROOT / "docs" / "decisions"
+    listed = re.findall(r"^- \[(.*)\]\((.*)\)$", (folder / "README.md").read_text(), re.M)
+    titles = [(page.read_text().splitlines()[0].removeprefix("# "), page.name) for page in folder.glob("[0-9]*.md")]
+    assert sorted(listed) == sorted(titles)
+
+
+def quoted_messages(page: Path) -> Iterator[str]:
+    """Yield what a page quotes in the first column of its troubleshooting tables."""
+    for rows in re.findall(r"^\| (?:message|symptom) \|.*\n((?:\|.*\n)+)", page.read_text(), re.M):
+        for row in rows.splitlines():
+            yield from re.findall(r"`([^`]+)`", row.split("|")[1])
+
+
+@cache
+def with_joined_strings(source: str) -> str:
+    """Return a module's text with each string on one line, so that a search finds words across a line break."""
+    return re.sub(r'"\n +f?"', "", source)
+
+
+def string_literals(source: str) -> str:
+    """Return the strings of a module, one on each line.  Docstrings are left out, and so are the fields of f-strings."""
+    nodes = list(ast.walk(ast.parse(source)))
+    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    constants = [node.value for node in nodes if isinstance(node, ast.Constant) and node not in docstrings]
+    return "\n".join(value for value in constants if isinstance(value, str))
+
+
+def contains_message(source: str, message: str) -> bool:
+    """Whether a module's strings have all fixed parts of a message.  Words in capitals and ``...`` are placeholders."""
+    parts = [part.strip() for part in re.split(r"\.\.\.|\b[A-Z]{2,}\b", message)]
+    if not all(part in with_joined_strings(source) for part in parts):
+        return False  # This saves parsing nearly every module.
+    literals = string_literals(source)
+    return all(part in literals for part in parts)
+
+
+def test_the_messages_in_troubleshooting_tables_exist() -> None:
+    packages = ("cli", "actors", "fleet", "runners", "host", "brain", "gateway", "kernel", "transport")
+    sources = [path.read_text() for package in packages for path in sorted((ROOT / package).rglob("*.py"))]
+    quoted = [(page.name, message) for page in PAGES for message in quoted_messages(page)]
+    missing = [
+        (name, message) for name, message in quoted if not any(contains_message(source, message) for source in sources)
+    ]
+    assert quoted and not missing
+
+
+def test_a_reworded_message_is_noticed() -> None:
+    source = '"""The disk is full."""\nfail(f"the volume {name} is "\n    "on a lost machine")  # it is gone'
+    assert contains_message(source, "the volume NAME is on a lost ...")
+    assert not contains_message(source, "the machine NAME is lost")
+    assert not contains_message(source, "The disk is full")
+    assert not contains_message(source, "it is gone")

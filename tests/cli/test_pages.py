@@ -22,6 +22,8 @@ def unknown(text: str) -> str:
     command: click.Command = cli
     known = {option for parameter in cli.params for option in parameter.opts}
     words = shlex.split(text)[1:]
+    if words[:1] == ["--context"]:
+        words = words[2:]  # Its value is a file, not a command.
     for word in words:
         if word == "--" or (words[0] == "app" and word in PROGRAMS):
             break
