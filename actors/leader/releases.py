@@ -1,7 +1,8 @@
-"""Carries out the releases of applications, on the Raft leader.
+"""The actor that carries out the releases of applications. It is active only on the Raft leader.
 
-``fleet/apps/release.py`` decides what to change next.  This actor collects the facts, and writes each decision in a
-transaction that fails if the application or one of the edited units has changed meanwhile.
+The pure function ``step`` in ``fleet/apps/release.py`` decides what to change next. This actor collects the facts for
+it, and writes each decision in a transaction that fails if the application or one of the edited units has changed in
+the meantime. All progress is in the store, so the next leader can continue a release.
 """
 
 from __future__ import annotations
@@ -52,17 +53,24 @@ from .scheduler import Stranded, Unplaced
 
 logger = logging.getLogger("argosy.releases")
 
-#: Seconds between polls while a release is deployed, and for which changes are collected before one.
-POLL_S, DEBOUNCE_S = 0.25, 0.02
+#: The seconds between two polls while a release is being deployed.
+POLL_S = 0.25
+#: The seconds for which changes in the store are collected before the next round.
+DEBOUNCE_S = 0.02
 
-#: The number of units that one round checks for whether they are stopping.
+#: The maximum number of units that one round checks for whether they are stopping, so that a round stays short.
 _CHECKED_MAX = 5_000
 
-_contents = lru_cache(16)(Contents.load)
+#: Decodes the unit files of a release. Every round reads the same few releases, so the result is cached.
+_load_contents = lru_cache(16)(Contents.load)
 
 
 class Releases(IndexedActor):
-    """Advances the deployments of all applications, one step at a time, while this host leads."""
+    """Advances the deployments of all applications, one step at a time, while this host is the leader.
+
+    It also watches applications with a relapse, which means that the previous release still fails after a rollback, and
+    clears the relapse when they recover.
+    """
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (APPS,)
     WHILE_BUSY: ClassVar[tuple[bytes, ...]] = (
@@ -87,171 +95,217 @@ class Releases(IndexedActor):
         self.on_lead()
 
     def on_lead(self) -> None:
-        """Forget what another term has observed."""
+        """Reset everything that was observed in an earlier Raft term, because it may be out of date."""
         super().on_lead()
-        self._busy: dict[str, AppRecord] = {}  # the applications that have a deployment
-        self._relapsed: dict[str, AppRecord] = {}  # those whose live release is watched until it recovers
-        self._fetches: dict[tuple[str, float], Fetches] = {}  # by application and the beginning of its release
-        self._troubled: dict[str, dict[str, float]] = {}  # by application and unit: since when
+        # The applications that have a deployment in progress, by name.
+        self._deploying: dict[str, AppRecord] = {}
+        # The applications whose live release fails after a rollback, by name.
+        self._relapsed: dict[str, AppRecord] = {}
+        # The image pulls of each release, by the application's name and the release's start time.
+        self._fetches: dict[tuple[str, float], Fetches] = {}
+        # Since when each unit has been in trouble, by application and then by "UNIT VERSION".
+        self._troubled_since: dict[str, dict[str, float]] = {}
+        # The scheduler's reason for each unit that has no machine.
         self._unplaced: dict[str, str] = {}
-        self._closed: dict[str, float] = {}  # by application: the beginning of the release whose page is served
-        self._stranded: set[str] = set()  # those of them that may wait until their deadline
-        self._stopping: set[str] = set()  # units that are still on a machine that they have to leave
-        self._unchecked: set[str] = set()  # units that may have joined or left those
+        # The start time of the release whose maintenance page all ingresses have confirmed, by application.
+        self._page_confirmed: dict[str, float] = {}
+        # The unplaced units that wait for a machine or a volume to come back. They fail only at their deadline.
+        self._stranded: set[str] = set()
+        # The units that are still on a machine that they have to leave.
+        self._stopping: set[str] = set()
+        # The units whose records have changed since `_stopping` was last updated for them.
+        self._unchecked: set[str] = set()
 
     def on_mirror_ready(self) -> None:
-        """Find the applications that have a deployment."""
+        """Rebuild the lists of applications that need attention, after a mirror has read the store afresh."""
         records = {name_in(APPS, key): AppRecord.load(item.value) for key, item in self.items(APPS).items()}
-        self._busy = {name: record for name, record in records.items() if record.deployment is not None}
+        self._deploying = {name: record for name, record in records.items() if record.deployment is not None}
         self._relapsed = {name: record for name, record in records.items() if relapses.is_open(record)}
         self._stopping = set()
         self._unchecked = set(self.units_with(STATES))
         self.wake()
 
     def on_indexed(self, key: bytes, item: Item | None) -> None:
-        """Note which applications have a deployment, and poll soon."""
+        """Update the bookkeeping for one changed key, and schedule a round if there may be work to do."""
         if key.startswith(APPS):
-            name, record = name_in(APPS, key), AppRecord.load(item.value) if item is not None else None
-            self._busy.pop(name, None)
+            name = name_in(APPS, key)
+            record = AppRecord.load(item.value) if item is not None else None
+            self._deploying.pop(name, None)
             if record is not None and record.deployment is not None:
-                self._busy[name] = record
+                self._deploying[name] = record
             self._relapsed.pop(name, None)
             if record is not None and relapses.is_open(record):
                 self._relapsed[name] = record
         elif key.startswith(UNITS):
             self._unchecked.add(name_in(UNITS, key))
         elif key.startswith((STATES, PLACES)):
-            self._unchecked.add(names_in(STATES if key.startswith(STATES) else PLACES, key)[1])
+            prefix = STATES if key.startswith(STATES) else PLACES
+            self._unchecked.add(names_in(prefix, key)[1])
         if self.is_busy or key.startswith(APPS) or len(self._unchecked) >= _CHECKED_MAX:
             self.wake()
 
     @property
     def is_busy(self) -> bool:
-        """Whether an application has a deployment, or is watched after one."""
-        return bool(self._busy or self._relapsed)
+        """Whether any application is being deployed, or is being watched for recovery after a rollback."""
+        return bool(self._deploying or self._relapsed)
 
     async def observe(self) -> None:
-        """Ask the scheduler why units have no machine, and the ingresses about maintenance windows."""
+        """Collect the facts that are not in the store.
+
+        The scheduler knows why units have no machine, and the ingresses know whether they serve a maintenance page.
+        """
         try:
-            scheduler, prefixes = self.system.find("scheduler"), tuple(f"{name}-" for name in self._busy)
+            scheduler = self.system.find("scheduler")
+            prefixes = tuple(f"{name}-" for name in self._deploying)
             self._unplaced = await self.ask(scheduler, Unplaced(), 1.0)
-            own = tuple(unit for unit in self._unplaced if unit.startswith(prefixes))
-            self._stranded = await self.ask(scheduler, Stranded(own), 1.0) if own else set()
-        except Exception:  # it is busy or restarting
+            deployed_units = tuple(unit for unit in self._unplaced if unit.startswith(prefixes))
+            self._stranded = await self.ask(scheduler, Stranded(deployed_units), 1.0) if deployed_units else set()
+        except Exception:  # The scheduler is busy or restarting.
             self._unplaced = {}
-        for name, record in list(self._busy.items()):
-            with suppress(Exception):  # the replica is busy
+        for name, record in list(self._deploying.items()):
+            with suppress(Exception):  # The store is busy; the next poll asks again.
                 await self._observe_window(name, record)
         self.wake()
 
     async def _observe_window(self, name: str, record: AppRecord) -> None:
-        """Note when the ingresses serve the maintenance page of a release that waits for that."""
-        work, began = record.deployment, record.releases[-1].began
-        if work is None or work.maintenance is None or work.phase is not Phase.FETCHING or not work.maintenance.since:
+        """Record when all ingresses serve the maintenance page, if the application's release is waiting for that."""
+        deployment = record.deployment
+        began = record.releases[-1].began
+        if deployment is None or deployment.maintenance is None:
             return
-        if self._closed.get(name) == began:
+        if deployment.phase is not Phase.FETCHING or not deployment.maintenance.since:
             return
-        is_on = record.window is not None  # a person may have closed it again
+        if self._page_confirmed.get(name) == began:
+            return
+        is_on = record.window is not None  # A person may have closed the window in the meantime.
         if not await lagging_ingresses(self, self._router, self._machine, name, is_on):
-            self._closed[name] = began
+            self._page_confirmed[name] = began
 
     async def reconcile(self) -> Round:
-        """Advance each deployment by a step."""
-        self._fetches = {key: one for key, one in self._fetches.items() if key[0] in self._busy}
-        self._troubled = {name: units for name, units in self._troubled.items() if name in self._busy}
-        self._closed = {name: began for name, began in self._closed.items() if name in self._busy}
+        """Return the transactions that advance each deployment by one step, and that clear recovered relapses."""
+        self._fetches = {key: fetches for key, fetches in self._fetches.items() if key[0] in self._deploying}
+        self._troubled_since = {name: units for name, units in self._troubled_since.items() if name in self._deploying}
+        self._page_confirmed = {name: began for name, began in self._page_confirmed.items() if name in self._deploying}
         self._check_stopping()
-        if self._unchecked:
+        if self._unchecked:  # No decision is made until it is known which units are stopping.
             return Round(again_s=0.0)
         if not self.is_busy:
             self._unplaced = {}
             return Round()
-        units = self._units()
-        steps = [self._advance(name, units) for name in sorted(self._busy)]
-        steps += [self._watch(name, units) for name in sorted(self._relapsed)]
+        units = self._unit_states()
+        steps = [self._advance(name, units) for name in sorted(self._deploying)]
+        steps += [self._watch_relapse(name, units) for name in sorted(self._relapsed)]
         return Round([step for step in steps if step is not None])
 
-    def _units(self) -> UnitStates:
+    def _unit_states(self) -> UnitStates:
+        """Return a view of the mirrored units, from which the state of an application's parts is judged."""
         return UnitStates(
             self.stored,
             self.items,
-            lambda unit: self._records(StateRecord, STATES, unit),
-            lambda unit: self._records(PlaceRecord, PLACES, unit),
+            lambda unit: self._records_by_machine(StateRecord, STATES, unit),
+            lambda unit: self._records_by_machine(PlaceRecord, PLACES, unit),
             self._unplaced,
         )
 
-    def _records(self, kind: type[R], prefix: bytes, unit: str) -> dict[str, R]:
+    def _records_by_machine(self, kind: type[R], prefix: bytes, unit: str) -> dict[str, R]:
+        """Decode a unit's state or placement records, and return them by the id of their machine."""
         return {machine: kind.load(item.value) for machine, item in self.items_of(prefix, unit).items()}
 
     # -- one application ---------------------------------------------------------------------------
 
     def _advance(self, name: str, units: UnitStates) -> Transaction | None:
-        """The next step of a deployment; None while there is nothing to write."""
-        record, now = self._busy[name], self._ports.clock.wall()
+        """Return the transaction for the next step of an application's deployment, or None if there is nothing to
+        write.
+        """
+        record = self._deploying[name]
+        now = self._ports.clock.wall()
         assert record.deployment is not None
         newest = record.releases[-1]
-        stored = [self.items(RELEASES).get(release_key(name, number)) for number in (newest.number, record.current)]
-        if any(
-            item is None and n in record.kept for item, n in zip(stored, (newest.number, record.current), strict=True)
-        ):
-            return None  # that mirror is behind
-        new, old = (_contents(item.value) if item is not None else Contents() for item in stored)
+        numbers = (newest.number, record.current)
+        release_items = [self.items(RELEASES).get(release_key(name, number)) for number in numbers]
+        if any(item is None and number in record.kept for item, number in zip(release_items, numbers, strict=True)):
+            return None  # The mirror of the releases lags behind that of the applications.
+        new, old = (_load_contents(item.value) if item is not None else Contents() for item in release_items)
+
+        # Collect the facts, and decide.
         is_stopping = self._is_stopping(name)
         parts = {*new.parts, *old.parts, *newest.changes}
-        if record.deployment.phase is Phase.REMOVING:  # also what ``app scale`` and ``app run`` have added
+        if record.deployment.phase is Phase.REMOVING:  # Also remove the units that `app scale` and `app run` added.
             added = [*replicas.extra_templates(parts), *(unit for part in parts for unit in one_off.unit_names(part))]
             parts.update(unit for unit in added if unit in units.stored)
         seen = units.seen(name, sorted(parts))
-        seen = self._timed(name, seen, is_stopping)
-        images = self._images(name, record, new, seen) if record.deployment.phase is Phase.FETCHING else {}
-        keys = (key_of(VOLUME_OPERATIONS, one) for one in record.deployment.restores)
-        restores = {key: item for key in keys if (item := self.items(VOLUME_OPERATIONS).get(key)) is not None}
-        loaded = [VolumeOperation.load(item.value) for item in restores.values()]
-        busy = self._ending(seen) if restores or record.deployment.maintenance is not None else []
-        shows_page = self._closed.get(name) == newest.began
-        step = release.step(record, release.Facts(new, old, seen, now, images, is_stopping, loaded, busy, shows_page))
+        seen = self._apply_trouble_timeout(name, seen, is_stopping)
+        images = self._pull_images(name, record, new, seen) if record.deployment.phase is Phase.FETCHING else {}
+        restore_items = self._restore_items(record.deployment.restores)
+        restores = [VolumeOperation.load(item.value) for item in restore_items.values()]
+        busy = self._still_running(seen) if restore_items or record.deployment.maintenance is not None else []
+        shows_page = self._page_confirmed.get(name) == newest.began
+        step = release.step(record, release.Facts(new, old, seen, now, images, is_stopping, restores, busy, shows_page))
         if step.record == record and not step.edits and not step.proceeds:
             return None
-        known = StoredVersions(units.stored, self.items(ROLLOUTS), self.items(VERSIONS))
-        guards, steps = transaction(name, newest.number, step.edits, known, now)
-        for (key, item), operation in zip(restores.items(), loaded, strict=True) if step.proceeds else ():
-            guards.append(commands.modified_at(key, item.mod))
-            steps.append(commands.put(key, operations.proceed(operation).dump()))
-        key, after = key_of(APPS, name), step.record
-        steps.append(commands.put(key, after.dump()) if after is not None else commands.delete(key))
+
+        # Turn the decision into one transaction.
+        versions = StoredVersions(units.stored, self.items(ROLLOUTS), self.items(VERSIONS))
+        guards, writes = transaction(name, newest.number, step.edits, versions, now)
+        if step.proceeds:
+            for (restore_key, item), operation in zip(restore_items.items(), restores, strict=True):
+                guards.append(commands.modified_at(restore_key, item.mod))
+                writes.append(commands.put(restore_key, operations.proceed(operation).dump()))
+        app_key = key_of(APPS, name)
+        updated = step.record
+        writes.append(commands.put(app_key, updated.dump()) if updated is not None else commands.delete(app_key))
         if step.replaces_live:
-            steps.append(commands.put(release_key(name, record.current), new.dump()))
-        if record.deployment.phase is Phase.PRUNING and (conversion := newest.conversion) and conversion.pin:
-            steps.append(commands.delete(key_of(VOLUMES, conversion.machine, conversion.pin)))
-        dropped = record.kept - (after.kept if after is not None else set())
-        steps += [commands.delete(release_key(name, number)) for number in sorted(dropped)]
-        if after is not None and after.releases[-1].failure != newest.failure:
-            logger.warning("release %d of %s has failed: %s", newest.number, name, after.releases[-1].failure)
-        return [commands.modified_at(key, self.items(APPS)[key].mod), *guards], steps
+            writes.append(commands.put(release_key(name, record.current), new.dump()))
+        conversion = newest.conversion
+        if record.deployment.phase is Phase.PRUNING and conversion and conversion.pin:
+            # The data has left its host path, so nothing needs to keep the units on that machine any more.
+            writes.append(commands.delete(key_of(VOLUMES, conversion.machine, conversion.pin)))
+        dropped_releases = record.kept - (updated.kept if updated is not None else set())
+        writes += [commands.delete(release_key(name, number)) for number in sorted(dropped_releases)]
+        if updated is not None and updated.releases[-1].failure != newest.failure:
+            logger.warning("release %d of %s has failed: %s", newest.number, name, updated.releases[-1].failure)
+        return [commands.modified_at(app_key, self.items(APPS)[app_key].mod), *guards], writes
 
-    def _watch(self, name: str, units: UnitStates) -> Transaction | None:
-        record, key = self._relapsed[name], key_of(APPS, name)
-        if (item := self.items(RELEASES).get(release_key(name, record.current))) is None:
+    def _restore_items(self, operation_ids: tuple[str, ...]) -> dict[bytes, Item]:
+        """Return the stored volume operations with these ids, by key, leaving out any that the mirror lacks."""
+        stored = self.items(VOLUME_OPERATIONS)
+        keys = (key_of(VOLUME_OPERATIONS, operation_id) for operation_id in operation_ids)
+        return {key: stored[key] for key in keys if key in stored}
+
+    def _watch_relapse(self, name: str, units: UnitStates) -> Transaction | None:
+        """Return the transaction that clears an application's relapse, or None while the relapse lasts.
+
+        A relapse is cleared when the live release has recovered, or when the snapshots to return to have expired.
+        """
+        record = self._relapsed[name]
+        key = key_of(APPS, name)
+        item = self.items(RELEASES).get(release_key(name, record.current))
+        if item is None:
             return None
-        live = _contents(item.value)
-        after = relapses.after_recovery(record, live, units.seen(name, live.parts), self._ports.clock.wall())
+        live = _load_contents(item.value)
+        updated = relapses.after_recovery(record, live, units.seen(name, live.parts), self._ports.clock.wall())
         guard = commands.modified_at(key, self.items(APPS)[key].mod)
-        return ([guard], [commands.put(key, after.dump())]) if after != record else None
+        return ([guard], [commands.put(key, updated.dump())]) if updated != record else None
 
-    def _ending(self, seen: dict[str, Seen]) -> list[str]:
-        """The stopped units that still have processes."""
-        stopped = (unit for one in seen.values() for unit, run in one.runs.items() if not run.is_launched)
+    def _still_running(self, seen: dict[str, Seen]) -> list[str]:
+        """Return the units that have been told to stop, but still have processes on some machine."""
+        stopped = (unit for part in seen.values() for unit, run in part.runs.items() if not run.is_launched)
         return [
-            unit for unit in stopped if any(one.is_busy for one in self._records(StateRecord, STATES, unit).values())
+            unit
+            for unit in stopped
+            if any(state.is_busy for state in self._records_by_machine(StateRecord, STATES, unit).values())
         ]
 
     def _is_stopping(self, name: str) -> bool:
-        """Whether a unit with the application's prefix is still on a machine that it has to leave."""
+        """Return whether a unit of the application is still on a machine that it has to leave."""
         prefix = f"{name}-"
         return any(unit.startswith(prefix) for unit in self._stopping)
 
     def _check_stopping(self) -> None:
-        """Bring some of the changed units up to date in the set of those that are stopping."""
+        """Update the set of stopping units for a bounded number of the units whose records have changed.
+
+        A unit is stopping if a machine still reports its state, although it was destroyed or is no longer placed there.
+        """
         for _ in range(min(len(self._unchecked), _CHECKED_MAX)):
             unit = self._unchecked.pop()
             machines = set(self.machines_of(STATES, unit))
@@ -260,27 +314,42 @@ class Releases(IndexedActor):
             else:
                 self._stopping.discard(unit)
 
-    def _timed(self, name: str, seen: dict[str, Seen], expects_room: bool) -> dict[str, Seen]:
-        """The parts, judged by how long each unit's trouble lasts.  ``expects_room``: lacking a machine is none."""
-        before, now = self._troubled.get(name, {}), self.now()
-        troubled = self._troubled[name] = {}
+    def _apply_trouble_timeout(self, name: str, seen: dict[str, Seen], expects_room: bool) -> dict[str, Seen]:
+        """Return ``seen`` with every unit marked as failed that has been in trouble for too long.
+
+        Trouble, such as a failing health check, may pass, so this method remembers when each unit's trouble began.
+        Having no machine does not count as trouble for a stranded unit, nor if ``expects_room`` says that stopping
+        units are about to free some room.
+        """
+        previous = self._troubled_since.get(name, {})
+        now = self.now()
+        troubled: dict[str, float] = {}
+        self._troubled_since[name] = troubled
 
         def judged(unit: str, run: Run) -> Run:
             if not run.is_troubled or (run.state.unplaced and (expects_room or unit in self._stranded)):
                 return run
-            since = troubled[f"{unit} {run.state.version}"] = before.get(f"{unit} {run.state.version}", now)
+            key = f"{unit} {run.state.version}"
+            since = previous.get(key, now)
+            troubled[key] = since
             return run.troubled_for(now - since)
 
         def all_judged(runs: Mapping[str, Run]) -> dict[str, Run]:
             return {unit: judged(unit, run) for unit, run in runs.items()}
 
         return {
-            part: replace(one, runs=all_judged(one.runs), beside=all_judged(one.beside)) for part, one in seen.items()
+            part_name: replace(part, runs=all_judged(part.runs), beside=all_judged(part.beside))
+            for part_name, part in seen.items()
         }
 
-    def _images(self, name: str, record: AppRecord, new: Contents, seen: dict[str, Seen]) -> dict[str, str | None]:
-        """Ask the live machines of new and changed containers to pull their images."""
-        newest, found = record.releases[-1], dict[str, str | None]()
+    def _pull_images(self, name: str, record: AppRecord, new: Contents, seen: dict[str, Seen]) -> dict[str, str | None]:
+        """Ask the live machines of new and changed containers to pull their images, and return the results so far.
+
+        The result for a unit is an error message if a pull has failed, None while one is in progress, and an empty
+        string when its machines have the image.
+        """
+        newest = record.releases[-1]
+        results: dict[str, str | None] = {}
         assert record.deployment is not None
         if (name, newest.began) not in self._fetches:
             self._fetches[name, newest.began] = Fetches(self, self._machine, self._router, self.wake)
@@ -290,15 +359,23 @@ class Releases(IndexedActor):
             if part is None or not part.has_image or change not in (Change.CREATE, Change.UPDATE):
                 continue
             if part.is_job and part.units and newest.is_proven:
-                continue  # it does not run
-            homes = {unit: self.machines_of(PLACES, unit) for unit in seen[part_name].runs}
-            if not any(homes.values()) and (machine := record.deployment.fetch_on.get(part_name)):
-                homes = {part.units[0] if part.units else part_name.replace("@.", "@1."): [machine]}
-            for unit, machines in homes.items():
+                continue  # A release that was live before does not run its jobs again.
+            machines_by_unit = {unit: self.machines_of(PLACES, unit) for unit in seen[part_name].runs}
+            likely_machine = record.deployment.fetch_on.get(part_name)
+            if not any(machines_by_unit.values()) and likely_machine:
+                first_unit = part.units[0] if part.units else part_name.replace("@.", "@1.")
+                machines_by_unit = {first_unit: [likely_machine]}
+            for unit, machines in machines_by_unit.items():
                 alive = [machine for machine in machines if key_of(ALIVE, machine) in self.items(ALIVE)]
                 outcomes = [fetches.outcome(Fetch(machine, unit, part.hash), part.content) for machine in alive]
-                found[unit] = next(filter(None, outcomes), None if None in outcomes else "")
-        return found
+                errors = [outcome for outcome in outcomes if outcome]
+                if errors:
+                    results[unit] = errors[0]
+                elif None in outcomes:
+                    results[unit] = None
+                else:
+                    results[unit] = ""
+        return results
 
 
 keep_old_names(globals())

@@ -1,7 +1,7 @@
-"""Judges how a unit is doing, for releases, rollouts, rolling restarts and the status of applications.  Pure.
+"""Pure functions that judge the health of a unit, for releases, rollouts, rolling restarts and status reports.
 
-Only the state of the wanted run counts, and only on a machine where the unit is placed and may run.  A copy that ends
-elsewhere, or that was stopped earlier, has neither completed nor failed.
+Only the state of the wanted run counts, and only on a machine where the unit is placed and allowed to run. A copy of
+the unit that exits on another machine, or that was stopped earlier, has neither completed nor failed.
 """
 
 from __future__ import annotations
@@ -17,42 +17,52 @@ from ..unitfile import parser
 from ..unitfile.spec import UnitSpec
 from .census import Target
 
-#: Seconds for which a unit may be unhealthy, blocked or refused by all machines before its release fails.
+#: The seconds for which a unit may be unhealthy, blocked or refused by all machines before its release fails.
 TROUBLE_S = 5.0
-#: The highest value of ``OOMScoreAdjust=``.
+#: The highest value of ``OOMScoreAdjust=``. The kernel kills such processes first when memory runs out.
 _KILLED_FIRST = 1000
-#: Automatic restarts after which a version that a rollback brings back does not work either.
+#: The number of automatic restarts after which an unhealthy unit counts as being in a crash loop.
 LOOP_RESTARTS = 5
-#: Seconds for which a new unit must run before its release counts as live, and one with a health check.
-SETTLE_S, CHECKED_SETTLE_S = 2.0, 0.5
+#: The seconds for which a new unit without a health check must keep running before its release goes live.
+SETTLE_S = 2.0
+#: The same time for a unit whose health check passes. It is shorter because the check is better evidence.
+CHECKED_SETTLE_S = 0.5
 
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """The present state of a stored unit that is no template."""
+    """The verdict on the current run of a unit, with the details that a release needs beyond those of a rollout."""
 
     state: Target
+    #: The unit is supposed to be running.
     is_launched: bool
+    #: The unit is assigned to a machine.
     is_placed: bool = True
-    is_starting: bool = False  # of a job: its command runs
-    is_checked: bool = False  # a health check passes
-    is_troubled: bool = False  # it fails its checks, or cannot start; that may pass
-    has_ended: bool = False  # by itself
+    #: The unit is activating. For a job, this means that its command is running.
+    is_starting: bool = False
+    #: The unit has a health check, and it passes.
+    is_checked: bool = False
+    #: The unit fails its health check or cannot start. This may be temporary, so it is not yet a failure.
+    is_troubled: bool = False
+    #: The unit has exited by itself.
+    has_ended: bool = False
+    #: The number of automatic restarts in this run.
     restarts: int = 0
-    is_held: bool = False  # it waits for another unit
+    #: The scheduler holds the unit back until another unit is ready.
+    is_held: bool = False
 
     @property
     def is_ailing(self) -> bool:
-        """Whether it is unhealthy for another reason than that it has only just been started."""
+        """Whether the unit is unhealthy because something is wrong, rather than because it is still starting."""
         return not self.state.well and (self.state.failed or self.is_troubled or self.restarts > 0)
 
     def troubled_for(self, seconds: float) -> Run:
-        """The verdict of a release on a unit that has been in trouble for so long."""
+        """Return the verdict after ``seconds`` of trouble: the unit has failed if that exceeds ``TROUBLE_S``."""
         return replace(self, state=replace(self.state, failed=True)) if seconds > TROUBLE_S else self
 
 
 def settling_time(is_checked: bool, monitor: float) -> float:
-    """Seconds for which a service of an application must stay up."""
+    """Return the seconds for which a newly started service must stay up, which never exceed its ``monitor`` time."""
     return min(CHECKED_SETTLE_S if is_checked else SETTLE_S, monitor)
 
 
@@ -64,16 +74,18 @@ def judge(
     end: JobEnd | None = None,
     refusal: str = "",
 ) -> Run:
-    """The state of a unit, from its records by machine; of a global unit, that of its worst machine.
+    """Judge a unit from its placements and reported states, both by machine.
 
-    ``end``: its last completion as a job.  ``refusal``: why the scheduler has no machine for it.
+    A global unit gets the verdict of its worst machine. ``end`` records the last completion of a job, and ``refusal``
+    is the scheduler's reason for having no machine for the unit.
     """
     is_launched = wanted.desired is Desired.LAUNCHED
     if unit.endswith(".timer"):
         return Run(Target(wanted.hash, True), is_launched)
     if end is not None and end.run_id == wanted.run_id:
         return Run(Target(wanted.hash, True, since=end.at), is_launched, has_ended=True)
-    if not places or (refusal and not states):  # a placement on a lost machine stays until there is another
+    # A unit whose machine is lost keeps that placement until it gets another, but it has no state.
+    if not places or (refusal and not states):
         is_refused = bool(refusal) or (wanted.desired is not Desired.INACTIVE and _is_global(unit, wanted))
         reason = "no machine can take it" if is_refused else "it has no machine"
         if refusal:
@@ -88,14 +100,18 @@ def judge(
         )
         return Run(target, is_launched, is_placed=bool(places), is_troubled=is_refused and not places)
     runs = [_on_machine(unit, wanted.on(machine), place, states.get(machine)) for machine, place in places.items()]
-    updated = [run for run in runs if run.state.version != wanted.hash]  # by the rollout of a global unit
-    return min(
-        updated or runs,
-        key=lambda r: (not r.state.failed, not r.is_ailing, r.state.well, not r.state.is_young, -r.state.since),
-    )
+    # While a global unit is rolled out, only the machines that already have the new version count.
+    updated = [run for run in runs if run.state.version != wanted.hash]
+    return min(updated or runs, key=_worst_first)
+
+
+def _worst_first(run: Run) -> tuple[bool, bool, bool, bool, float]:
+    """Return a sort key that puts failed runs first, then ailing, starting and recently started ones."""
+    return not run.state.failed, not run.is_ailing, run.state.well, not run.state.is_young, -run.state.since
 
 
 def _on_machine(unit: str, wanted: UnitRecord, place: PlaceRecord, state: StateRecord | None) -> Run:
+    """Judge a unit on one machine. If the scheduler has not yet let this run start there, its state is ignored."""
     if wanted.desired is not Desired.LAUNCHED or (place.launched and place.run_id == wanted.run_id):
         return of_state(unit, wanted, state)
     if place.hold and place.run_id == wanted.run_id:
@@ -105,14 +121,18 @@ def _on_machine(unit: str, wanted: UnitRecord, place: PlaceRecord, state: StateR
 
 
 def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
-    """The part of :func:`judge` that reads a machine's report."""
+    """Judge a unit from the state that one machine reports. A state of another run counts as "not started".
+
+    A unit that is not supposed to be running is always well.
+    """
     is_launched = wanted.desired is Desired.LAUNCHED
     if state is None or state.run_id != wanted.run_id:
         target = Target(
             wanted.hash, not is_launched, reason="it has not started", is_pending=is_launched, cause=Cause.MACHINE
         )
         return Run(target, is_launched)
-    is_troubled, has_failed = state.health == "failing" and not state.starting, state.active == "failed"
+    is_troubled = state.health == "failing" and not state.starting
+    has_failed = state.active == "failed"
     is_healthy = state.is_well(wanted.run_id) and (
         state.health == "passing" or state.is_over or not _has_check(unit, wanted)
     )
@@ -140,12 +160,13 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
 
 
 def is_starved(unit: str, wanted: UnitRecord, state: StateRecord) -> bool:
-    """Whether a container that the kernel kills first, as a clone's, was last ended for its machine's lack of memory.
+    """Return whether a container was killed because its machine ran out of memory, through no fault of its own.
 
-    One with a limit of its own has more likely exceeded that.
+    This applies only to containers that the kernel is told to kill first, such as those of a clone. A container with
+    its own memory limit does not count, because it has more likely exceeded that limit.
     """
-    restarted = state.runs[-1:] if state.restarts else ()
-    if "oom-kill" not in (state.result, *(run.result for run in restarted)):
+    previous_runs = state.runs[-1:] if state.restarts else ()
+    if "oom-kill" not in (state.result, *(run.result for run in previous_runs)):
         return False
     spec = _spec(unit, wanted.content)
     container = spec.container if spec is not None else None
@@ -153,29 +174,34 @@ def is_starved(unit: str, wanted: UnitRecord, state: StateRecord) -> bool:
 
 
 def _reason(state: StateRecord) -> str:
-    what = f"{state.active} ({state.sub})"
+    """Describe a unit's state for a person, together with the most specific detail that its machine has reported."""
+    summary = f"{state.active} ({state.sub})"
     if state.active == "failed":
-        what = RESULTS.get(state.result, state.result)
+        summary = RESULTS.get(state.result, state.result)
     elif state.active == "active" and state.health == "failing":
-        what = "its health check does not pass"
-    return ", ".join(filter(None, (what, state.problem or state.health_detail or state.last_exit)))
+        summary = "its health check does not pass"
+    return ", ".join(filter(None, (summary, state.problem or state.health_detail or state.last_exit)))
 
 
 def _has_check(unit: str, wanted: UnitRecord) -> bool:
-    """Whether Argosy checks the unit.  The engine reports a check of its own before the container counts as active."""
+    """Return whether the unit has a health check that Argosy runs itself.
+
+    A check that the container engine runs does not count: the unit becomes active only after that has passed.
+    """
     spec = _spec(unit, wanted.content) if "HealthCheck" in wanted.content else None
     return spec is not None and spec.health is not None
 
 
 def _is_global(unit: str, wanted: UnitRecord) -> bool:
-    """The scheduler gives no reasons for such a unit."""
+    """Return whether the unit is global. The scheduler reports no reason when such a unit has no machine."""
     spec = _spec(unit, wanted.content) if "Global" in wanted.content else None
     return spec is not None and spec.is_global
 
 
 @lru_cache(256)
 def _spec(unit: str, content: str) -> UnitSpec | None:
+    """Parse a unit file, or return None if this version of Argosy cannot parse it."""
     try:
         return parser.load_shared(unit, content)
-    except ValueError:  # another version has accepted it
+    except ValueError:  # A host with another version of Argosy has accepted the file.
         return None

@@ -1,8 +1,9 @@
-"""Rollouts: how targets get a new version, decided one step at a time.
+"""The pure decision logic of a rollout, which brings a set of targets to a new version of a unit file.
 
-:func:`step` gets the record of a rollout and the present state of its targets, and returns what to
-change next.  All that it remembers is in the record, so any leader can continue.  The record and the work of a step
-grow with the targets that are being changed or have failed, not with the others.  Pure.
+A target is an instance of a template, a single unit, or one machine of a global unit. :func:`step` takes the record of
+a rollout and the current state of its targets, and returns what to change next. Everything that it remembers is in the
+record, so any leader can continue. The size of the record and the cost of a step depend on the targets that are being
+changed or have failed, not on the total number.
 """
 
 from __future__ import annotations
@@ -24,11 +25,13 @@ from .census import Census, Target
 Phase = RolloutPhase
 Policy = RolloutPolicy
 
-#: The maximum number of targets that are changed at once, and of surge instances.
-PARALLEL_MAX, SURGE_MAX = 1_000, 20
-#: The targets that a record names, unless it has more canaries.
+#: The maximum number of targets that are changed at once.
+PARALLEL_MAX = 1_000
+#: The maximum number of surge instances, which run beside the targets during a start-first rollout.
+SURGE_MAX = 20
+#: The maximum number of targets that a record lists by name, unless it has more canaries than that.
 NAMED_MAX = 100
-#: The most seconds for which the first target of a rollback must be healthy before further healthy ones follow.
+#: The maximum seconds for which a rollback monitors its first target, before it also changes the healthy ones.
 TRIAL_S = 2.0
 
 _ORDERS = ("stop-first", "start-first")
@@ -40,7 +43,10 @@ ACCEPTED = (
 
 
 def policy(text: str) -> Policy:
-    """Parse the value of ``Update=``; raises ``ValueError``."""
+    """Parse the value of ``Update=``, such as ``parallel 2, order start-first``.
+
+    Raise ``ValueError`` if it is invalid.
+    """
     values: dict[str, Any] = {}
     for part in filter(None, (part.strip() for part in text.split(","))):
         match = re.fullmatch(r"([a-z-]+)\s+(.+)", part)
@@ -50,11 +56,12 @@ def policy(text: str) -> Policy:
             raise ValueError(f"{part!r} is not one of: {ACCEPTED}")
         if key in values:
             raise ValueError(f"{word} is given twice")
-        values[key] = _value(key, value)
+        values[key] = _parse_option(key, value)
     return Policy(**values)
 
 
-def _value(key: str, value: str) -> Any:
+def _parse_option(key: str, value: str) -> Any:
+    """Convert and validate the value of one option of ``Update=``."""
     if key in ("parallel", "canary"):
         lowest = 1 if key == "parallel" else 0
         if not value.isdigit() or not lowest <= int(value) <= PARALLEL_MAX:
@@ -73,19 +80,21 @@ def _value(key: str, value: str) -> Any:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """What to do next: change targets to ``version``, and store the record."""
+    """The decision of one step: the rollout's new record, and the targets to update or restart."""
 
     record: RolloutRecord
+    #: The targets that get ``version`` now.
     change: tuple[str, ...] = ()
+    #: The hash of the unit file that they get.
     version: str = ""
-    #: targets that failed with this version and are to be started again
+    #: The targets that have failed with the wanted version, and are to be started again.
     restart: tuple[str, ...] = ()
 
     @property
     def surge(self) -> bool:
-        """Whether instances with the new version run beside the targets."""
+        """Whether extra instances with the new version should be running beside the targets after this step."""
         record = self.record
-        phase = record.resume or Phase.ROLLING if record.phase is Phase.PAUSED else record.phase
+        phase = (record.resume or Phase.ROLLING) if record.phase is Phase.PAUSED else record.phase
         has_begun = not record.fetch and not record.jobs
         return record.surge > 0 and has_begun and phase in (Phase.CANARY, Phase.WAITING, Phase.ROLLING)
 
@@ -99,9 +108,9 @@ def begin(
     kind: RolloutKind = RolloutKind.TEMPLATE,
     fetch: bool = False,
 ) -> RolloutRecord:
-    """The record of a new rollout.  ``old`` and ``new`` are hashes of files.
+    """Return the record of a new rollout from the unit file with the hash ``old`` to that with the hash ``new``.
 
-    ``fetch``: the machines of the targets need an image before anything is changed.
+    If ``fetch`` is set, the machines of the targets must pull the new image before any target is changed.
     """
     named = tuple(sorted(targets)[: max(NAMED_MAX, how.canary)])
     return RolloutRecord(
@@ -125,12 +134,12 @@ def begin(
 
 
 def surge_names(template: str, record: RolloutRecord) -> list[str]:
-    """The instances that run beside the targets of a rollout (start-first)."""
+    """Return the names of the extra instances that keep up the capacity during a start-first rollout."""
     parsed = names.parse(template)
-    return [f"{parsed.prefix}@surge-{n}{parsed.suffix}" for n in range(1, record.surge + 1)]
+    return [f"{parsed.prefix}@surge-{number}{parsed.suffix}" for number in range(1, record.surge + 1)]
 
 
-# -- one look --------------------------------------------------------------------------------------
+# -- deciding a step -------------------------------------------------------------------------------
 
 
 def step(
@@ -140,219 +149,290 @@ def step(
     surge: Mapping[str, Target] | None = None,
     images: Mapping[str, str | None] | None = None,
 ) -> Step:
-    """Decide what to change next.
+    """Decide what a rollout changes next.
 
-    ``targets``: those that exist; a caller that takes many steps keeps a :class:`Census` of them.
-    ``now``: seconds since 1970.
-    ``surge``: the instances that run beside them (start-first).
-    ``images``: by target, why its machine cannot have the new image; empty once it has it, None while it fetches it.
+    ``targets`` has the state of every existing target. A caller that takes many steps should keep a :class:`Census` and
+    pass that, which saves counting them again. ``now`` is in seconds since 1970. ``surge`` has the state of the surge
+    instances.
+
+    ``images`` has the result of each target's image pull: an error message, None while the pull is in progress, or an
+    empty string when it is done.
     """
     if record.phase.is_over or record.phase in (Phase.PAUSED, Phase.WAITING):
         return Step(record)
-    beside, census = surge or {}, targets if isinstance(targets, Census) else _count(record.goal, targets, now)
+    surge_states = surge or {}
+    census = targets if isinstance(targets, Census) else _census_of(record.goal, targets, now)
     named = tuple(islice(census, max(NAMED_MAX, record.policy.canary)))
     counts = (len(census), len(census) - len(census.todo)) if len(named) < len(census) else None
     record = replace(record, targets=named, counts=counts)
     if record.again:
-        return _start_again(record, census, beside, now)
+        return _start_again(record, census, surge_states, now)
     if record.fetch and record.phase is not Phase.ROLLING_BACK:
         return _fetch(record, images or {}, now)
-    survey = _Survey(record, census, beside if record.phase is not Phase.ROLLING_BACK else {}, now)
-    return _return(survey, now) if _is_return(record) else _advance(survey, now)
+    survey = _Survey(record, census, surge_states if record.phase is not Phase.ROLLING_BACK else {}, now)
+    return _roll_back(survey, now) if _is_rollback(record) else _advance(survey, now)
 
 
-def _count(goal: str, targets: Mapping[str, Target], now: float) -> Census:
+def _census_of(goal: str, targets: Mapping[str, Target], now: float) -> Census:
+    """Group the targets by their version and health, for a caller that keeps no census of its own."""
     census = Census(goal)
     for name, target in targets.items():
         census.note(name, target, now)
     return census
 
 
-def _is_return(record: RolloutRecord) -> bool:
+def _is_rollback(record: RolloutRecord) -> bool:
+    """Return whether the rollout returns to an earlier version, either by itself or as part of a failed release."""
     return record.phase is Phase.ROLLING_BACK or record.is_undo
 
 
-def _start_again(record: RolloutRecord, census: Census, beside: Mapping[str, Target], now: float) -> Step:
-    failed = sorted(name for name in census.broken if census[name].failed)[:PARALLEL_MAX]
-    changed = record.changed | dict.fromkeys(failed, round(now, 3))
-    failed += [name for name, one in beside.items() if one.failed and one.version == record.goal]
-    others = tuple(sorted(set(record.failed).difference(failed)))
-    return Step(replace(record, again=False, changed=changed, failed=others), restart=tuple(failed))
+def _start_again(record: RolloutRecord, census: Census, surge_states: Mapping[str, Target], now: float) -> Step:
+    """Restart the targets and surge instances that have failed, after an operator has resumed the rollout."""
+    restarted = sorted(name for name in census.broken if census[name].failed)[:PARALLEL_MAX]
+    changed = record.changed | dict.fromkeys(restarted, round(now, 3))
+    restarted += [name for name, target in surge_states.items() if target.failed and target.version == record.goal]
+    still_failed = tuple(sorted(set(record.failed).difference(restarted)))
+    return Step(replace(record, again=False, changed=changed, failed=still_failed), restart=tuple(restarted))
 
 
 class _Survey:
-    """Judges the targets that are being changed, and those that have become unhealthy since their change.
+    """One step's assessment of the targets that are being changed, and of those that became unhealthy afterwards.
 
-    The deadline ends when a target is first healthy.  If it then moves or loses its machine, the rollout waits for it
-    for as long again, and goes on without it.
+    A changed target must become healthy before the policy's deadline. If it has been healthy and then moves or loses
+    its machine, that is not a failure: the rollout waits for up to another deadline, and then continues without it.
     """
 
-    def __init__(self, record: RolloutRecord, census: Census, beside: Mapping[str, Target], now: float) -> None:
+    def __init__(self, record: RolloutRecord, census: Census, surge_states: Mapping[str, Target], now: float) -> None:
         census.expire(now - record.policy.deadline)
-        self.record, self.census, self._beside, self._now = record, census, beside, now
+        self.record = record
+        self.census = census
+        self._surge = surge_states
+        self._now = now
+        #: Whether any target has passed its monitoring, which shows that the version works.
         self.is_proven = record.is_proven
+        #: The targets that are still starting or being monitored, each with the time of its change.
         self.changed: dict[str, float] = {}
-        self._healthy, self._ailing = set(record.healthy), set(record.ailing)
-        self._lost: dict[str, RolloutFailure] = {}  # those that fail in this step
+        # The targets that have been healthy at some time since their change.
+        self._healthy = set(record.healthy)
+        # The targets that were already unhealthy before their change.
+        self._ailing = set(record.ailing)
+        # The failures that this step has discovered, by target.
+        self._new_failures: dict[str, RolloutFailure] = {}
         self.failed = set(record.failed)
-        for name, at in record.changed.items():
-            if name not in self.failed and (target := census.get(name)) is not None and target.version == census.goal:
-                self._follow(name, target, at)
-        for name, target in beside.items():
+        for name, changed_at in record.changed.items():
+            if name in self.failed:
+                continue
+            target = census.get(name)
+            if target is not None and target.version == census.goal:
+                self._follow(name, target, changed_at)
+        surge_started_at = record.fetched if record.fetched is not None else record.began
+        for name, target in surge_states.items():
             if target.version == census.goal:
-                self._has_failed(name, target, record.fetched if record.fetched is not None else record.began)
-        #: unhealthy targets that are not being changed; each counts against ``parallel``
+                self._check_for_failure(name, target, surge_started_at)
+        #: The unhealthy targets that are not being changed. Each takes up one of the policy's ``parallel`` slots.
         self.recovering = self._survey_others() if record.phase is not Phase.ROLLING_BACK else []
-        self.failed.update(self._lost)
-        #: the new failures, except of targets that were unhealthy before their change
-        self.failures = {name: why for name, why in self._lost.items() if name not in self._ailing}
+        self.failed.update(self._new_failures)
+        #: The new failures that count against the version, which excludes targets that were unhealthy before.
+        self.failures = {name: failure for name, failure in self._new_failures.items() if name not in self._ailing}
 
-    def _follow(self, name: str, target: Target, at: float) -> None:
-        if self._has_failed(name, target, at):
+    def _follow(self, name: str, target: Target, changed_at: float) -> None:
+        """Classify a changed target: it has failed, it has passed its monitoring, or it must still be waited for."""
+        if self._check_for_failure(name, target, changed_at):
             return
-        monitor = _monitor(self.record, self.census)
-        if target.well and not (monitor and (target.is_young or self._now - max(target.since, at) < monitor)):
+        monitor_s = _monitoring_time(self.record, self.census)
+        is_monitored = monitor_s and (target.is_young or self._now - max(target.since, changed_at) < monitor_s)
+        if target.well and not is_monitored:
             self.is_proven = True
         elif name not in self._healthy or name not in self.census.absent:
-            self.changed[name] = at
+            self.changed[name] = changed_at
 
-    def _has_failed(self, name: str, target: Target, at: float) -> bool:
+    def _check_for_failure(self, name: str, target: Target, changed_at: float) -> bool:
+        """Record a failure if the target has failed or missed its deadline, and return whether that is so.
+
+        A healthy target is remembered as such, so that it does not miss its deadline if it moves later.
+        """
         if target.well:
             self._healthy.add(name)
         is_excused = target.well or (target.is_pending and name in self._healthy)
-        if target.is_looping and not target.failed and _is_return(self.record):  # its deadline would add nothing
-            self._lost[name] = RolloutFailure(target.cause, f"it keeps restarting: {target.reason}", name)
-        elif target.failed or (not is_excused and self._now - at > self.record.policy.deadline):
-            self._lose(name, target)
-        return name in self._lost
+        if target.is_looping and not target.failed and _is_rollback(self.record):
+            # A rollback does not wait for the deadline of a target that is in a crash loop.
+            self._new_failures[name] = RolloutFailure(target.cause, f"it keeps restarting: {target.reason}", name)
+        elif target.failed or (not is_excused and self._now - changed_at > self.record.policy.deadline):
+            self._record_failure(name, target)
+        return name in self._new_failures
 
-    def _lose(self, name: str, target: Target) -> None:
-        self._lost[name] = RolloutFailure(target.cause, failure_of(target, self.record.policy), name)
+    def _record_failure(self, name: str, target: Target) -> None:
+        self._new_failures[name] = RolloutFailure(target.cause, failure_of(target, self.record.policy), name)
 
     def _survey_others(self) -> list[str]:
-        record, census = self.record, self.census
+        """Assess the unhealthy targets that already have the wanted version, but are not being changed.
+
+        Those that are broken are recorded as failures. Those that may recover are returned if the version is proven;
+        otherwise they are monitored like targets that have just been changed.
+        """
+        record = self.record
+        census = self.census
         known = {*record.changed, *record.failed}
         for name in census.broken - known:
-            self._lose(name, census[name])
+            self._record_failure(name, census[name])
         others = list(islice((name for name in census.recovering if name not in known), record.policy.parallel))
         if record.is_proven:
             return others
-        if len(self.changed) < PARALLEL_MAX:  # an earlier rollout gave them the version; they may never have run
+        # An earlier rollout gave these targets the version, and they may never have run with it.
+        if len(self.changed) < PARALLEL_MAX:
             self.changed |= dict.fromkeys(others, round(self._now, 3))
         return []
 
     @property
     def waiting(self) -> list[str]:
-        """The targets that have the version, and are waited for."""
+        """The targets that have the wanted version, and that the rollout is waiting for."""
         return [*self.changed, *self.recovering]
 
     @property
     def at_fault(self) -> list[str]:
-        """The targets that have failed so far, and were healthy before their change."""
+        """The targets that have failed so far, although they were healthy before their change."""
         return sorted(self.failed - self._ailing)
 
     def is_version_broken(self) -> bool:
-        """Whether a target has failed for another reason than that it has no machine."""
-        found = (self.census.get(name) or self._beside.get(name) for name in self.at_fault)
-        return any(target is not None and not target.unplaced for target in found)
+        """Return whether a target has failed in a way that blames the version. Having no machine does not."""
+        targets = (self.census.get(name) or self._surge.get(name) for name in self.at_fault)
+        return any(target is not None and not target.unplaced for target in targets)
 
     def surge_delay(self) -> str:
-        """Why no healthy target may be changed yet (start-first); empty if they may."""
+        """Return a message if a start-first rollout must still wait for its surge instances, or an empty string."""
         if not self.record.surge or not self.census.todo or self.record.phase is Phase.ROLLING_BACK:
             return ""
-        early = [
+        unready = [
             name
-            for name, one in self._beside.items()
-            if not one.well and name not in self.failed and not (one.is_pending and name in self._healthy)
+            for name, target in self._surge.items()
+            if not target.well and name not in self.failed and not (target.is_pending and name in self._healthy)
         ]
-        if self._beside and not early:
+        if self._surge and not unready:
             return ""
-        return f"starting {self.record.surge} more first" + (f": {_waiting(early, self._beside)}" if early else "")
+        message = f"starting {self.record.surge} more first"
+        if unready:
+            message += f": {_describe_waiting(unready, self._surge)}"
+        return message
 
     def step(self, chosen: list[str], reason: str = "") -> Step:
-        """Change these targets."""
+        """Return the step that changes the ``chosen`` targets, and stores this survey's findings in the record.
+
+        ``reason`` is the status message of the rollout; by default, it describes the progress.
+        """
         self.failed.difference_update(chosen)
-        # a leader of version 0.3.0 would wait forever for a failed target without a time
+        # Failed targets keep their time of change, because a leader of version 0.3.0 would otherwise wait forever.
         failed = {name: self.record.changed.get(name, self.record.began) for name in sorted(self.failed)}
         changed = failed | self.changed | dict.fromkeys(chosen, round(self._now, 3))
         ailing = self._ailing
-        if not _is_return(self.record):
+        if not _is_rollback(self.record):
             ailing = (ailing & changed.keys()) | {name for name in chosen if not self.census[name].well}
         record = replace(
             self.record,
             changed=changed,
-            healthy=tuple(name for name in sorted(self._healthy) if name in self.changed or name in self._beside),
+            healthy=tuple(name for name in sorted(self._healthy) if name in self.changed or name in self._surge),
             ailing=tuple(sorted(ailing)),
             failed=tuple(sorted(self.failed)),
             is_proven=self.is_proven,
             reason=reason or self._progress(chosen),
-            failure=self.record.failure or (_combined(self._lost) if self._lost else None),
+            failure=self.record.failure or (_combined(self._new_failures) if self._new_failures else None),
         )
         return Step(record, tuple(chosen), self.census.goal)
 
     def forgive(self) -> None:
-        """At the end: targets that have recovered, or are gone, have not failed."""
-        found = ((name, self.census.get(name) or self._beside.get(name)) for name in self.failed)
-        self.failed = {name for name, target in found if target is not None and not target.well}
+        """Remove the targets that have recovered or no longer exist from the failed ones, as the rollout ends."""
+        targets = ((name, self.census.get(name) or self._surge.get(name)) for name in self.failed)
+        self.failed = {name for name, target in targets if target is not None and not target.well}
 
     def _progress(self, chosen: list[str]) -> str:
+        """Describe for a person how many targets are done, which are awaited, and which have failed."""
         census = self.census
         monitored = sum(census[name].well for name in self.changed)
-        left = monitored + sum(map(len, (census.todo, census.recovering, census.broken, census.absent)))
-        text = f"{len(census) - left} of {len(census)} are done"
-        if waiting := sorted([*self.waiting, *chosen]):
-            text += f"; {_waiting(waiting, census)}"
-        return text + (f"; failed: {_some(at_fault)}" if (at_fault := self.at_fault) else "")
+        unfinished = monitored + sum(map(len, (census.todo, census.recovering, census.broken, census.absent)))
+        text = f"{len(census) - unfinished} of {len(census)} are done"
+        waiting = sorted([*self.waiting, *chosen])
+        if waiting:
+            text += f"; {_describe_waiting(waiting, census)}"
+        at_fault = self.at_fault
+        if at_fault:
+            text += f"; failed: {_abbreviate(at_fault)}"
+        return text
 
 
 def failure_of(target: Target, how: Policy) -> str:
-    """What to say of a target that has failed, or has missed its deadline."""
+    """Return the error message for a target that has failed, or has missed the deadline of the policy ``how``."""
     if target.failed:
         return target.reason or "it failed"
-    return f"it did not become healthy within {how.deadline:g} s" + (f": {target.reason}" if target.reason else "")
+    message = f"it did not become healthy within {how.deadline:g} s"
+    if target.reason:
+        message += f": {target.reason}"
+    return message
 
 
-def _monitor(record: RolloutRecord, census: Census) -> float:
-    """Seconds for which a changed target must be healthy."""
-    if not _is_return(record):
+def _monitoring_time(record: RolloutRecord, census: Census) -> float:
+    """Return the seconds for which a changed target must stay healthy before it counts as done.
+
+    A rollback is in a hurry: it monitors only briefly, and only until one target has shown that the old version works.
+    """
+    if not _is_rollback(record):
         return record.policy.monitor
     return min(record.policy.monitor, TRIAL_S) if census.todo and not record.is_proven else 0.0
 
 
 def monitored_for(record: RolloutRecord, targets: Mapping[str, Target], now: float) -> float | None:
-    """Seconds until the next target has been healthy for long enough; None if none is being monitored."""
-    found = ((targets.get(name), at) for name, at in record.changed.items())
-    left = (max(one.since, at) + record.policy.monitor - now for one, at in found if one is not None and one.well)
-    return min((seconds for seconds in left if seconds > 0), default=None)
+    """Return the seconds until the next healthy target finishes its monitoring, or None if none is being monitored."""
+    remaining = []
+    for name, changed_at in record.changed.items():
+        target = targets.get(name)
+        if target is not None and target.well:
+            remaining.append(max(target.since, changed_at) + record.policy.monitor - now)
+    return min((seconds for seconds in remaining if seconds > 0), default=None)
 
 
 def _advance(survey: _Survey, now: float) -> Step:
-    """Change more targets to the new version, as far as the policy allows."""
-    record, census, how = survey.record, survey.census, survey.record.policy
+    """Decide a forward step: give the new version to as many further targets as the policy allows.
+
+    The rollout may instead stop because of a failure, wait for its surge instances, wait for the promotion of its
+    canaries, or finish.
+    """
+    record = survey.record
+    census = survey.census
+    how = record.policy
     if survey.failures and how.on_failure != "continue":
-        return Step(_stopped(record, survey.failures))
-    if delay := survey.surge_delay():
+        return Step(_stop_after_failures(record, survey.failures))
+    delay = survey.surge_delay()
+    if delay:
         return survey.step([], delay)
-    todo, width, waiting = list(islice(census.todo, how.parallel)), how.parallel, survey.waiting
+    todo = list(islice(census.todo, how.parallel))
+    slots = how.parallel
+    waiting = survey.waiting
     if record.phase is Phase.CANARY and census:
-        first = record.targets[: how.canary]
-        todo, width = [name for name in first if name in census.todo], how.canary
-        if not todo and set(waiting).isdisjoint(first):
-            detail = f"{sum(census[name].well for name in first)} of {len(first)} canaries are healthy"
+        canaries = record.targets[: how.canary]
+        todo = [name for name in canaries if name in census.todo]
+        slots = how.canary
+        if not todo and set(waiting).isdisjoint(canaries):
+            detail = f"{sum(census[name].well for name in canaries)} of {len(canaries)} canaries are healthy"
             return Step(replace(survey.step([], f"{detail}: promote, or roll back").record, phase=Phase.WAITING))
     if not todo and not waiting:
         survey.forgive()
         return Step(replace(survey.step([]).record, phase=Phase.DONE, ended=round(now, 3)), version=record.new)
+    # With `overlaps`, a healthy target of a proven version frees its slot while it is still being monitored.
     busy = [name for name in waiting if not (record.overlaps and survey.is_proven and census[name].well)]
-    return survey.step(todo[: max(0, width - len(busy))])
+    return survey.step(todo[: max(0, slots - len(busy))])
 
 
-def _return(survey: _Survey, now: float) -> Step:
-    """Roll targets back: unhealthy ones at once, because they serve nobody, and others while the version works."""
-    record, census, waiting = survey.record, survey.census, survey.waiting
+def _roll_back(survey: _Survey, now: float) -> Step:
+    """Decide a step of a rollback.
+
+    Unhealthy targets are rolled back at once, because they serve nobody. Healthy ones follow gradually, and only as
+    long as the old version works: if it fails too, they keep the newer version and the rollback ends as failed.
+    """
+    record = survey.record
+    census = survey.census
+    waiting = survey.waiting
     chosen = list(islice(census.down, max(0, PARALLEL_MAX - len(waiting))))
     is_broken = survey.is_version_broken()
-    if is_broken or (waiting and not survey.is_proven):  # one that only moves keeps the version that works
+    if is_broken or (waiting and not survey.is_proven):
+        # A target that is only starting or moving keeps its version until the old one is known to work.
         chosen = [name for name in chosen if not census[name].is_pending]
     delay = "" if is_broken else survey.surge_delay()
     if not is_broken and not delay and len(chosen) == len(census.down):
@@ -362,10 +442,12 @@ def _return(survey: _Survey, now: float) -> Step:
         return survey.step(chosen, delay)
     if not census.todo:
         survey.forgive()
-    phase, reasons = Phase.ROLLED_BACK if record.phase is Phase.ROLLING_BACK else Phase.DONE, [record.cause]
-    if at_fault := survey.at_fault:
+    phase = Phase.ROLLED_BACK if record.phase is Phase.ROLLING_BACK else Phase.DONE
+    reasons = [record.cause]
+    at_fault = survey.at_fault
+    if at_fault:
         phase = Phase.FAILED
-        reasons.append(f"the version before does not work either: {_some(at_fault)}")
+        reasons.append(f"the version before does not work either: {_abbreviate(at_fault)}")
     if census.todo:
         reasons.append(f"{len(census.todo)} of {len(census)} are healthy with the newer one, and keep it")
     ended = survey.step([], "; ".join(filter(None, reasons))).record
@@ -373,18 +455,18 @@ def _return(survey: _Survey, now: float) -> Step:
 
 
 def _fetch(record: RolloutRecord, images: Mapping[str, str | None], now: float) -> Step:
-    """Wait until every machine has the image; stop the rollout if one cannot pull it."""
-    refused = {name: RolloutFailure(Cause.REGISTRY, why, name) for name, why in images.items() if why}
+    """Wait until every target's machine has pulled the new image, and stop the rollout if a pull has failed."""
+    refused = {name: RolloutFailure(Cause.REGISTRY, error, name) for name, error in images.items() if error}
     if refused:
-        return Step(_stopped(record, refused))
-    waiting = sorted(name for name, why in images.items() if why is None)
+        return Step(_stop_after_failures(record, refused))
+    waiting = sorted(name for name, error in images.items() if error is None)
     if waiting:
-        return Step(replace(record, reason=f"fetching the new image for {_some(waiting)}"))
+        return Step(replace(record, reason=f"fetching the new image for {_abbreviate(waiting)}"))
     return Step(replace(record, fetch=False, fetched=round(now, 3)))
 
 
-def _stopped(record: RolloutRecord, failures: Mapping[str, RolloutFailure]) -> RolloutRecord:
-    """The record after failures, as the policy requires."""
+def _stop_after_failures(record: RolloutRecord, failures: Mapping[str, RolloutFailure]) -> RolloutRecord:
+    """Return the record of a rollout that is paused or rolled back because of failures, as its policy says."""
     failure = _combined(failures)
     if record.policy.on_failure == "pause":
         return pause(replace(record, failure=failure), f"paused, because {failure}")
@@ -395,7 +477,7 @@ def _stopped(record: RolloutRecord, failures: Mapping[str, RolloutFailure]) -> R
 
 
 def back(record: RolloutRecord, why: str, failure: RolloutFailure | None = None) -> RolloutRecord:
-    """Begin a rollback to the old version.  Without a ``failure``, a person has asked for it."""
+    """Return the record with a rollback to the old version begun. If there is no ``failure``, a person asked for it."""
     return replace(
         record,
         phase=Phase.ROLLING_BACK,
@@ -410,18 +492,18 @@ def back(record: RolloutRecord, why: str, failure: RolloutFailure | None = None)
 
 
 def halt(record: RolloutRecord, why: str, now: float) -> RolloutRecord:
-    """End a rollout where it is; each target keeps the version that it has."""
+    """Return the record of a rollout that is ended as failed, without a rollback: each target keeps its version."""
     failure = record.failure if record.cause else RolloutFailure(Cause.COMMAND, why)
     return replace(record, phase=Phase.FAILED, reason=why, failure=failure, failed=(), ended=round(now, 3))
 
 
 def pause(record: RolloutRecord, why: str) -> RolloutRecord:
-    """Change nothing more until an operator resumes it."""
+    """Return the record of a paused rollout, which changes nothing more until an operator resumes it."""
     return replace(record, phase=Phase.PAUSED, resume=record.phase, reason=why)
 
 
 def resume(record: RolloutRecord, now: float) -> RolloutRecord:
-    """Continue the rollout; failed targets are restarted."""
+    """Return the record of a resumed rollout. Its deadlines start afresh, and the next step restarts failed targets."""
     return replace(
         record,
         phase=Phase(record.resume or Phase.ROLLING),
@@ -434,25 +516,32 @@ def resume(record: RolloutRecord, now: float) -> RolloutRecord:
 
 
 def promote(record: RolloutRecord) -> RolloutRecord:
-    """Continue after the canaries."""
+    """Return the record of a rollout whose canaries were approved, so that it continues with the other targets."""
     return replace(record, phase=Phase.ROLLING, reason="promoted")
 
 
-# -- what a rollout says of itself ------------------------------------------------------------------
+# -- status messages -------------------------------------------------------------------------------
 
 
 def _combined(failures: Mapping[str, RolloutFailure]) -> RolloutFailure:
-    """One failure that names up to three.  Those of the application come first, because they judge the version."""
+    """Merge the failures of several targets into one, whose message names up to three of them.
+
+    Failures caused by the application come first and decide the cause, because they show that the version is bad.
+    """
     ordered = sorted(failures.values(), key=lambda failure: (failure.cause is not Cause.APPLICATION, failure.target))
     first, *others = ordered[:3]
     return replace(first, reason="; ".join([first.reason, *map(str, others)]))
 
 
-def _some(units: list[str]) -> str:
+def _abbreviate(units: list[str]) -> str:
+    """List the first five units for a message, and say whether there are others."""
     return ", ".join(units[:5]) + (" and others" if len(units) > 5 else "")
 
 
-def _waiting(units: list[str], targets: Mapping[str, Target]) -> str:
-    """The units that a rollout waits for, and why the first that has no machine has none."""
-    stuck = next((name for name in units if targets[name].unplaced), "")
-    return f"waiting for {_some(units)}" + (f" ({stuck}: {targets[stuck].reason})" if stuck else "")
+def _describe_waiting(units: list[str], targets: Mapping[str, Target]) -> str:
+    """Describe which units the rollout is waiting for. If some have no machine, give the reason for the first."""
+    message = f"waiting for {_abbreviate(units)}"
+    unplaced = next((name for name in units if targets[name].unplaced), "")
+    if unplaced:
+        message += f" ({unplaced}: {targets[unplaced].reason})"
+    return message

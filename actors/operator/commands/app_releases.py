@@ -1,4 +1,8 @@
-"""Commands that plan and begin releases of applications; the leader carries them out."""
+"""The commands that plan, begin and cancel the releases of applications.
+
+A command only checks a release and records it in the store. The leader then carries it out
+(``actors/leader/releases.py``), so a release does not depend on the client that began it.
+"""
 
 from __future__ import annotations
 
@@ -52,22 +56,29 @@ from .plans import PlanRow
 from .route_claims import about_ingress
 from .shipped import require_stored
 
-#: The release of a backup is a step of its restore, and repairs a partial data rollback.
+#: The operations that the release of a backup does not conflict with: it is a step of the restore, and it repairs a
+#: rollback that has restored only some volumes.
 _PART_OF_RESTORE = frozenset({Kind.RESTORE, Kind.PARTIAL_ROLLBACK})
 
 
 @dataclass(frozen=True, slots=True)
 class DataRestores:
-    """The part of a rollback that concerns data: planned operations, and what stores them."""
+    """The volume operations that replace an application's data during a release.
 
+    They belong to a rollback with data, or to the conversion of a host path into a volume.
+    """
+
+    #: The number of the release whose changes to the data are undone.
     undoes: int
     operations: list[VolumeOperation]
+    #: The guards and writes that store the operations. They are committed together with the release.
     transaction: Transaction
-    conversion: PathConversion | None = None  # the operation copies a host path instead
+    #: This is set if the operation copies a host path into a volume instead of restoring earlier data.
+    conversion: PathConversion | None = None
 
 
 async def plan(call: Call, args: DeployArguments) -> AppPlan:
-    """Show what ``app.deploy`` would change."""
+    """Return what ``app.deploy`` would change with these arguments, without changing anything."""
     files, new = await read_deployed(call, args, is_plan=True)
     refuse_forgotten_choices(call, args, new)
     draft = await draft_release(call, args.name, files, new, args.search, has_window=args.maintenance)
@@ -78,7 +89,7 @@ async def plan(call: Call, args: DeployArguments) -> AppPlan:
 
 
 async def deploy(call: Call, args: DeployArguments) -> AppPlan:
-    """Begin a release with these files, unless the application has them."""
+    """Begin a release with the given unit files and return its plan. Nothing is begun if they change nothing."""
     files, new = await read_deployed(call, args)
     refuse_forgotten_choices(call, args, new)
     return await _begin(
@@ -97,22 +108,34 @@ async def deploy(call: Call, args: DeployArguments) -> AppPlan:
 
 
 async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
-    """Begin a release with the contents of an earlier one; during a release, undo that."""
-    name, fleet = args.name, call.fleet
+    """Begin a release with the unit files of an earlier one.
+
+    If a release is being deployed and the caller has named none to return to, that release is canceled instead.
+    """
+    name = args.name
+    fleet = call.fleet
     await catch_up(call, name)
-    if not args.to and (canceled := await cancel(call, name)):
-        return AppPlan(name, canceled, [], 0, [])
+    if not args.to:
+        canceled = await cancel(call, name)
+        if canceled:
+            return AppPlan(name, canceled, [], 0, [])
     record = find_app(fleet, name)
     call.fleet.require(HAS_APPLICATIONS)
-    number = _earlier(fleet, name, record, args.to)
+    number = _rollback_target(fleet, name, record, args.to)
     old = contents(fleet, name, number)
     await require_stored(call, old.texts())
-    return await _begin(call, name, *await read_stored(call, name, old), restores=number)
+    files, new = await read_stored(call, name, old)
+    return await _begin(call, name, files, new, restores=number)
 
 
 async def cancel(call: Call, name: str) -> int:
-    """Roll the release back that is being deployed; returns its number, or 0 if there is none."""
-    fleet, key = call.fleet, key_of(APPS, name)
+    """Mark the release that is being deployed as canceled, so that the leader rolls it back.
+
+    Return its number, or 0 if there is no release to cancel. Raise :class:`Failed` if the application is already being
+    stopped to replace its data.
+    """
+    fleet = call.fleet
+    key = key_of(APPS, name)
     for _ in range(EDIT_TRIES):
         record = find_app(fleet, name)
         if record.deployment is None or record.deployment.phase in (Phase.PRUNING, Phase.REMOVING):
@@ -121,7 +144,8 @@ async def cancel(call: Call, name: str) -> int:
             raise Failed(f"it is too late to cancel: the data of {name} is being replaced; see 'argosy volume list'")
         guard = commands.modified_at(key, fleet.items(APPS)[key].mod)
         canceled = release_history.fail(record, release_history.CANCELED, cause=Cause.CANCELED)
-        if revision := await call.transaction([guard], [commands.put(key, canceled.dump())]):
+        revision = await call.transaction([guard], [commands.put(key, canceled.dump())])
+        if revision:
             await fleet.catch_up(APPS, revision)
             return record.releases[-1].number
         await catch_up(call, name)
@@ -129,66 +153,84 @@ async def cancel(call: Call, name: str) -> int:
 
 
 async def begin_with_data(call: Call, name: str, number: int, data: DataRestores) -> AppPlan:
-    """Begin a release with the contents of an earlier one, which stops the application and replaces its data."""
+    """Begin a rollback to release ``number`` that also stops the application and restores its earlier data."""
     old = contents(call.fleet, name, number)
-    return await _begin(call, name, *await read_stored(call, name, old), restores=number, data=data)
+    files, new = await read_stored(call, name, old)
+    return await _begin(call, name, files, new, restores=number, data=data)
 
 
 async def begin_converted(call: Call, name: str, files: CheckedFiles, new: Contents, data: DataRestores) -> AppPlan:
-    """Begin a release that stops the application for the last pass over a host path, and then mounts its volume."""
+    """Begin the release that replaces a host path with a volume.
+
+    It stops the application for the final pass of the copy, and then starts it with the volume mounted.
+    """
     record = find_app(call.fleet, name)
     return await _begin(call, name, files, new, data=data, reading=record.reading_of(record.current))
 
 
 async def check_restored(call: Call, name: str, saved: Contents, volumes: Volumes) -> tuple[dict[str, str], list[str]]:
-    """Raise whatever would prevent a backup's release, once the volumes are where ``volumes`` has them.
+    """Check that the release saved in a backup could be deployed, and raise the error that would prevent it.
 
-    Returns a machine for each part that may need another image, and warnings.
+    The check assumes that the volumes are located as ``volumes`` says. Return a suitable machine for each part that has
+    an image, so that it can be pulled in advance, and warnings about the ingress.
     """
     files = await files_of(call, saved)
     draft = await draft_release(call, name, files, saved, None, volumes, part_of=_PART_OF_RESTORE)
-    fetch_on = {unit: found[0] for unit, found in draft.machines.items() if found and saved.parts[unit].has_image}
+    fetch_on = {
+        unit: machines[0] for unit, machines in draft.machines.items() if machines and saved.parts[unit].has_image
+    }
     return fetch_on, await about_ingress(call, files.services)
 
 
 async def begin_restored(call: Call, name: str, saved: Contents, request: RestoreRecord) -> AppPlan:
-    """Begin a release with the contents of a backup."""
+    """Begin a release with the unit files that were saved in a backup, as a step of ``app restore``."""
     await require_stored(call, saved.texts())
     return await _begin(call, name, await files_of(call, saved), saved, request=request)
 
 
 async def begin_cloned(call: Call, name: str, sealed: Contents, clone: CloneRecord) -> AppPlan:
-    """Begin the first release of a clone."""
+    """Begin the first release of a clone, with unit files that already have its network isolation."""
     await require_stored(call, sealed.texts())
     source = call.fleet.find(AppRecord, APPS, clone.source)
     reading = source.reading_of(clone.release) if source is not None else None
     return await _begin(call, name, await files_of(call, sealed), sealed, reading=reading, clone=clone)
 
 
-def _earlier(fleet: FleetMirror, name: str, record: AppRecord, to: int) -> int:
-    """The release to return to.  Repeated rollbacks go further back, not to and fro, and pass over equal releases."""
-    good = {one.number: one for one in record.releases if one.ended and not one.failure}
+def _rollback_target(fleet: FleetMirror, name: str, record: AppRecord, to: int) -> int:
+    """Return the number of the release to roll back to: ``to``, or the previous good release if that is 0.
+
+    Repeated rollbacks go further back instead of alternating between two releases. Releases with the same unit files as
+    the live one are skipped. Raise :class:`Missing` if there is no such release.
+    """
+    good = {release.number: release for release in record.releases if release.ended and not release.failure}
     if to and to not in good:
         raise Missing(f"{name} has no release {to} that was live; it has {', '.join(map(str, good)) or 'none'}")
     origin = record.current
     while origin in good and good[origin].restores:
         origin = good[origin].restores
     live = contents(fleet, name, record.current)
-    others = (number for number in reversed(good) if number < origin and contents(fleet, name, number) != live)
-    if not (number := to or next(others, 0)):
+    candidates = (number for number in reversed(good) if number < origin and contents(fleet, name, number) != live)
+    number = to or next(candidates, 0)
+    if not number:
         raise Missing(f"{name} has no earlier release; see 'argosy app releases {name}'")
     return number
 
 
 def _fetch_on(fleet: FleetMirror, draft: Draft, rows: list[PlanRow]) -> dict[str, str]:
-    """For containers that the release does not place before it starts them: where each will probably run."""
-    found = {}
+    """Choose the machine that should pull the image of each part that may have no placed unit to pull it for.
+
+    That is the machine of the plan if it is suitable, and otherwise the first suitable one. Newly created parts with
+    units are left out, because the release places those before it pulls.
+    """
+    chosen = {}
     for row in rows:
-        part, machines = draft.new.parts.get(row.unit), draft.machines.get(row.unit)
+        part = draft.new.parts.get(row.unit)
+        machines = draft.machines.get(row.unit)
         if part is not None and part.has_image and machines and not (part.units and row.change == Change.CREATE):
-            planned = row.machine.split(",")
-            found[row.unit] = next((one for one in machines if fleet.machine_name(one) in planned), machines[0])
-    return found
+            planned_names = row.machine.split(",")
+            planned = (machine for machine in machines if fleet.machine_name(machine) in planned_names)
+            chosen[row.unit] = next(planned, machines[0])
+    return chosen
 
 
 async def _begin(
@@ -208,76 +250,112 @@ async def _begin(
     rehearsal: int = 0,
     has_window: bool = False,
 ) -> AppPlan:
-    replaces_data = request is not None or data is not None  # then what is replaced is kept instead
+    """Check a release, record it in one transaction, and return its plan. Every kind of release begins here.
+
+    If another command changes the application in the meantime, the release is drafted and checked again.
+
+    ``restores`` is the number of the release that a rollback returns to. ``request`` is set for the restore of a
+    backup, ``data`` if the release replaces data, and ``clone`` for the first release of a clone. ``backed_up`` is the
+    id of a backup that was made for the release, and ``rehearsal`` the number of a rehearsal that it has passed.
+    """
+    # A release that replaces data keeps the replaced data, so it needs no snapshots.
+    replaces_data = request is not None or data is not None
     part_of = _part_of(request, data, rehearsal)
     for _ in range(EDIT_TRIES):
         draft = await draft_release(
             call, name, files, new, search, stops_all=data is not None, part_of=part_of, has_window=has_window
         )
-        if not restores and request is None:  # a way back must stay open
+        if not restores and request is None:  # A port collision must never block a rollback or a restore.
             await refuse_collisions(call, draft)
         answer = await plan_of(
             call, draft, files, bool(restores), no_snapshot or replaces_data, bool(backed_up), not replaces_data
         )
-        run = passed_rehearsal(call, name, rehearsal, draft.record) if rehearsal else None
+        rehearsed = passed_rehearsal(call, name, rehearsal, draft.record) if rehearsal else None
         if not draft.is_new and data is not None:
             raise Failed(f"another command is changing {name}; see 'argosy app status {name}'")
         if not draft.is_new:
             await _give_up(call, draft)
             return answer
-        if answer.snapshots and not restores and (why := draft.snapshot_refusal):
-            raise Failed(why)
+        refusal = draft.snapshot_refusal if answer.snapshots and not restores else ""
+        if refusal:
+            raise Failed(refusal)
+
+        # Make the entry for the application's history.
         entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores, backed_up=backed_up)
         entry = replace(entry, reading=draft.record.reading_of(restores) if draft.record and restores else reading)
         entry = replace(entry, rehearsal=rehearsal)
-        if local := draft.data.precautions.without_snapshot:
-            entry = replace(entry, before=Moment(local=local))
+        local_volumes = draft.data.precautions.without_snapshot
+        if local_volumes:
+            entry = replace(entry, before=Moment(local=local_volumes))
         if request is not None:
-            entry = replace(entry, who=request.who, backup=request.backup, before=_moment(_restored(call.fleet, name)))
+            entry = replace(
+                entry,
+                who=request.who,
+                backup=request.backup,
+                before=_replaced_data(_completed_restores(call.fleet, name)),
+            )
         if clone is not None:
             entry = replace(entry, who=clone.who, clone_of=clone.source)
         if data is not None:
-            entry = replace(entry, undoes=data.undoes, before=_moment(data.operations), conversion=data.conversion)
-            if data.conversion is not None:  # the operation creates the volume
+            entry = replace(
+                entry, undoes=data.undoes, before=_replaced_data(data.operations), conversion=data.conversion
+            )
+            if data.conversion is not None:  # The conversion creates the volume, so the release must not.
                 draft.data.replication.records.pop(data.operations[0].volume, None)
-        rolling_back = [unit for unit, one in draft.seen.items() if one.active is not None and not one.is_foreign]
-        begun = release_history.begin(
-            draft.record and relapses.noting_late(draft.record, draft.seen),
-            entry,
-            draft.waits,
-            _fetch_on(call.fleet, draft, answer.rows),
-            rolling_back,
-            answer.snapshots,
-        )
-        key, work = key_of(APPS, name), begun.deployment
-        assert work is not None
-        work = replace(work, snapshots_yield=bool(answer.snapshots) and (bool(restores) or not draft.runs_job))
-        work = replace(work, maintenance=draft.maintenance)
+
+        begun = _with_release(call.fleet, draft, entry, answer)
+        deployment = begun.deployment
+        assert deployment is not None
+        may_skip_snapshots = bool(answer.snapshots) and (bool(restores) or not draft.runs_job)
+        deployment = replace(deployment, snapshots_yield=may_skip_snapshots, maintenance=draft.maintenance)
         guards, steps = homes_transaction(call, draft.data)
-        if run is not None and run.purpose is Purpose.UPDATE:
-            work = replace(work, snapshots_yield=False, needs_way_back=True)
-        if run is not None:
+        if rehearsed is not None and rehearsed.purpose is Purpose.UPDATE:  # Nobody watches an automatic update.
+            deployment = replace(deployment, snapshots_yield=False, needs_way_back=True)
+        if rehearsed is not None:
             guards += [unchanged(call.fleet, REHEARSALS, name)]
         if data is not None:
-            work = replace(work, restores=tuple(one.id for one in data.operations))
-            guards, steps = guards + data.transaction[0], steps + data.transaction[1]
-        begun = replace(begun, checkout=checkout or begun.checkout, deployment=work, platforms=draft.platforms)
-        guards += [commands.modified_at(key, draft.revision)]
-        guards += draft.room.guards if draft.room is not None and draft.data.replication.records else []
-        steps += [commands.put(key, begun.dump()), commands.put(release_key(name, draft.number), new.dump())]
-        dropped = draft.record.kept - begun.kept if draft.record is not None else set()
-        steps += [commands.delete(release_key(name, number)) for number in sorted(dropped)]
-        if draft.reservation is not None:
-            guards, steps = [*guards, draft.reservation.guard], [*steps, draft.reservation.step]
-        if revision := await _commit(call, draft, part_of, guards, steps):
+            deployment = replace(deployment, restores=tuple(operation.id for operation in data.operations))
+            data_guards, data_steps = data.transaction
+            guards = guards + data_guards
+            steps = steps + data_steps
+        begun = replace(begun, checkout=checkout or begun.checkout, deployment=deployment, platforms=draft.platforms)
+        record_guards, record_steps = _record_transaction(name, draft, begun, new)
+        revision = await _commit(call, draft, part_of, guards + record_guards, steps + record_steps)
+        if revision:
             await call.fleet.catch_up(APPS, revision)
             return answer
         await catch_up(call, name)
     raise Failed(f"too many concurrent changes to {name}; nothing was changed")
 
 
+def _with_release(fleet: FleetMirror, draft: Draft, entry: Release, answer: AppPlan) -> AppRecord:
+    """Return the application's record with ``entry`` as its newest release, and a deployment that carries it out."""
+    rolling_back = [unit for unit, seen in draft.seen.items() if seen.active is not None and not seen.is_foreign]
+    record = draft.record and relapses.noting_late(draft.record, draft.seen)
+    fetch_on = _fetch_on(fleet, draft, answer.rows)
+    return release_history.begin(record, entry, draft.waits, fetch_on, rolling_back, answer.snapshots)
+
+
+def _record_transaction(name: str, draft: Draft, begun: AppRecord, new: Contents) -> Transaction:
+    """Return the guards and writes that store an application's new record and the unit files of its new release.
+
+    They also delete the releases that drop out of the history, and make the draft's reservation.
+    """
+    key = key_of(APPS, name)
+    guards = [commands.modified_at(key, draft.revision)]
+    if draft.room is not None and draft.data.replication.records:
+        guards += draft.room.guards
+    steps = [commands.put(key, begun.dump()), commands.put(release_key(name, draft.number), new.dump())]
+    dropped = draft.record.kept - begun.kept if draft.record is not None else set()
+    steps += [commands.delete(release_key(name, number)) for number in sorted(dropped)]
+    if draft.reservation is not None:
+        guards.append(draft.reservation.guard)
+        steps.append(draft.reservation.step)
+    return guards, steps
+
+
 def _part_of(request: RestoreRecord | None, data: DataRestores | None, rehearsal: int) -> frozenset[Kind]:
-    """Return the kinds of running operations that a release is a step of."""
+    """Return the kinds of running operations that a release is a step of, and so does not conflict with."""
     if request is not None:
         return _PART_OF_RESTORE
     if data is not None and data.conversion is None:
@@ -288,32 +366,51 @@ def _part_of(request: RestoreRecord | None, data: DataRestores | None, rehearsal
 async def _commit(
     call: Call, draft: Draft, part_of: frozenset[Kind], guards: list[commands.Compare], steps: list[commands.Operation]
 ) -> int:
-    """Admit a release and store it; return 0 if it must be drafted again."""
-    if unchanged(call.fleet, APPS, draft.name) not in guards:  # another command may have begun the same release
+    """Check a release against the other running operations, and commit its transaction.
+
+    Return the store's revision, or 0 if something has changed since the draft and the release must be drafted again.
+    """
+    if unchanged(call.fleet, APPS, draft.name) not in guards:  # Another command may have begun the same release.
         return 0
     admission = admit(call, Request(Kind.DEPLOYMENT, (draft.name,), units=tuple(draft.new.parts), part_of=part_of))
     return await call.transaction([*guards, *admission.guards], [*steps, *admission.steps])
 
 
-def _restored(fleet: FleetMirror, name: str) -> list[VolumeOperation]:
-    """The operations of ``app restore`` since the last release; of several attempts, the first for each volume."""
+def _completed_restores(fleet: FleetMirror, name: str) -> list[VolumeOperation]:
+    """Return the volume operations that ``app restore`` has completed since the application's last release began.
+
+    If a volume was restored several times, the first operation is returned, because it has kept the original data.
+    """
     record = fleet.find(AppRecord, APPS, name)
     since = record.releases[-1].began if record is not None else 0.0
-    own = [one for one in volume_operations(fleet.items) if one.application == name and not one.release]
-    return list(
-        {one.volume: one for one in reversed(own) if one.phase is VolumePhase.DONE and one.began > since}.values()
-    )
+    first_by_volume = {}
+    for operation in reversed(volume_operations(fleet.items)):
+        is_app_restore = operation.application == name and not operation.release
+        if is_app_restore and operation.phase is VolumePhase.DONE and operation.began > since:
+            first_by_volume[operation.volume] = operation
+    return list(first_by_volume.values())
 
 
-def _moment(restores: list[VolumeOperation]) -> Moment | None:
-    """The data that these operations replace."""
-    copies = {one.volume: kept for one in restores if (kept := conversions.kept_as(one))}
-    return Moment(time=min(one.since for one in restores), copies=copies) if copies else None
+def _replaced_data(restores: list[VolumeOperation]) -> Moment | None:
+    """Return where these operations keep the data that they replace, so that a later rollback can return to it.
+
+    The result is None if they keep nothing.
+    """
+    copies = {}
+    for operation in restores:
+        kept_as = conversions.kept_as(operation)
+        if kept_as:
+            copies[operation.volume] = kept_as
+    return Moment(time=min(operation.since for operation in restores), copies=copies) if copies else None
 
 
 async def _give_up(call: Call, draft: Draft) -> None:
-    """Whoever deploys the live release again has withdrawn the one that failed, so that is no trouble any more."""
-    record, key = draft.record, key_of(APPS, draft.name)
+    """Mark the newest release as given up if it has failed, so that it is no longer reported as a problem.
+
+    This is called when somebody deploys the live release again, which shows that they no longer want the failed one.
+    """
+    record = draft.record
+    key = key_of(APPS, draft.name)
     if record is not None and record.deployment is None:
         *earlier, newest = record.releases
         if newest.failure and not newest.is_given_up:
