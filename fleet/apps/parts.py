@@ -1,4 +1,7 @@
-"""Makes the parts of a release from checked unit files, and finds what a release changes and in which order.  Pure."""
+"""Pure functions that turn checked unit files into a release, and work out what it changes and in which order.
+
+Each unit file becomes a *part* of the release: a service, a template with its instances, a job or a timer.
+"""
 
 from __future__ import annotations
 
@@ -18,42 +21,50 @@ from ..unitfile.timer import TimerSpec
 from .project import ProjectError
 from .records import UNITS_MAX, Change, Contents, Part
 
+#: The keys of a unit file that name the units without which it does not start.
 _REQUIRES = ("Requires", "Requisite", "BindsTo", START_REQUIRES)
+#: The keys of a unit file that name the units that are started together with it.
 _STARTS = ("Wants", "Requires", "BindsTo", "Upholds", *START_ORDER)
 
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """What is stored under the name of a part."""
+    """The current state of one part in the cluster: what is stored under its name, and how its units are doing."""
 
-    hash: str = ""  # of the unit or template; empty if there is none
+    #: The hash of the stored unit or template, or an empty string if there is none.
+    hash: str = ""
+    #: The number of instances that is stored for a template.
     replicas: int | None = None
-    runs: Mapping[str, Run] = field(default_factory=dict)  # the unit itself, or the instances
-    rollout: RolloutRecord | None = None  # the last one
-    is_foreign: bool = False  # it does not belong to the application
-    beside: Mapping[str, Run] = field(default_factory=dict)  # the extra instances of a rollout (start-first)
-    #: the storage of each unit that has some; under the empty name, what the template or a rollout may give them
+    #: The health of the unit itself, or of each instance of a template.
+    runs: Mapping[str, Run] = field(default_factory=dict)
+    #: The most recent rollout, which may have ended.
+    rollout: RolloutRecord | None = None
+    #: Whether the name is taken by a unit that does not belong to the application.
+    is_foreign: bool = False
+    #: The health of the surge instances of a start-first rollout.
+    beside: Mapping[str, Run] = field(default_factory=dict)
+    #: The storage that each unit writes to. The empty name has the storage that the template or a rollout may give to
+    #: the instances.
     writes: Mapping[str, Collection[str]] = field(default_factory=dict)
 
     @property
     def active(self) -> RolloutRecord | None:
-        """The rollout that is under way."""
+        """The rollout that is in progress, or None if there is none."""
         return self.rollout if self.rollout is not None and not self.rollout.phase.is_over else None
 
     def differs(self, part: Part) -> bool:
-        """Whether the unit, the template or an instance has another file."""
-        return bool(self.hash) and any(
-            h != part.hash for h in (self.hash, *(r.state.version for r in self.runs.values()))
-        )
+        """Return whether the stored unit, template or any instance has a different unit file than ``part``."""
+        hashes = (self.hash, *(run.state.version for run in self.runs.values()))
+        return bool(self.hash) and any(stored_hash != part.hash for stored_hash in hashes)
 
     def surplus(self, part: Part) -> list[str]:
-        """The numbered instances that a part does not have."""
+        """Return the numbered instances that exist but that ``part`` does not want, as after scaling down."""
         wanted = set(part.units)
         numbered = (unit for unit in self.runs if names.parse(unit).instance.isdigit())
         return [unit for unit in numbered if unit not in wanted] if part.replicas is not None else []
 
     def is_up(self, unit: str) -> bool:
-        """Whether a unit is started, and is healthy or has completed."""
+        """Return whether a unit has been started, and is healthy or has completed."""
         return unit in self.runs and self.runs[unit].is_launched and self.runs[unit].state.well
 
 
@@ -63,68 +74,83 @@ def contents_of(
     timers: Mapping[str, TimerSpec],
     replicas: Mapping[str, int],
 ) -> Contents:
-    """The contents of a release; raises :class:`ProjectError`.  ``replicas``: the instances of templates."""
+    """Build the parts of a release from its unit files, and resolve the dependencies between them.
+
+    ``texts`` has the text of every file, ``services`` and ``timers`` their parsed forms, and ``replicas`` the number of
+    instances of each template. Raise :class:`ProjectError` if the files do not form a valid application, for example
+    because their dependencies have a cycle.
+    """
     aliases = {alias: name for name, spec in services.items() for alias in spec.aliases}
 
     @cache
     def part_of(unit: str) -> str:
-        found = (aliases.get(name, name) for name in (unit, names.parse(unit).template))
-        return next((name for name in found if name in texts), "")
+        """Return the part that a unit, instance or alias belongs to, or an empty string if it is not in the release."""
+        candidates = (aliases.get(name, name) for name in (unit, names.parse(unit).template))
+        return next((name for name in candidates if name in texts), "")
 
     def named(spec: UnitSpec, keys: Iterable[str]) -> list[str]:
+        """Return the units that a unit file names in these keys."""
         return [unit for key in keys for unit in spec.related.get(key, ())]
 
     _check(texts, services, replicas)
     specs = _runnable(texts, services, replicas)
+    # The release does not start the units that only a timer, or the success or failure of another unit, starts.
     triggered = {timer.unit for timer in timers.values()}
     triggered |= {unit for spec in specs.values() for unit in named(spec, ("OnFailure", "OnSuccess"))}
     triggered = {aliases.get(unit, unit) for unit in triggered}
-    always = [spec for unit, spec in specs.items() if unit not in triggered]
-    triggered -= {aliases.get(unit, unit) for spec in always for unit in named(spec, _STARTS)}
-    graph = Graph({unit: _with_names(spec, aliases) for unit, spec in specs.items()})
-    if cycle := graph.cycle(specs):
+    untriggered = [spec for unit, spec in specs.items() if unit not in triggered]
+    triggered -= {aliases.get(unit, unit) for spec in untriggered for unit in named(spec, _STARTS)}
+    graph = Graph({unit: _resolve_aliases(spec, aliases) for unit, spec in specs.items()})
+    cycle = graph.cycle(specs)
+    if cycle:
         raise ProjectError(f"these units would wait for each other for ever: {' after '.join(cycle)}")
-    parts, made = {}, dict[str, list[str]]()
+    parts = {}
+    units_by_part: dict[str, list[str]] = {}
     for unit in specs:
-        made.setdefault(part_of(unit), []).append(unit)
+        units_by_part.setdefault(part_of(unit), []).append(unit)
     for name, text in sorted(texts.items()):
         digest = parser.content_hash(text)
         if name in timers:
             units = () if names.parse(name).is_template else (name,)
-            parts[name] = Part(text, digest, units, after=_others(name, [part_of(timers[name].unit)]))
+            parts[name] = Part(text, digest, units, after=_other_parts(name, [part_of(timers[name].unit)]))
             continue
-        spec, own = services[name], made.get(name, [])
-        earlier = [other for unit in own for other in (*graph.after.get(unit, ()), *started_after(specs[unit]))]
+        spec = services[name]
+        own_units = units_by_part.get(name, [])
+        earlier = [other for unit in own_units for other in (*graph.after.get(unit, ()), *started_after(specs[unit]))]
         parts[name] = Part(
             text,
             digest,
-            units=tuple(unit for unit in own if unit not in triggered),
+            units=tuple(unit for unit in own_units if unit not in triggered),
             replicas=replicas.get(name),
             is_job=spec.type == "oneshot" and not spec.is_global,
             has_image=spec.container is not None,
             serves_early=spec.serves_early,
             retries=spec.retries,
             policy=replace(spec.update, on_failure="rollback"),
-            after=_others(name, map(part_of, earlier)),
-            requires=_others(name, (part_of(other) for unit in own for other in named(specs[unit], _REQUIRES))),
+            after=_other_parts(name, map(part_of, earlier)),
+            requires=_other_parts(
+                name, (part_of(other) for unit in own_units for other in named(specs[unit], _REQUIRES))
+            ),
             synced=synced_versions(spec),
         )
     return Contents(parts)
 
 
 def _check(texts: Mapping[str, str], services: Mapping[str, UnitSpec], replicas: Mapping[str, int]) -> None:
+    """Raise :class:`ProjectError` for unit files and replica counts that an application cannot have."""
     for name in texts:
-        if (template := names.parse(name).template) in texts:
+        template = names.parse(name).template
+        if template in texts:
             raise ProjectError(f"{name} is an instance of {template}: give it a drop-in instead of a file of its own")
         if name in services and services[name].remove_after != syntax.INFINITY:
             raise ProjectError(f"{name}: RemoveAfter= is not for applications: every deployment would run it again")
     for name, count in replicas.items():
         if name not in services or not names.parse(name).is_template or count < 0:
             raise ProjectError(f"{name}: Replicas= is for templates (NAME@.service), and must not be negative")
-    _refuse_many(len(texts) + sum(replicas.values()))
+    _check_unit_count(len(texts) + sum(replicas.values()))
 
 
-def _refuse_many(count: int) -> None:
+def _check_unit_count(count: int) -> None:
     if count > UNITS_MAX:
         raise ProjectError(f"app_units_max: an application has at most {UNITS_MAX} units, counted with instances")
 
@@ -132,38 +158,56 @@ def _refuse_many(count: int) -> None:
 def _runnable(
     texts: Mapping[str, str], services: Mapping[str, UnitSpec], replicas: Mapping[str, int]
 ) -> dict[str, UnitSpec]:
-    """The services that are no templates, the numbered instances, and the instances that others start."""
+    """Return the parsed file of every service that can run, by unit name.
+
+    These are the services that are not templates, the numbered instances of templates, and any further instances that
+    one of them starts through a dependency.
+    """
     specs = {name: spec for name, spec in services.items() if not spec.name.is_template}
     for name, count in replicas.items():
         for unit in (name.replace("@", f"@{number}") for number in range(1, count + 1)):
             specs[unit] = parser.load_shared(unit, texts[name])
     queue = list(specs.values())
-    for spec in queue:  # it grows during the loop
+    for spec in queue:  # The queue grows during the loop.
         for unit in (unit for key in _STARTS for unit in spec.related.get(key, ())):
-            if unit not in specs and (template := names.parse(unit).template) in services:
+            if unit in specs:
+                continue
+            template = names.parse(unit).template
+            if template in services:
                 specs[unit] = parser.load_shared(unit, texts[template])
                 queue.append(specs[unit])
-                _refuse_many(len(specs))
+                _check_unit_count(len(specs))
     return specs
 
 
-def _with_names(spec: UnitSpec, aliases: Mapping[str, str]) -> UnitSpec:
+def _resolve_aliases(spec: UnitSpec, aliases: Mapping[str, str]) -> UnitSpec:
+    """Return a parsed unit file whose dependencies name units by their real names instead of their aliases."""
     related = {key: [aliases.get(unit, unit) for unit in units] for key, units in spec.related.items()}
     return replace(spec, related=related) if aliases else spec
 
 
-def _others(name: str, found: Iterable[str]) -> tuple[str, ...]:
-    return tuple(sorted(set(found) - {"", name}))
+def _other_parts(name: str, part_names: Iterable[str]) -> tuple[str, ...]:
+    """Return the distinct part names in order, without the part ``name`` itself and without the empty name."""
+    return tuple(sorted(set(part_names) - {"", name}))
 
 
 def changes(new: Contents, old: Contents, seen: Mapping[str, Seen]) -> dict[str, Change]:
-    """What must be done so that the stored units are those of a release."""
-    found = {name: change for name, part in new.parts.items() if (change := _change(part, seen[name]))}
-    left = [name for name, one in sorted(seen.items()) if (one.hash or one.runs) and not one.is_foreign]
-    return found | {name: Change.DESTROY for name in (*old.parts, *left) if name not in new.parts}
+    """Return what must be done to each part so that the stored units match the release ``new``.
+
+    Parts that need no change are left out. Parts of the ``old`` release or in the store that ``new`` lacks are
+    destroyed.
+    """
+    needed = {}
+    for name, part in new.parts.items():
+        change = _change(part, seen[name])
+        if change:
+            needed[name] = change
+    stored = [name for name, state in sorted(seen.items()) if (state.hash or state.runs) and not state.is_foreign]
+    return needed | {name: Change.DESTROY for name in (*old.parts, *stored) if name not in new.parts}
 
 
 def _change(part: Part, seen: Seen) -> Change | None:
+    """Return the change that one part needs, or None if it is already running as the release wants."""
     if not seen.hash:
         return Change.CREATE
     if seen.differs(part) or seen.active is not None:
@@ -181,27 +225,33 @@ def order(
     is_first: bool,
     stopping: Collection[str] = (),
 ) -> dict[str, tuple[str, ...]]:
-    """For each part that is created or changed, those that must be up before its turn.
+    """Return, for each part that is created or changed, the parts that must be up before its turn comes.
 
-    The jobs that others need come before all services, except for those that they need and that are not up.  The
-    first release has no services to protect, so each waits only for its own dependencies.
-    ``stopping``: the parts that hand storage over, and may be down before their turn.
+    Jobs that other parts depend on, such as migrations, are *gates*: they run before any service is changed, so that
+    their failure leaves the services untouched. Only the services that a gate needs, and that are down, come before it.
+    The first release (``is_first``) has no running services to protect, so each part waits only for its own
+    dependencies.
+
+    ``stopping`` names the parts that hand over storage, and so may be down before their turn.
     """
     parts = new.parts
-    names_ = [name for name in changed if name in parts]
-    before = {name: _reachable(name, lambda one: parts[one].after) for name in names_}
-    required = {name: _reachable(name, lambda one: parts[one].requires) for name in names_}
+    changed_parts = [name for name in changed if name in parts]
+    before = {name: _reachable(name, lambda other_part: parts[other_part].after) for name in changed_parts}
+    required = {name: _reachable(name, lambda other_part: parts[other_part].requires) for name in changed_parts}
     needed = {other for part in parts.values() if part.units for other in (*part.after, *part.requires)}
-    gates = {name for name in names_ if parts[name].is_job and parts[name].units and name in needed}
-    down = {name for name in names_ if name in stopping or not any(map(seen[name].is_up, parts[name].units))}
-    of_gates = {
-        other for gate in gates for other in _reachable(gate, lambda one: parts[one].after + parts[one].requires)
+    gates = {name for name in changed_parts if parts[name].is_job and parts[name].units and name in needed}
+    down = {name for name in changed_parts if name in stopping or not any(map(seen[name].is_up, parts[name].units))}
+    needed_by_gates = {
+        other
+        for gate in gates
+        for other in _reachable(gate, lambda other_part: parts[other_part].after + parts[other_part].requires)
     }
-    early = gates | (of_gates & down)
+    early = gates | (needed_by_gates & down)
     waits = {}
-    for name in names_:
-        first = before[name] & early if name in early else before[name].intersection(names_)
-        first |= set() if name in early or is_first else gates
+    for name in changed_parts:
+        first = before[name] & early if name in early else before[name].intersection(changed_parts)
+        if name not in early and not is_first:
+            first |= gates
         # The scheduler orders what cannot be ordered here: a part that is required by one that comes before it, and
         # templates whose instances come before and after each other.
         waits[name] = tuple(
@@ -218,20 +268,26 @@ def order(
 def outdated_for(
     new: Contents, changed: Mapping[str, Change], waits: Mapping[str, Collection[str]]
 ) -> dict[str, list[str]]:
-    """By job, the services that it needs and that are updated only after it has run; ``waits``: from :func:`order`."""
-    parts, updated = new.parts, [name for name in waits if changed[name] is Change.UPDATE]
-    found = {}
+    """Return, for each job, the services that it needs but that are updated only after it has run.
+
+    The job therefore runs against their old version. ``waits`` is the result of :func:`order`.
+    """
+    parts = new.parts
+    updated = [name for name in waits if changed[name] is Change.UPDATE]
+    outdated = {}
     for job in (name for name in waits if parts[name].is_job):
-        needs = _reachable(job, lambda one: parts[one].after + parts[one].requires)
-        found[job] = [name for name in updated if name in needs and job in waits[name] and not parts[name].is_job]
-    return {job: services for job, services in found.items() if services}
+        needs = _reachable(job, lambda name: parts[name].after + parts[name].requires)
+        outdated[job] = [name for name in updated if name in needs and job in waits[name] and not parts[name].is_job]
+    return {job: services for job, services in outdated.items() if services}
 
 
 def _reachable(name: str, edges: Callable[[str], Collection[str]]) -> set[str]:
-    found: set[str] = set()
+    """Return every part that can be reached from ``name`` by following ``edges``, except ``name`` itself."""
+    reached: set[str] = set()
     queue = list(edges(name))
     while queue:
-        if (other := queue.pop()) not in found:
-            found.add(other)
+        other = queue.pop()
+        if other not in reached:
+            reached.add(other)
             queue += edges(other)
-    return found - {name}
+    return reached - {name}

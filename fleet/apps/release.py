@@ -1,7 +1,13 @@
-"""Releases: how an application gets new unit files, all or none, decided one step at a time.
+"""The pure decision logic of a release, which gives an application new unit files: either all of them or none.
 
-:func:`step` gets an application's record and the present state of its units, and returns what to change next.  The
-record is written in one transaction with those changes, so any leader can continue, and knows what to undo.  Pure.
+:func:`step` takes an application's record and the current state of its units, and returns what to change next. The
+caller writes the new record in one transaction with those changes, so any leader can continue the release, and knows
+what to undo if it fails.
+
+A *part* is one unit file of the application: a service, a template with its instances, a job or a timer. A release goes
+through three phases. In ``FETCHING`` it pulls images and takes snapshots, in ``ROLLING`` it starts or updates the parts
+in the order of their dependencies, and in ``PRUNING`` it is live and destroys the parts that it no longer has. After a
+failure, ``RETURNING`` rolls the changes back. ``REMOVING`` destroys the whole application.
 """
 
 from __future__ import annotations
@@ -40,50 +46,67 @@ from .records import (
 from .release_edits import Delete, Edit, Halt, Put, Revert, Roll, needs_rollout, stale_units, start_edits, stop_edits
 from .release_history import fail, finish, unreturned, with_snapshots
 
-#: The most edits of one step, each of which is up to three operations of a transaction, and the characters of their
-#: files after which it takes no more.
-EDITS_MAX, EDIT_CHARS_MAX = 30, 256 * 1024
-#: Seconds after which a release fails whose images have not arrived.
+#: The maximum number of edits in one step. Each edit takes up to three operations of the transaction.
+EDITS_MAX = 30
+#: A step takes no more edits once their unit files add up to this many characters.
+EDIT_CHARS_MAX = 256 * 1024
+#: The seconds after which a release fails if its images have not been pulled.
 FETCH_S = 1800.0
-#: Seconds after which a release fails whose volumes have no snapshots, and after which one without jobs goes on.
-SNAPSHOT_S, SKIP_SNAPSHOT_S = 300.0, 20.0
-#: Automatic restarts after which a unit has failed: an updated one, and a new one, which may be waiting for others.
-RESTARTS_MAX, FIRST_RESTARTS_MAX = 5, 10
-#: The most seconds that a unit gets to recover once a service is healthy that it has not waited for.
+#: The seconds after which a release fails if its volumes have not got their snapshots.
+SNAPSHOT_S = 300.0
+#: The seconds after which a release that can do without snapshots, such as one without jobs, stops waiting for them.
+SKIP_SNAPSHOT_S = 20.0
+#: The number of automatic restarts after which an updated unit has failed.
+RESTARTS_MAX = 5
+#: The same limit for a new unit. It is higher because the unit may be waiting for other new services.
+FIRST_RESTARTS_MAX = 10
+#: The maximum seconds that a unit gets to recover after a dependency that it did not wait for has become healthy.
 RECOVERY_S_MAX = 60.0
-#: How ``Release.failure`` ends if a rollback has restored only some volumes.
+#: The end of ``Release.failure`` if a rollback with data has restored only some of the volumes.
 HALF_RESTORED = "other volumes were restored, so the application stays stopped; repeat the command"
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """The next transaction; ``record`` is None once the application is removed."""
+    """The decision of one step, which the caller writes in a single transaction."""
 
+    #: The application's new record, or None if the application has been removed.
     record: AppRecord | None
+    #: The changes to make to the stored units.
     edits: Sequence[Edit] = ()
-    proceeds: bool = False  # the restores of a rollback may replace the data now
-    replaces_live: bool = False  # the live release gets the contents of the new one
+    #: The application has stopped, so the waiting volume operations may now replace its data.
+    proceeds: bool = False
+    #: The stored unit files of the live release are to be overwritten with those of the new one.
+    replaces_live: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """What a step is decided from."""
+    """Everything that a step needs to know, apart from the application's record."""
 
+    #: The unit files of the release that is being deployed.
     new: Contents
-    old: Contents  # of the release that was live when this one began
-    seen: Mapping[str, Seen]  # for the parts of both
+    #: The unit files of the release that was live when this one began.
+    old: Contents
+    #: The current state of every part of both releases, by name.
+    seen: Mapping[str, Seen]
+    #: The time, in seconds since 1970.
     now: float
-    #: by unit: why its machine cannot have the new image; empty once it has it, None while it fetches it
+    #: The result of each unit's image pull: an error message, None while in progress, or an empty string when done.
     images: Mapping[str, str | None]
-    is_stopping: bool = False  # a destroyed unit has not ended yet
-    restores: Sequence[VolumeOperation] = ()  # of a rollback with data: the operations on its volumes
-    #: the stopped units that have not ended yet, if the release restores data or has a maintenance window
+    #: Whether a unit that was destroyed or moved is still on its old machine.
+    is_stopping: bool = False
+    #: The volume operations of a release that replaces data.
+    restores: Sequence[VolumeOperation] = ()
+    #: The stopped units that still have processes. They are listed only if the release replaces data or has a
+    #: maintenance window.
     busy: Sequence[str] = ()
-    shows_page: bool = True  # of a release with a maintenance window: every ingress has confirmed that
+    #: Whether every ingress has confirmed that it serves the maintenance page, if the release has a window.
+    shows_page: bool = True
 
 
 class _Failure(Exception):
-    """The release cannot succeed."""
+    """Raised within a step when the release cannot succeed. It names the unit that is to blame."""
 
     def __init__(self, unit: str, why: str, cause: Cause) -> None:
         super().__init__(f"{unit}: {why}")
@@ -92,81 +115,101 @@ class _Failure(Exception):
 
 
 def step(record: AppRecord, facts: Facts) -> Step:
-    """Decide what to change next."""
+    """Decide what to change next in an application whose deployment is in progress.
+
+    A failure is not raised, but noted in the returned record, so that the following steps roll the release back.
+    """
     try:
         decided = _Turn(record, facts).take()
     except _Failure as failure:
         decided = Step(fail(record, str(failure), failure.unit, failure.cause))
     if decided.record is None or decided.record == record or not facts.new.parts:
         return decided
-    after = maintenance.after_step(record, decided.record, facts.new)
-    return replace_field(decided, record=failed_images.noted(after, facts.old, facts.new))
+    updated = maintenance.after_step(record, decided.record, facts.new)
+    return replace_field(decided, record=failed_images.noted(updated, facts.old, facts.new))
 
 
 class _Turn:
-    """Collects the edits of one step, and the progress that they make."""
+    """The working state of a single step: the edits that it has collected, and the progress that they make."""
 
     def __init__(self, record: AppRecord, facts: Facts) -> None:
         assert record.deployment is not None
-        self._record, self._deployment, self._release = record, record.deployment, record.releases[-1]
-        self._facts, self._now = facts, round(facts.now, 3)
+        self._record = record
+        self._deployment = record.deployment
+        self._release = record.releases[-1]
+        self._facts = facts
+        self._now = round(facts.now, 3)
         self._progress = dict(record.deployment.progress)
         self._edits: list[Edit] = []
-        self._chars = 0  # of their files
-        self._edited: set[str] = set()  # the parts whose facts these edits make obsolete
+        # The total size of the unit files in those edits.
+        self._edited_chars = 0
+        # The parts that this step has edited. The facts about them are out of date until the next step.
+        self._edited: set[str] = set()
 
     def take(self) -> Step:
-        """The step of the present phase."""
+        """Decide the step, according to the phase of the deployment."""
         match self._deployment.phase:
             case Phase.FETCHING:
                 return self._fetch()
             case Phase.ROLLING:
                 return self._roll()
             case Phase.PRUNING:
-                gone = [name for name, change in self._release.changes.items() if change is Change.DESTROY]
-                return self._end() if self._add(self._deletions(gone)) else self._step()
+                obsolete = [name for name, change in self._release.changes.items() if change is Change.DESTROY]
+                all_fit = self._add_edits(self._deletions(obsolete))
+                return self._end() if all_fit else self._step()
             case Phase.RETURNING:
-                return self._return()
+                return self._roll_back()
             case Phase.REMOVING:
-                self._add(self._deletions(list(self._facts.seen)))
+                self._add_edits(self._deletions(list(self._facts.seen)))
                 return self._step() if self._edits or self._facts.is_stopping else Step(None)
 
-    # -- forwards ---------------------------------------------------------------------------------
+    # -- deploying --------------------------------------------------------------------------------
 
     def _fetch(self) -> Step:
-        """Place the new units without starting them, and wait until every machine has its images."""
-        facts, changes = self._facts, self._release.changes
+        """Prepare the release, so that it fails before it changes a running service if it can be seen to fail.
+
+        New units are placed but not started, and their machines pull the images. Then, as far as the release needs it,
+        the maintenance window is opened, snapshots are taken and data is restored. After that, the rolling phase
+        begins.
+        """
+        facts = self._facts
+        changes = self._release.changes
         if self._deployment.stopping_since:
             return self._restore_data()
-        if halts := [Halt(name) for name in self._deployment.inherited if facts.seen[name].active is not None]:
-            self._add(halts)
+        # First end the rollouts that an unfinished rollback has left behind.
+        halts = [Halt(name) for name in self._deployment.inherited if facts.seen[name].active is not None]
+        if halts:
+            self._add_edits(halts)
             return self._step()
+        # A new unit that fits on no machine may fit later, if the release replaces or destroys other units.
         may_get_room = any(change in (Change.UPDATE, Change.SCALE, Change.DESTROY) for change in changes.values())
-        waiting = [unit for unit, why in facts.images.items() if why is None]
+        waiting = [unit for unit, error in facts.images.items() if error is None]
         for name in self._deployment.waits:
-            part, seen = facts.new.parts[name], self._own(name)
-            if changes[name] is not Change.CREATE or self._skips(name):
+            part = facts.new.parts[name]
+            seen = self._require_owned(name)
+            if changes[name] is not Change.CREATE or self._skips_run(name):
                 continue
             desired = Desired.INACTIVE if name.endswith(".timer") else Desired.LOADED
             edits: list[Edit] = [Put(name, part)] if not seen.hash and name not in part.units else []
             edits += [Put(unit, part, desired) for unit in part.units if unit not in seen.runs]
             if edits:
-                self._change(name, edits, Stage.PLACED, Stage.PLACED)
+                self._edit_part(name, edits, Stage.PLACED, Stage.PLACED)
             for unit, run in seen.runs.items():
                 if run.state.unplaced and not may_get_room and run.state.failed:
                     raise _Failure(unit, run.state.reason, run.state.cause)
                 if unit in part.units and not run.is_placed and not (run.state.unplaced and may_get_room):
                     waiting.append(unit)
-        for unit, why in sorted(facts.images.items()):
-            if why:
-                raise _Failure(unit, why, self._cause_of_pull(unit, why))
+        for unit, error in sorted(facts.images.items()):
+            if error:
+                raise _Failure(unit, error, self._cause_of_pull(unit, error))
         if waiting and self._now - self._release.began > FETCH_S:
             unit = min(waiting)
             cause = Cause.REGISTRY if unit in facts.images else Cause.PLACEMENT
             raise _Failure(unit, f"no suitable machine had its image after {FETCH_S:g} s", cause)
         if waiting or self._edits:
             return self._step()
-        if (plan := self._deployment.maintenance) is not None and not self._quiesce(plan):
+        plan = self._deployment.maintenance
+        if plan is not None and not self._quiesce(plan):
             return self._step()
         if self._deployment.snapshots:
             return self._await_snapshots()
@@ -176,32 +219,41 @@ class _Turn:
         return self._roll()
 
     def _cause_of_pull(self, unit: str, answer: str) -> Cause:
+        """Classify a failed image pull from the machine's error message, ``answer``."""
         parts = self._facts.new.parts
         part = parts.get(unit) or parts.get(names.parse(unit).template)
         images = images_in(part.content) if part is not None else []
         return cause_of_pull(images[-1], answer) if images else Cause.REGISTRY
 
     def _quiesce(self, plan: MaintenancePlan) -> bool:
-        """Open the maintenance window, and stop the services that depend on the jobs; returns whether that is done."""
+        """Open the maintenance window, and stop the services that depend on the release's jobs.
+
+        This takes several steps; the result says whether it is complete. The services are stopped only after a lead
+        time, in which the ingresses switch to the maintenance page and open requests finish.
+        """
         if not plan.since:
             self._record = maintenance.opened_by_release(self._record, self._now)
             self._deployment = replace(self._deployment, maintenance=replace(plan, since=self._now))
             return False
         waited_s = self._now - plan.since
-        if 0 <= waited_s < (maintenance.LEAD_S if self._facts.shows_page else maintenance.LEAD_S_MAX):
+        lead_s = maintenance.LEAD_S if self._facts.shows_page else maintenance.LEAD_S_MAX
+        if 0 <= waited_s < lead_s:
             return False
-        facts, units = self._facts, set[str]()
+        facts = self._facts
+        units: set[str] = set()
         for name in plan.stops:
-            seen, part = self._own(name), facts.new.parts.get(name) or facts.old.parts[name]
+            seen = self._require_owned(name)
+            part = facts.new.parts.get(name) or facts.old.parts[name]
             units.update(seen.runs)
             edits: list[Edit] = [Put(unit, part, Desired.LOADED) for unit, run in seen.runs.items() if run.is_launched]
             if seen.active is not None:
                 edits = [Halt(name)]
             if edits:
-                self._change(name, edits, Stage.PLACED, Stage.PLACED)
+                self._edit_part(name, edits, Stage.PLACED, Stage.PLACED)
+        # The release would destroy the instances that `app scale` has added in any case, so it does that now.
         scaled = [name for name in replicas.extra_templates(plan.stops) if name in self._release.changes]
         scaled = [name for name in scaled if name not in facts.new.parts and name not in facts.old.parts]
-        self._add(self._deletions(scaled))  # the release would destroy what ``app scale`` has added in any case
+        self._add_edits(self._deletions(scaled))
         busy = [unit for unit in facts.busy if unit in units]
         is_late = waited_s > STOP_WAIT_S
         if busy and is_late:
@@ -209,6 +261,10 @@ class _Turn:
         return not (self._edits or busy or (scaled and facts.is_stopping and not is_late))
 
     def _await_snapshots(self) -> Step:
+        """Wait while another actor takes the snapshots of the application's volumes.
+
+        If that takes too long, a release that can do without them continues, and any other fails.
+        """
         self._deployment = replace(self._deployment, snapshots_due=self._deployment.snapshots_due or self._now)
         waited_s = self._now - self._deployment.snapshots_due
         if self._deployment.snapshots_yield and waited_s > SKIP_SNAPSHOT_S:
@@ -222,72 +278,89 @@ class _Turn:
         )
 
     def _restore_data(self) -> Step:
-        """Stop the application once all data is ready, put that in place, and only then start anything."""
+        """Replace the application's data, for a rollback with data or the conversion of a host path into a volume.
+
+        The volume operations first stage the data and wait. When all are ready, the application is stopped, and they
+        put the data in place. Only then does the rolling phase start anything. If only some of them succeed, the
+        release ends and the application stays stopped.
+        """
         operations = self._facts.restores
-        if len(operations) < len(self._deployment.restores):  # the mirror is behind
+        if len(operations) < len(self._deployment.restores):  # The caller's mirror of the store is behind.
             return self._step()
-        failed = [one for one in operations if one.phase is VolumePhase.FAILED]
-        why = "; ".join(f"{one.volume}: {one.reason}" for one in failed[:1])
-        if all(one.is_held for one in operations):
+        failed = [operation for operation in operations if operation.phase is VolumePhase.FAILED]
+        why = "; ".join(f"{operation.volume}: {operation.reason}" for operation in failed[:1])
+        if all(operation.is_held for operation in operations):
             if failed:
                 return Step(fail(self._record, f"{why}; no data was replaced", cause=Cause.STORAGE))
             return self._stop_all() if all(map(is_waiting, operations)) else self._step()
-        if not all(one.phase.is_over for one in operations):
+        if not all(operation.phase.is_over for operation in operations):
             return self._step()
         if len(failed) == len(operations):
             return Step(fail(self._record, f"{why}; no data was replaced", cause=Cause.STORAGE))
-        if failed:  # neither release may run on data of two moments
-            before, earlier = self._release.before or Moment(), self._record.half_restored or Moment()
-            replaced = {one.volume for one in operations if one not in failed}.union(earlier.copies)
-            half = replace(before, copies={volume: before.copies.get(volume, "") for volume in sorted(replaced)})
-            record = fail(replace(self._record, half_restored=half), f"{why}; {HALF_RESTORED}", cause=Cause.STORAGE)
+        if failed:  # The volumes now have data from different times, on which neither release may run.
+            before = self._release.before or Moment()
+            earlier = self._record.half_restored or Moment()
+            replaced = {operation.volume for operation in operations if operation not in failed}.union(earlier.copies)
+            half_restored = replace(
+                before, copies={volume: before.copies.get(volume, "") for volume in sorted(replaced)}
+            )
+            record = fail(
+                replace(self._record, half_restored=half_restored), f"{why}; {HALF_RESTORED}", cause=Cause.STORAGE
+            )
             return Step(finish(record, self._now))
         self._deployment = replace(self._deployment, phase=Phase.ROLLING, restores=(), stopping_since=0.0)
-        if self._release.conversion is not None:  # from now on, a failure must not bring the directory back
+        if self._release.conversion is not None:  # From now on, a failure must not bring the host path back.
             return Step(self._step().record, replaces_live=True)
         # From now on, a failure must not bring the undone release back.
         self._record = replace(self._record, current=self._release.restores, half_restored=None)
         return self._step()
 
     def _stop_all(self) -> Step:
+        """Stop the application's units, and let the volume operations proceed once all processes have exited."""
         self._deployment = replace(self._deployment, stopping_since=self._deployment.stopping_since or self._now)
         # No unit may name a volume before that has its data: if the copy failed, the unit would create an empty one.
-        stopped_with = self._facts.new if self._release.conversion is None else self._facts.old
+        contents = self._facts.new if self._release.conversion is None else self._facts.old
         for name in self._release.changes:
-            part, seen = stopped_with.parts.get(name), self._own(name)
+            part = contents.parts.get(name)
+            seen = self._require_owned(name)
             if seen.active is not None:
                 edits: list[Edit] = [Halt(name)]
             elif part is None:
                 edits = self._deletions([name])
             else:
                 running = (
-                    u for u, run in seen.runs.items() if run.is_launched and not (part.is_job and run.state.well)
+                    unit for unit, run in seen.runs.items() if run.is_launched and not (part.is_job and run.state.well)
                 )
                 edits = [Put(unit, part, Desired.LOADED) for unit in running]
             if edits:
-                self._change(name, edits, Stage.PLACED, Stage.PLACED)
-        if (busy := self._facts.busy) and self._now - self._deployment.stopping_since > STOP_WAIT_S:
+                self._edit_part(name, edits, Stage.PLACED, Stage.PLACED)
+        busy = self._facts.busy
+        if busy and self._now - self._deployment.stopping_since > STOP_WAIT_S:
             why = f"it did not stop within {STOP_WAIT_S / 60:.0f} minutes; no data was replaced"
             raise _Failure(busy[0], why, Cause.MACHINE)
         if self._edits or busy or self._facts.is_stopping:
             return self._step()
-        stopped = self._record.half_restored.time if self._record.half_restored is not None else self._now
-        release = replace(self._release, before=replace(self._release.before or Moment(), time=stopped))
+        stopped_at = self._record.half_restored.time if self._record.half_restored is not None else self._now
+        release = replace(self._release, before=replace(self._release.before or Moment(), time=stopped_at))
         self._record = replace(self._record, releases=(*self._record.releases[:-1], release))
         return Step(self._step().record, proceeds=True)
 
     def _roll(self) -> Step:
-        """Advance each part whose turn it is; the release is live when all are done."""
+        """Check the parts that were started, and advance those whose dependencies are up.
+
+        When all parts are done, the release becomes the live one, and the pruning phase begins.
+        """
         waits = self._deployment.waits
         for name in waits:
             if self._stage(name) in (Stage.STARTED, Stage.UP, Stage.DONE):
                 self._watch(name)
-        for name in sorted(waits, key=lambda name: name in self._givers):  # a giver that rolls need not be stopped
+        # Parts that take over storage come last: a part that gives it up need not be stopped if its rollout has begun.
+        for name in sorted(waits, key=lambda name: name in self._givers):
             is_due = self._stage(name) in (Stage.BEGUN, Stage.ROLLING) or (
                 self._stage(name) in (None, Stage.PLACED)
                 and all(self._lets_start(other, name) for other in waits[name])
             )
-            if is_due and self._has_storage(name):
+            if is_due and self._acquire_storage(name):
                 self._advance(name)
         if self._edits or any(self._stage(name) is not Stage.DONE for name in waits):
             return self._step()
@@ -296,26 +369,47 @@ class _Turn:
         return self._step()
 
     def _lets_start(self, first: str, name: str) -> bool:
-        """Whether a part has come far enough for one that comes after it."""
+        """Return whether the part ``first`` has progressed far enough for the part ``name``, which waits for it."""
         stage = self._stage(first)
         return stage in (Stage.UP, Stage.DONE) or (stage is Stage.STARTED and self._may_overtake(name, first))
 
     def _may_overtake(self, name: str, first: str) -> bool:
-        """Whether a part starts as soon as another one runs.  Both are new: no running service is put at risk."""
-        parts, changes = self._facts.new.parts, self._release.changes
+        """Return whether the part ``name`` may start as soon as ``first`` runs, without waiting until that is healthy.
+
+        This speeds up a first deployment. It requires that ``name`` restarts after errors, that ``first`` is reachable
+        before it is healthy, and that both are new, so that no running service is put at risk.
+        """
+        parts = self._facts.new.parts
+        changes = self._release.changes
         return parts[name].retries and parts[first].serves_early and changes[name] is changes[first] is Change.CREATE
 
     def _is_excused(self, name: str) -> bool:
-        """Whether a part may be failing because it has overtaken another; it gets as long again to recover."""
-        started = self._progress[name].since
-        return any(
-            other.stage is Stage.STARTED or self._now - other.since < min(other.since - started, RECOVERY_S_MAX)
-            for first in self._deployment.waits[name]
-            if self._may_overtake(name, first) and (other := self._progress.get(first)) is not None
-        )
+        """Return whether a part's failures are ignored for now, because it started before a dependency was healthy.
+
+        They are ignored until the dependency is up, and then for as long again as that took, up to ``RECOVERY_S_MAX``.
+        """
+        started_at = self._progress[name].since
+        for first in self._deployment.waits[name]:
+            if not self._may_overtake(name, first) or first not in self._progress:
+                continue
+            dependency = self._progress[first]
+            if dependency.stage is Stage.STARTED:
+                return True
+            grace_s = min(dependency.since - started_at, RECOVERY_S_MAX)
+            if self._now - dependency.since < grace_s:
+                return True
+        return False
 
     def _advance(self, name: str) -> None:
-        part, seen, has_rolled = self._facts.new.parts[name], self._own(name), self._stage(name) is Stage.ROLLING
+        """Take the next action that brings a part to its new unit file.
+
+        Surplus instances are deleted first. A running service then gets a rollout, which is checked until it ends;
+        anything else is written and started directly. Raise :class:`_Failure` if the rollout fails or another command
+        interferes.
+        """
+        part = self._facts.new.parts[name]
+        seen = self._require_owned(name)
+        has_rolled = self._stage(name) is Stage.ROLLING
         rollout = seen.rollout
         if has_rolled and not seen.hash:
             raise _Failure(name, "another command has destroyed it", Cause.COMMAND)
@@ -331,35 +425,44 @@ class _Turn:
             untried = {*seen.active.changed, *seen.beside}.difference(seen.active.healthy)
             for unit, run in (*seen.runs.items(), *seen.beside.items()):
                 if run.state.version == part.hash and (unit in untried or not run.state.is_pending):
-                    self._check(unit, run, RESTARTS_MAX)
-        elif has_rolled and seen.differs(part):
+                    self._check_unit(unit, run, RESTARTS_MAX)
+            return
+        if has_rolled and seen.differs(part):
             raise _Failure(name, "another command has changed its file", Cause.COMMAND)
-        elif surplus := seen.surplus(part):
-            self._change(name, [Delete(unit) for unit in surplus], Stage.BEGUN, Stage.BEGUN)
+        surplus = seen.surplus(part)
+        if surplus:
+            self._edit_part(name, [Delete(unit) for unit in surplus], Stage.BEGUN, Stage.BEGUN)
         elif needs_rollout(name, part, seen):
             # Behind the maintenance page, a canary would get no request, and keep the site closed.
             skips_canaries = self._release.is_proven or self._deployment.maintenance is not None
             policy = replace(part.policy, canary=0) if skips_canaries else part.policy
-            self._change(name, [Roll(name, part, policy)], Stage.BEGUN, Stage.ROLLING)
+            self._edit_part(name, [Roll(name, part, policy)], Stage.BEGUN, Stage.ROLLING)
         elif not is_at_work(part, seen) or self._now - self._release.began > part.policy.deadline:
-            edits = start_edits(name, part, seen, self._skips(name), retries=not has_rolled)
+            # A job that is running with its old file may finish first, but is interrupted at the deadline.
+            edits = start_edits(name, part, seen, self._skips_run(name), retries=not has_rolled)
             reached = Stage.UP if has_rolled and not edits else Stage.STARTED
-            self._change(name, edits, Stage.ROLLING if has_rolled else Stage.BEGUN, reached)
+            self._edit_part(name, edits, Stage.ROLLING if has_rolled else Stage.BEGUN, reached)
             if is_at_work(part, seen) and name in self._edited and name not in self._release.interrupted:
                 self._release = replace(self._release, interrupted=(*self._release.interrupted, name))
                 self._record = replace(self._record, releases=(*self._record.releases[:-1], self._release))
 
     def _watch(self, name: str) -> None:
-        """Follow a part that was started until it is done, and after that for failures.
+        """Check the health of a started part, and move it on to the stages ``UP`` and ``DONE``.
 
-        Once it has been up, a unit that moves or has no machine is waited for until the deadline, and is no failure.
+        A part is up when all its units are healthy, and done when they have stayed healthy for their settling time. A
+        service is still checked after that, until the release is live. Once a part has been up, a unit that is moving
+        or has no machine is not a failure, and is waited for only until the deadline.
         """
-        part, seen, progress = self._facts.new.parts[name], self._own(name), self._progress[name]
+        part = self._facts.new.parts[name]
+        seen = self._require_owned(name)
+        progress = self._progress[name]
         if not seen.hash or seen.differs(part) or seen.active is not None:
             raise _Failure(name, "another command has changed or destroyed it", Cause.COMMAND)
         if progress.stage is Stage.DONE and part.is_job:
             return
-        is_up, is_settled, is_excused = True, True, self._is_excused(name)
+        is_up = True
+        is_settled = True
+        is_excused = self._is_excused(name)
         is_late = progress.stage is not Stage.DONE and self._now - progress.since > part.policy.deadline
         for unit in part.units:
             run = seen.runs.get(unit)
@@ -368,26 +471,36 @@ class _Turn:
                     continue
                 raise _Failure(unit, "another command has stopped it", Cause.COMMAND)
             is_moving = run.state.is_pending and progress.stage is not Stage.STARTED
-            is_up &= run.state.well or (is_moving and is_late)
+            if not (run.state.well or (is_moving and is_late)):
+                is_up = False
             if is_moving or (is_excused and not run.state.well):
                 continue
-            self._check(unit, run, RESTARTS_MAX if self._release.changes[name] is Change.UPDATE else FIRST_RESTARTS_MAX)
+            restarts_max = RESTARTS_MAX if self._release.changes[name] is Change.UPDATE else FIRST_RESTARTS_MAX
+            self._check_unit(unit, run, restarts_max)
             if is_late and not run.state.well and not (part.is_job and run.is_starting):
                 raise _Failure(unit, failure_of(run.state, part.policy), run.state.cause)
-            needs_s = 0.0 if part.is_job else settling_time(run.is_checked, part.policy.monitor)
-            up_s = self._now - run.state.since  # negative if its machine's clock is ahead
-            is_settled &= not needs_s or not (run.state.is_young or 0 <= up_s < needs_s)
+            settle_s = 0.0 if part.is_job else settling_time(run.is_checked, part.policy.monitor)
+            up_s = self._now - run.state.since  # This is negative if the clock of the unit's machine is ahead.
+            if settle_s and (run.state.is_young or 0 <= up_s < settle_s):
+                is_settled = False
         if progress.stage is not Stage.DONE and is_up:
             since = self._now if progress.stage is Stage.STARTED and part.serves_early else progress.since
             self._progress[name] = Progress(Stage.DONE if is_settled else Stage.UP, since)
 
-    def _check(self, unit: str, run: Run, restarts_max: int) -> None:
-        """Fail the release if a unit has failed; but a unit without a machine first gets the room of obsolete ones."""
+    def _check_unit(self, unit: str, run: Run, restarts_max: int) -> None:
+        """Raise :class:`_Failure` if a unit has failed, or is unhealthy after ``restarts_max`` restarts.
+
+        A unit that fits on no machine gets another chance: the parts that the release would destroy at its end are
+        destroyed now, to make room for it.
+        """
         if run.state.unplaced and run.state.failed:
             obsolete = [name for name, change in self._release.changes.items() if change is Change.DESTROY]
             for name in obsolete:
-                if name not in self._edited and (edits := self._deletions([name])):
-                    self._change(name, edits, Stage.BEGUN, Stage.DONE)
+                if name in self._edited:
+                    continue
+                edits = self._deletions([name])
+                if edits:
+                    self._edit_part(name, edits, Stage.BEGUN, Stage.DONE)
             if self._deletions(obsolete):
                 return
         if run.state.failed:
@@ -395,52 +508,72 @@ class _Turn:
         if run.restarts >= restarts_max and not run.state.well:
             raise _Failure(unit, f"it was restarted {run.restarts} times: {run.state.reason}", run.state.cause)
 
-    def _own(self, name: str) -> Seen:
+    def _require_owned(self, name: str) -> Seen:
+        """Return the state of a part, or raise :class:`_Failure` if its name is taken by a unit of another owner."""
         seen = self._facts.seen[name]
         if seen.is_foreign:
             raise _Failure(name, "a unit that does not belong to the application has taken this name", Cause.COMMAND)
         return seen
 
-    def _skips(self, name: str) -> bool:
-        """Whether a job gets its file without running: it is an old one, or it runs only when something starts it."""
+    def _skips_run(self, name: str) -> bool:
+        """Return whether a part is a job that gets its new file without being run.
+
+        That is so if this version of the job has been deployed before, as in a rollback, or if it runs only when a
+        timer or another unit starts it.
+        """
         part = self._facts.new.parts[name]
         is_old = self._release.is_proven or (
             name in self._deployment.inherited and part == self._facts.old.parts.get(name)
         )
         return part.is_job and (is_old or not part.units)
 
-    # -- storage that changes hands, in either direction ------------------------------------------
+    # -- storage that passes from one part to another, when deploying or rolling back -------------
 
     @cached_property
-    def _goal(self) -> Contents:
+    def _goal_contents(self) -> Contents:
+        """The unit files that the application is moving to: the old ones during a rollback, otherwise the new ones."""
         return self._facts.old if self._deployment.phase is Phase.RETURNING else self._facts.new
 
     @cached_property
     def _givers(self) -> dict[str, set[str]]:
-        """By part, those that have to give up storage before it gets its file."""
-        facts, found = self._facts, dict[str, set[str]]()
-        for one in handover.pending(self._goal, facts.new if self._goal is facts.old else facts.old, facts.seen):
-            found.setdefault(one.taker, set()).add(one.giver)
-        return found
+        """For each part that takes over storage, the parts that must stop writing to that storage first."""
+        facts = self._facts
+        leaving = facts.new if self._goal_contents is facts.old else facts.old
+        givers: dict[str, set[str]] = {}
+        for transfer in handover.pending(self._goal_contents, leaving, facts.seen):
+            givers.setdefault(transfer.taker, set()).add(transfer.giver)
+        return givers
 
-    def _has_storage(self, name: str) -> bool:
-        """Whether a part may be changed now; if not, the parts that have its storage are stopped.
+    def _acquire_storage(self, name: str) -> bool:
+        """Return whether a part may be changed now. If other parts still have its storage, stop them and return False.
 
-        The scheduler then holds its units until those have ended.
+        This keeps two units from writing to the same storage. Once those parts are told to stop, the scheduler holds
+        this part's units back until they have exited. A part that this step has already edited may not be changed
+        again.
         """
-        if name in self._edited or name not in self._givers:
-            return name not in self._edited
+        if name in self._edited:
+            return False
+        if name not in self._givers:
+            return True
         givers = sorted(self._givers[name])
         if not any(self._may_finish(giver, name) for giver in givers):
-            is_giver = any(name in others for others in self._givers.values())  # its rollout would keep them down
-            for giver in givers + [name] * is_giver:
+            is_giver = any(name in others for others in self._givers.values())
+            for giver in givers:
                 self._stop(giver)
+            if is_giver:  # Its own rollout would keep the parts down that are waiting for its storage.
+                self._stop(name)
         return False
 
     def _may_finish(self, giver: str, taker: str) -> bool:
-        """Whether a part is left alone for now: its rollout frees the storage, or it is a job that runs."""
-        seen, facts = self._facts.seen[giver], self._facts
-        is_job = any(side.parts[giver].is_job for side in (facts.old, facts.new) if giver in side.parts)
+        """Return whether a part that must give up storage is left alone for now, instead of being stopped.
+
+        It is left alone if this step has already edited it, if its own rollout will free the storage, or if it is a
+        running job. A job is waited for until the deadline of ``taker``, or during a rollback unless the release was
+        canceled.
+        """
+        facts = self._facts
+        seen = facts.seen[giver]
+        is_job = any(contents.parts[giver].is_job for contents in (facts.old, facts.new) if giver in contents.parts)
         is_working = is_job and any(run.is_starting for run in seen.runs.values())
         if self._deployment.phase is Phase.RETURNING:
             return giver in self._edited or (is_working and not self._deployment.is_canceled)
@@ -448,8 +581,12 @@ class _Turn:
         return giver in self._edited or self._stage(giver) is Stage.ROLLING or (is_working and not is_late)
 
     def _stop(self, name: str) -> None:
-        """Stop a part until its turn.  It gets its next file now, so that nothing can start it with the present one."""
-        part, seen = self._goal.parts.get(name), self._facts.seen[name]
+        """Stop a part that must give up storage, until its own turn comes.
+
+        It gets its next unit file now, so that nothing can start it again with the file that uses the storage.
+        """
+        part = self._goal_contents.parts.get(name)
+        seen = self._facts.seen[name]
         if self._deployment.phase is Phase.ROLLING and name not in self._release.changes:
             raise _Failure(name, "another command has changed its file", Cause.COMMAND)
         if seen.active is not None:
@@ -458,123 +595,166 @@ class _Turn:
             edits = self._deletions([name])
         else:
             edits = [Delete(unit) for unit in seen.surplus(part)] or stop_edits(name, part, seen)
-        self._change(name, edits, Stage.PLACED, Stage.PLACED)
+        self._edit_part(name, edits, Stage.PLACED, Stage.PLACED)
 
-    # -- backwards --------------------------------------------------------------------------------
+    # -- rolling back -----------------------------------------------------------------------------
 
-    def _return(self) -> Step:
-        """Undo the parts in the reverse order; one that is not healthy at once, because it serves nobody.
+    def _roll_back(self) -> Step:
+        """Undo the changed parts in the reverse order of their dependencies, and then end the release.
 
-        A part whose old version fails keeps its healthy instances, and the new parts that they come after.
+        An unhealthy part is undone at once, because it serves nobody. A part whose old version fails too is *stuck*: it
+        keeps its healthy instances, and the newly created parts that it depends on stay as well. The release ends when
+        it is known whether the old services work again; if they do not, that is recorded as a relapse.
         """
-        left, waits = unreturned(self._progress), self._deployment.waits
-        stuck = [name for name in left if self._is_stuck(name)]
+        remaining = unreturned(self._progress)
+        waits = self._deployment.waits
+        stuck = [name for name in remaining if self._is_stuck(name)]
         kept = {first for name in stuck for first in waits.get(name, ()) if first not in self._facts.old.parts}
-        left = [name for name in left if name not in stuck and name not in kept]
-        awaited = {first for name in left for first in waits.get(name, ())}
-        for name in sorted(left, key=lambda name: name not in self._givers):  # or a halted giver would roll again
-            seen, part = self._facts.seen[name], self._facts.new.parts.get(name)
+        remaining = [name for name in remaining if name not in stuck and name not in kept]
+        awaited = {first for name in remaining for first in waits.get(name, ())}
+        # Parts that take storage back come first, or else a giver whose rollout was halted would begin another one.
+        for name in sorted(remaining, key=lambda name: name not in self._givers):
+            seen = self._facts.seen[name]
+            part = self._facts.new.parts.get(name)
             is_job = part is not None and part.is_job
             if is_job and not self._deployment.is_canceled and any(run.is_starting for run in seen.runs.values()):
-                continue  # a migration is not interrupted
+                continue  # A running job, such as a migration, is not interrupted.
             is_due = name not in awaited or seen.active is not None or not all(map(seen.is_up, seen.runs))
-            if is_due and self._has_storage(name):
+            if is_due and self._acquire_storage(name):
                 self._undo(name, seen)
-        if left:
+        if remaining:
             return self._step()
-        facts, failure = self._facts, self._release.failure
+        facts = self._facts
+        failure = self._release.failure
         if stuck:
             failure = f"{failure}; the rollback of {', '.join(stuck[:5])} {ROLLBACK_STOPPED}"
-            relapse = f"{stuck[0]}: {last.reason if (last := facts.seen[stuck[0]].rollout) else ''}"
-        elif (verdict := relapses.find(facts.old, facts.seen, self._progress, self._now)) is None:
-            return self._step()
+            last_rollout = facts.seen[stuck[0]].rollout
+            relapse = f"{stuck[0]}: {last_rollout.reason if last_rollout else ''}"
         else:
-            relapse, stale = (
-                verdict,
-                synced.restarts(facts.new, facts.old, facts.seen, self._progress, self._release.began),
-            )
-            self._add([Put(unit, part, again=True) for unit, part in stale.items()])
+            verdict = relapses.find(facts.old, facts.seen, self._progress, self._now)
+            if verdict is None:  # It is not known yet whether the old services work.
+                return self._step()
+            relapse = verdict
+            # A restart brings the old files back into volumes that are synchronized with a folder of the project.
+            stale = synced.restarts(facts.new, facts.old, facts.seen, self._progress, self._release.began)
+            self._add_edits([Put(unit, part, again=True) for unit, part in stale.items()])
         release = replace(self._release, failure=failure, relapse=relapse, is_partly_undone=bool(stuck))
         self._record = replace(self._record, releases=(*self._record.releases[:-1], release))
         return self._end()
 
     def _is_stuck(self, name: str) -> bool:
-        """Whether the old version of a part has failed, and no service that it comes after has returned since."""
-        seen, old = self._facts.seen[name], self._facts.old.parts
-        last, part = seen.rollout, old.get(name)
+        """Return whether the rollback of a part must stop, because its old version has failed too.
+
+        That requires that some instance still works with the newer version, and so is worth keeping. The part gets
+        another attempt if a service that it depends on has been rolled back since, or if the failed instances have
+        recovered.
+        """
+        seen = self._facts.seen[name]
+        old = self._facts.old.parts
+        last = seen.rollout
+        part = old.get(name)
         if part is None or last is None or last.phase is not RolloutPhase.FAILED or last.goal != part.hash:
             return False
         has_newer = any(seen.is_up(unit) or seen.runs[unit].state.is_pending for unit in stale_units(part, seen))
         if not (has_newer or (last.kind is RolloutKind.GLOBAL and seen.differs(part))):
             return False
-        others = (
+        dependencies = (
             self._progress.get(first)
             for first in self._deployment.waits.get(name, ()) + part.after
             if first in old and not old[first].is_job
         )
-        has_news = any(one is not None and one.stage is Stage.RETURNED and one.since > last.ended for one in others)
-        return not has_news and not all(map(seen.is_up, last.failed))
+        has_dependency_returned = any(
+            progress is not None and progress.stage is Stage.RETURNED and progress.since > last.ended
+            for progress in dependencies
+        )
+        return not has_dependency_returned and not all(map(seen.is_up, last.failed))
 
     def _undo(self, name: str, seen: Seen) -> None:
-        part, active = self._facts.old.parts.get(name), seen.active
+        """Take the next action that returns a part to its old unit file, or destroy the part if it is new.
+
+        A rollout in progress is reverted or halted. A running service returns through a rollout of its own, which has
+        no canaries and does not stop at failures. A job gets its old file without running again.
+        """
+        part = self._facts.old.parts.get(name)
+        active = seen.active
         edits: Sequence[Edit]
         reached = Stage.BEGUN
         if seen.is_foreign or part is None:
-            edits, reached = self._deletions([name]), Stage.RETURNED
-        elif not seen.hash and seen.runs:  # a destroyed template: its instances return one by one all the same
+            edits = self._deletions([name])
+            reached = Stage.RETURNED
+        elif not seen.hash and seen.runs:  # The template was destroyed. Its instances still return one by one.
             edits = [Put(name, part)]
         elif active is not None:
             if active.goal == part.hash and active.phase is not RolloutPhase.WAITING:
                 return
             edits = [Revert(name) if active.old == part.hash else Halt(name)]
-        elif surplus := seen.surplus(part):
-            edits = [Delete(unit) for unit in surplus]
+        elif seen.surplus(part):
+            edits = [Delete(unit) for unit in seen.surplus(part)]
         elif needs_rollout(name, part, seen) and (name in seen.runs or stale_units(part, seen)):
             policy = replace(part.policy, canary=0, monitor=min(part.policy.monitor, TRIAL_S), on_failure="continue")
             edits = [Roll(name, part, policy, is_undo=True)]
         else:
-            edits, reached = start_edits(name, part, seen, part.is_job, retries=False), Stage.RETURNED
-        self._change(name, edits, Stage.BEGUN, reached)
+            edits = start_edits(name, part, seen, part.is_job, retries=False)
+            reached = Stage.RETURNED
+        self._edit_part(name, edits, Stage.BEGUN, reached)
 
-    # -- the step ---------------------------------------------------------------------------------
+    # -- collecting edits -------------------------------------------------------------------------
 
     def _deletions(self, parts: list[str]) -> list[Edit]:
-        """A template goes last: it marks its instances as the application's."""
-        seen = {name: self._facts.seen[name] for name in parts if not self._facts.seen[name].is_foreign}
-        units = (unit for name, one in seen.items() for unit in (*one.runs, *([name] if one.hash else [])))
+        """Return the edits that destroy these parts, leaving out units that belong to another owner.
+
+        A template is deleted after its instances, because it is what marks them as the application's.
+        """
+        units: list[str] = []
+        for name in parts:
+            seen = self._facts.seen[name]
+            if seen.is_foreign:
+                continue
+            units.extend(seen.runs)
+            if seen.hash:
+                units.append(name)
         return [Delete(unit) for unit in dict.fromkeys(units)]
 
     def _stage(self, name: str) -> Stage | None:
+        """Return how far the deployment has got with a part, or None if it has not touched the part yet."""
         return self._progress[name].stage if name in self._progress else None
 
-    def _add(self, edits: Sequence[Edit]) -> bool:
-        """Add as many edits as fit into the step; returns whether all did."""
+    def _add_edits(self, edits: Sequence[Edit]) -> bool:
+        """Add as many of the edits as fit into this step, and return whether all of them did."""
         for edit in edits:
             if self._is_full():
                 return False
             self._edits.append(edit)
-            self._chars += len(edit.part.content) if isinstance(edit, Put | Roll) else 0
+            if isinstance(edit, Put | Roll):
+                self._edited_chars += len(edit.part.content)
         return True
 
     def _is_full(self) -> bool:
-        has_halt = bool(self._edits) and isinstance(self._edits[-1], Halt)  # it takes many operations
-        return has_halt or len(self._edits) >= EDITS_MAX or self._chars >= EDIT_CHARS_MAX
+        """Return whether the step's transaction has no room for another edit."""
+        has_halt = bool(self._edits) and isinstance(self._edits[-1], Halt)  # A halt takes many operations.
+        return has_halt or len(self._edits) >= EDITS_MAX or self._edited_chars >= EDIT_CHARS_MAX
 
-    def _change(self, name: str, edits: Sequence[Edit], partly: Stage, wholly: Stage) -> None:
-        """Add the edits of a part, and note the stage that they bring it to."""
+    def _edit_part(self, name: str, edits: Sequence[Edit], partly: Stage, wholly: Stage) -> None:
+        """Add the edits of a part, and record its new stage: ``wholly`` if all of them fit, and otherwise ``partly``.
+
+        If the step has no room for any of them, the part is left for a later step.
+        """
         if not self._is_full() or not edits:
             self._edited.add(name)
-            self._progress[name] = Progress(wholly if self._add(edits) else partly, self._now)
+            all_fit = self._add_edits(edits)
+            self._progress[name] = Progress(wholly if all_fit else partly, self._now)
 
     def _step(self) -> Step:
+        """Return the collected edits and progress as a step after which the deployment continues."""
         return Step(replace(self._record, deployment=replace(self._deployment, progress=self._progress)), self._edits)
 
     def _end(self) -> Step:
+        """Return the collected edits as the last step, which ends the deployment."""
         return Step(finish(self._record, self._now), self._edits)
 
 
 def is_at_work(part: Part, seen: Seen) -> bool:
-    """Whether a job is running with another file, which the new one would interrupt."""
+    """Return whether a part is a job that is running with another unit file, so that an update would interrupt it."""
     return part.is_job and any(run.is_starting and run.state.version != part.hash for run in seen.runs.values())
 
 

@@ -85,10 +85,10 @@ class Renaming(Namespace):
             kind, _, file = setting.section.partition(" ")
             if (what := _DROPPED.get(kind, {}).get(setting.key)) is not None:
                 self.dropped.update([what] if what else [])
-            elif (value := setting.value and self._value(setting).strip()) or not setting.value:
+            elif (value := setting.value and self._rewrite_value(setting).strip()) or not setting.value:
                 yield f"{kind} {self.file_name(file)}" if file.endswith(".pod") else setting.section, setting.key, value
 
-    def _value(self, setting: Setting) -> str:
+    def _rewrite_value(self, setting: Setting) -> str:
         match setting.section.partition(" ")[0], setting.key:
             case "X-Argosy", "Application":
                 return self._application
@@ -98,13 +98,13 @@ class Renaming(Namespace):
                 source, _, version = setting.value.rpartition(" ")
                 return f"{source} {file_in_clone(self._application, version)}"
             case ("X-Argosy", "SecretVersion") | ("Volume", "VolumeName") | ("Network", "NetworkName"):
-                return self._name(setting.value.strip('"'))
-        return super()._value(setting)
+                return self._scoped(setting.value.strip('"'))
+        return super()._rewrite_value(setting)
 
-    def _name(self, name: str) -> str:
+    def _scoped(self, name: str) -> str:
         return name_in_clone(self._source, self._application, name)
 
-    def _unit(self, word: str) -> str:
+    def _rewrite_unit(self, word: str) -> str:
         """A relation to any other unit is dropped, because it could start or stop that unit."""
         if word not in self._timers and self._is_own(word):
             return self.file_name(word)
