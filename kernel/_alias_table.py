@@ -408,6 +408,8 @@ NAMES = {
     "fleet.apps.confinement:written_volumes": "fleet.apps._retired:written_volumes",
     "fleet.apps.release:CANCELED": "fleet.apps.release_history:CANCELED",
     "fleet.apps.release:CHECKED_SETTLE_S": "fleet.deploy.health:CHECKED_SETTLE_S",
+    "fleet.apps.release:EDITS_MAX": "fleet.apps._release_turn:EDITS_MAX",
+    "fleet.apps.release:EDIT_CHARS_MAX": "fleet.apps._release_turn:EDIT_CHARS_MAX",
     "fleet.apps.release:SETTLE_S": "fleet.deploy.health:SETTLE_S",
     "fleet.apps.release:begin": "fleet.apps.release_history:begin",
     "fleet.apps.release:trimmed": "fleet.apps.release_history:trimmed",

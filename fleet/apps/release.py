@@ -12,10 +12,7 @@ failure, ``RETURNING`` rolls the changes back. ``REMOVING`` destroys the whole a
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from dataclasses import replace as replace_field
-from functools import cached_property
 
 from msgspec.structs import replace
 
@@ -23,33 +20,22 @@ from kernel._aliases import keep_old_names
 
 from ..causes import Cause, cause_of_pull
 from ..deploy.health import Run, settling_time
-from ..deploy.rollout import TRIAL_S, failure_of
+from ..deploy.rollout import failure_of
 from ..images.usage import images_in
-from ..records import Desired, RolloutKind, RolloutPhase, VolumeOperation, VolumePhase
+from ..records import Desired, RolloutPhase, VolumePhase
 from ..records.rollouts import failure_in
 from ..unitfile import names
 from ..volumes.operations import STOP_WAIT_S, is_waiting
-from . import failed_images, handover, maintenance, relapses, replicas, synced
+from . import failed_images, maintenance, replicas
+from ._release_rollback import RollbackTurn
+from ._release_turn import Facts, ReleaseFailure, Step
 from .parts import Seen
-from .records import (
-    ROLLBACK_STOPPED,
-    AppRecord,
-    Change,
-    Contents,
-    MaintenancePlan,
-    Moment,
-    Part,
-    Phase,
-    Progress,
-    Stage,
-)
-from .release_edits import Delete, Edit, Halt, Put, Revert, Roll, needs_rollout, stale_units, start_edits, stop_edits
-from .release_history import fail, finish, unreturned, with_snapshots
+from .records import AppRecord, Change, MaintenancePlan, Moment, Part, Phase, Progress, Stage
+from .release_edits import Delete, Edit, Halt, Put, Roll, needs_rollout, start_edits
+from .release_history import fail, finish, with_snapshots
 
-#: The maximum number of edits in one step. Each edit takes up to three operations of the transaction.
-EDITS_MAX = 30
-#: A step takes no more edits once their unit files add up to this many characters.
-EDIT_CHARS_MAX = 256 * 1024
+__all__ = ["Facts", "Step", "is_at_work", "step"]
+
 #: The seconds after which a release fails if its images have not been pulled.
 FETCH_S = 1800.0
 #: The seconds after which a release fails if its volumes have not got their snapshots.
@@ -66,54 +52,6 @@ RECOVERY_S_MAX = 60.0
 HALF_RESTORED = "other volumes were restored, so the application stays stopped; repeat the command"
 
 
-@dataclass(frozen=True, slots=True)
-class Step:
-    """The decision of one step, which the caller writes in a single transaction."""
-
-    #: The application's new record, or None if the application has been removed.
-    record: AppRecord | None
-    #: The changes to make to the stored units.
-    edits: Sequence[Edit] = ()
-    #: The application has stopped, so the waiting volume operations may now replace its data.
-    proceeds: bool = False
-    #: The stored unit files of the live release are to be overwritten with those of the new one.
-    replaces_live: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Facts:
-    """Everything that a step needs to know, apart from the application's record."""
-
-    #: The unit files of the release that is being deployed.
-    new: Contents
-    #: The unit files of the release that was live when this one began.
-    old: Contents
-    #: The current state of every part of both releases, by name.
-    seen: Mapping[str, Seen]
-    #: The time, in seconds since 1970.
-    now: float
-    #: The result of each unit's image pull: an error message, None while in progress, or an empty string when done.
-    images: Mapping[str, str | None]
-    #: Whether a unit that was destroyed or moved is still on its old machine.
-    is_stopping: bool = False
-    #: The volume operations of a release that replaces data.
-    restores: Sequence[VolumeOperation] = ()
-    #: The stopped units that still have processes. They are listed only if the release replaces data or has a
-    #: maintenance window.
-    busy: Sequence[str] = ()
-    #: Whether every ingress has confirmed that it serves the maintenance page, if the release has a window.
-    shows_page: bool = True
-
-
-class _Failure(Exception):
-    """Raised within a step when the release cannot succeed. It names the unit that is to blame."""
-
-    def __init__(self, unit: str, why: str, cause: Cause) -> None:
-        super().__init__(f"{unit}: {why}")
-        self.unit = unit
-        self.cause = cause
-
-
 def step(record: AppRecord, facts: Facts) -> Step:
     """Decide what to change next in an application whose deployment is in progress.
 
@@ -121,7 +59,7 @@ def step(record: AppRecord, facts: Facts) -> Step:
     """
     try:
         decided = _Turn(record, facts).take()
-    except _Failure as failure:
+    except ReleaseFailure as failure:
         decided = Step(fail(record, str(failure), failure.unit, failure.cause))
     if decided.record is None or decided.record == record or not facts.new.parts:
         return decided
@@ -129,22 +67,8 @@ def step(record: AppRecord, facts: Facts) -> Step:
     return replace_field(decided, record=failed_images.noted(updated, facts.old, facts.new))
 
 
-class _Turn:
-    """The working state of a single step: the edits that it has collected, and the progress that they make."""
-
-    def __init__(self, record: AppRecord, facts: Facts) -> None:
-        assert record.deployment is not None
-        self._record = record
-        self._deployment = record.deployment
-        self._release = record.releases[-1]
-        self._facts = facts
-        self._now = round(facts.now, 3)
-        self._progress = dict(record.deployment.progress)
-        self._edits: list[Edit] = []
-        # The total size of the unit files in those edits.
-        self._edited_chars = 0
-        # The parts that this step has edited. The facts about them are out of date until the next step.
-        self._edited: set[str] = set()
+class _Turn(RollbackTurn):
+    """One step of a deployment in any phase. This class adds the phases that lead forwards."""
 
     def take(self) -> Step:
         """Decide the step, according to the phase of the deployment."""
@@ -196,16 +120,16 @@ class _Turn:
                 self._edit_part(name, edits, Stage.PLACED, Stage.PLACED)
             for unit, run in seen.runs.items():
                 if run.state.unplaced and not may_get_room and run.state.failed:
-                    raise _Failure(unit, run.state.reason, run.state.cause)
+                    raise ReleaseFailure(unit, run.state.reason, run.state.cause)
                 if unit in part.units and not run.is_placed and not (run.state.unplaced and may_get_room):
                     waiting.append(unit)
         for unit, error in sorted(facts.images.items()):
             if error:
-                raise _Failure(unit, error, self._cause_of_pull(unit, error))
+                raise ReleaseFailure(unit, error, self._cause_of_pull(unit, error))
         if waiting and self._now - self._release.began > FETCH_S:
             unit = min(waiting)
             cause = Cause.REGISTRY if unit in facts.images else Cause.PLACEMENT
-            raise _Failure(unit, f"no suitable machine had its image after {FETCH_S:g} s", cause)
+            raise ReleaseFailure(unit, f"no suitable machine had its image after {FETCH_S:g} s", cause)
         if waiting or self._edits:
             return self._step()
         plan = self._deployment.maintenance
@@ -257,7 +181,7 @@ class _Turn:
         busy = [unit for unit in facts.busy if unit in units]
         is_late = waited_s > STOP_WAIT_S
         if busy and is_late:
-            raise _Failure(busy[0], f"it did not stop within {STOP_WAIT_S / 60:.0f} minutes", Cause.MACHINE)
+            raise ReleaseFailure(busy[0], f"it did not stop within {STOP_WAIT_S / 60:.0f} minutes", Cause.MACHINE)
         return not (self._edits or busy or (scaled and facts.is_stopping and not is_late))
 
     def _await_snapshots(self) -> Step:
@@ -337,7 +261,7 @@ class _Turn:
         busy = self._facts.busy
         if busy and self._now - self._deployment.stopping_since > STOP_WAIT_S:
             why = f"it did not stop within {STOP_WAIT_S / 60:.0f} minutes; no data was replaced"
-            raise _Failure(busy[0], why, Cause.MACHINE)
+            raise ReleaseFailure(busy[0], why, Cause.MACHINE)
         if self._edits or busy or self._facts.is_stopping:
             return self._step()
         stopped_at = self._record.half_restored.time if self._record.half_restored is not None else self._now
@@ -404,23 +328,23 @@ class _Turn:
         """Take the next action that brings a part to its new unit file.
 
         Surplus instances are deleted first. A running service then gets a rollout, which is checked until it ends;
-        anything else is written and started directly. Raise :class:`_Failure` if the rollout fails or another command
-        interferes.
+        anything else is written and started directly. Raise :class:`ReleaseFailure` if the rollout fails or another
+        command interferes.
         """
         part = self._facts.new.parts[name]
         seen = self._require_owned(name)
         has_rolled = self._stage(name) is Stage.ROLLING
         rollout = seen.rollout
         if has_rolled and not seen.hash:
-            raise _Failure(name, "another command has destroyed it", Cause.COMMAND)
+            raise ReleaseFailure(name, "another command has destroyed it", Cause.COMMAND)
         if rollout is not None and (has_rolled or seen.active is not None):
             if rollout.new != part.hash:
-                raise _Failure(name, "another command has begun to update it", Cause.COMMAND)
+                raise ReleaseFailure(name, "another command has begun to update it", Cause.COMMAND)
             if rollout.cause or rollout.failed or rollout.phase is RolloutPhase.FAILED:
                 failure = failure_in(rollout)
                 if failure.target in seen.runs or "@surge-" in failure.target:
-                    raise _Failure(failure.target, failure.reason, failure.cause)
-                raise _Failure(name, str(failure), failure.cause)
+                    raise ReleaseFailure(failure.target, failure.reason, failure.cause)
+                raise ReleaseFailure(name, str(failure), failure.cause)
         if seen.active is not None:
             untried = {*seen.active.changed, *seen.beside}.difference(seen.active.healthy)
             for unit, run in (*seen.runs.items(), *seen.beside.items()):
@@ -428,7 +352,7 @@ class _Turn:
                     self._check_unit(unit, run, RESTARTS_MAX)
             return
         if has_rolled and seen.differs(part):
-            raise _Failure(name, "another command has changed its file", Cause.COMMAND)
+            raise ReleaseFailure(name, "another command has changed its file", Cause.COMMAND)
         surplus = seen.surplus(part)
         if surplus:
             self._edit_part(name, [Delete(unit) for unit in surplus], Stage.BEGUN, Stage.BEGUN)
@@ -457,7 +381,7 @@ class _Turn:
         seen = self._require_owned(name)
         progress = self._progress[name]
         if not seen.hash or seen.differs(part) or seen.active is not None:
-            raise _Failure(name, "another command has changed or destroyed it", Cause.COMMAND)
+            raise ReleaseFailure(name, "another command has changed or destroyed it", Cause.COMMAND)
         if progress.stage is Stage.DONE and part.is_job:
             return
         is_up = True
@@ -469,7 +393,7 @@ class _Turn:
             if run is None or not run.is_launched:
                 if progress.stage is Stage.DONE:
                     continue
-                raise _Failure(unit, "another command has stopped it", Cause.COMMAND)
+                raise ReleaseFailure(unit, "another command has stopped it", Cause.COMMAND)
             is_moving = run.state.is_pending and progress.stage is not Stage.STARTED
             if not (run.state.well or (is_moving and is_late)):
                 is_up = False
@@ -478,7 +402,7 @@ class _Turn:
             restarts_max = RESTARTS_MAX if self._release.changes[name] is Change.UPDATE else FIRST_RESTARTS_MAX
             self._check_unit(unit, run, restarts_max)
             if is_late and not run.state.well and not (part.is_job and run.is_starting):
-                raise _Failure(unit, failure_of(run.state, part.policy), run.state.cause)
+                raise ReleaseFailure(unit, failure_of(run.state, part.policy), run.state.cause)
             settle_s = 0.0 if part.is_job else settling_time(run.is_checked, part.policy.monitor)
             up_s = self._now - run.state.since  # This is negative if the clock of the unit's machine is ahead.
             if settle_s and (run.state.is_young or 0 <= up_s < settle_s):
@@ -488,7 +412,7 @@ class _Turn:
             self._progress[name] = Progress(Stage.DONE if is_settled else Stage.UP, since)
 
     def _check_unit(self, unit: str, run: Run, restarts_max: int) -> None:
-        """Raise :class:`_Failure` if a unit has failed, or is unhealthy after ``restarts_max`` restarts.
+        """Raise :class:`ReleaseFailure` if a unit has failed, or is unhealthy after ``restarts_max`` restarts.
 
         A unit that fits on no machine gets another chance: the parts that the release would destroy at its end are
         destroyed now, to make room for it.
@@ -504,15 +428,17 @@ class _Turn:
             if self._deletions(obsolete):
                 return
         if run.state.failed:
-            raise _Failure(unit, run.state.reason, run.state.cause)
+            raise ReleaseFailure(unit, run.state.reason, run.state.cause)
         if run.restarts >= restarts_max and not run.state.well:
-            raise _Failure(unit, f"it was restarted {run.restarts} times: {run.state.reason}", run.state.cause)
+            raise ReleaseFailure(unit, f"it was restarted {run.restarts} times: {run.state.reason}", run.state.cause)
 
     def _require_owned(self, name: str) -> Seen:
-        """Return the state of a part, or raise :class:`_Failure` if its name is taken by a unit of another owner."""
+        """Return the state of a part. Raise :class:`ReleaseFailure` if a unit of another owner has its name."""
         seen = self._facts.seen[name]
         if seen.is_foreign:
-            raise _Failure(name, "a unit that does not belong to the application has taken this name", Cause.COMMAND)
+            raise ReleaseFailure(
+                name, "a unit that does not belong to the application has taken this name", Cause.COMMAND
+            )
         return seen
 
     def _skips_run(self, name: str) -> bool:
@@ -526,231 +452,6 @@ class _Turn:
             name in self._deployment.inherited and part == self._facts.old.parts.get(name)
         )
         return part.is_job and (is_old or not part.units)
-
-    # -- storage that passes from one part to another, when deploying or rolling back -------------
-
-    @cached_property
-    def _goal_contents(self) -> Contents:
-        """The unit files that the application is moving to: the old ones during a rollback, otherwise the new ones."""
-        return self._facts.old if self._deployment.phase is Phase.RETURNING else self._facts.new
-
-    @cached_property
-    def _givers(self) -> dict[str, set[str]]:
-        """For each part that takes over storage, the parts that must stop writing to that storage first."""
-        facts = self._facts
-        leaving = facts.new if self._goal_contents is facts.old else facts.old
-        givers: dict[str, set[str]] = {}
-        for transfer in handover.pending(self._goal_contents, leaving, facts.seen):
-            givers.setdefault(transfer.taker, set()).add(transfer.giver)
-        return givers
-
-    def _acquire_storage(self, name: str) -> bool:
-        """Return whether a part may be changed now. If other parts still have its storage, stop them and return False.
-
-        This keeps two units from writing to the same storage. Once those parts are told to stop, the scheduler holds
-        this part's units back until they have exited. A part that this step has already edited may not be changed
-        again.
-        """
-        if name in self._edited:
-            return False
-        if name not in self._givers:
-            return True
-        givers = sorted(self._givers[name])
-        if not any(self._may_finish(giver, name) for giver in givers):
-            is_giver = any(name in others for others in self._givers.values())
-            for giver in givers:
-                self._stop(giver)
-            if is_giver:  # Its own rollout would keep the parts down that are waiting for its storage.
-                self._stop(name)
-        return False
-
-    def _may_finish(self, giver: str, taker: str) -> bool:
-        """Return whether a part that must give up storage is left alone for now, instead of being stopped.
-
-        It is left alone if this step has already edited it, if its own rollout will free the storage, or if it is a
-        running job. A job is waited for until the deadline of ``taker``, or during a rollback unless the release was
-        canceled.
-        """
-        facts = self._facts
-        seen = facts.seen[giver]
-        is_job = any(contents.parts[giver].is_job for contents in (facts.old, facts.new) if giver in contents.parts)
-        is_working = is_job and any(run.is_starting for run in seen.runs.values())
-        if self._deployment.phase is Phase.RETURNING:
-            return giver in self._edited or (is_working and not self._deployment.is_canceled)
-        is_late = self._now - self._release.began > facts.new.parts[taker].policy.deadline
-        return giver in self._edited or self._stage(giver) is Stage.ROLLING or (is_working and not is_late)
-
-    def _stop(self, name: str) -> None:
-        """Stop a part that must give up storage, until its own turn comes.
-
-        It gets its next unit file now, so that nothing can start it again with the file that uses the storage.
-        """
-        part = self._goal_contents.parts.get(name)
-        seen = self._facts.seen[name]
-        if self._deployment.phase is Phase.ROLLING and name not in self._release.changes:
-            raise _Failure(name, "another command has changed its file", Cause.COMMAND)
-        if seen.active is not None:
-            edits: list[Edit] = [Halt(name)]
-        elif part is None:
-            edits = self._deletions([name])
-        else:
-            edits = [Delete(unit) for unit in seen.surplus(part)] or stop_edits(name, part, seen)
-        self._edit_part(name, edits, Stage.PLACED, Stage.PLACED)
-
-    # -- rolling back -----------------------------------------------------------------------------
-
-    def _roll_back(self) -> Step:
-        """Undo the changed parts in the reverse order of their dependencies, and then end the release.
-
-        An unhealthy part is undone at once, because it serves nobody. A part whose old version fails too is *stuck*: it
-        keeps its healthy instances, and the newly created parts that it depends on stay as well. The release ends when
-        it is known whether the old services work again; if they do not, that is recorded as a relapse.
-        """
-        remaining = unreturned(self._progress)
-        waits = self._deployment.waits
-        stuck = [name for name in remaining if self._is_stuck(name)]
-        kept = {first for name in stuck for first in waits.get(name, ()) if first not in self._facts.old.parts}
-        remaining = [name for name in remaining if name not in stuck and name not in kept]
-        awaited = {first for name in remaining for first in waits.get(name, ())}
-        # Parts that take storage back come first, or else a giver whose rollout was halted would begin another one.
-        for name in sorted(remaining, key=lambda name: name not in self._givers):
-            seen = self._facts.seen[name]
-            part = self._facts.new.parts.get(name)
-            is_job = part is not None and part.is_job
-            if is_job and not self._deployment.is_canceled and any(run.is_starting for run in seen.runs.values()):
-                continue  # A running job, such as a migration, is not interrupted.
-            is_due = name not in awaited or seen.active is not None or not all(map(seen.is_up, seen.runs))
-            if is_due and self._acquire_storage(name):
-                self._undo(name, seen)
-        if remaining:
-            return self._step()
-        facts = self._facts
-        failure = self._release.failure
-        if stuck:
-            failure = f"{failure}; the rollback of {', '.join(stuck[:5])} {ROLLBACK_STOPPED}"
-            last_rollout = facts.seen[stuck[0]].rollout
-            relapse = f"{stuck[0]}: {last_rollout.reason if last_rollout else ''}"
-        else:
-            verdict = relapses.find(facts.old, facts.seen, self._progress, self._now)
-            if verdict is None:  # It is not known yet whether the old services work.
-                return self._step()
-            relapse = verdict
-            # A restart brings the old files back into volumes that are synchronized with a folder of the project.
-            stale = synced.restarts(facts.new, facts.old, facts.seen, self._progress, self._release.began)
-            self._add_edits([Put(unit, part, again=True) for unit, part in stale.items()])
-        release = replace(self._release, failure=failure, relapse=relapse, is_partly_undone=bool(stuck))
-        self._record = replace(self._record, releases=(*self._record.releases[:-1], release))
-        return self._end()
-
-    def _is_stuck(self, name: str) -> bool:
-        """Return whether the rollback of a part must stop, because its old version has failed too.
-
-        That requires that some instance still works with the newer version, and so is worth keeping. The part gets
-        another attempt if a service that it depends on has been rolled back since, or if the failed instances have
-        recovered.
-        """
-        seen = self._facts.seen[name]
-        old = self._facts.old.parts
-        last = seen.rollout
-        part = old.get(name)
-        if part is None or last is None or last.phase is not RolloutPhase.FAILED or last.goal != part.hash:
-            return False
-        has_newer = any(seen.is_up(unit) or seen.runs[unit].state.is_pending for unit in stale_units(part, seen))
-        if not (has_newer or (last.kind is RolloutKind.GLOBAL and seen.differs(part))):
-            return False
-        dependencies = (
-            self._progress.get(first)
-            for first in self._deployment.waits.get(name, ()) + part.after
-            if first in old and not old[first].is_job
-        )
-        has_dependency_returned = any(
-            progress is not None and progress.stage is Stage.RETURNED and progress.since > last.ended
-            for progress in dependencies
-        )
-        return not has_dependency_returned and not all(map(seen.is_up, last.failed))
-
-    def _undo(self, name: str, seen: Seen) -> None:
-        """Take the next action that returns a part to its old unit file, or destroy the part if it is new.
-
-        A rollout in progress is reverted or halted. A running service returns through a rollout of its own, which has
-        no canaries and does not stop at failures. A job gets its old file without running again.
-        """
-        part = self._facts.old.parts.get(name)
-        active = seen.active
-        edits: Sequence[Edit]
-        reached = Stage.BEGUN
-        if seen.is_foreign or part is None:
-            edits = self._deletions([name])
-            reached = Stage.RETURNED
-        elif not seen.hash and seen.runs:  # The template was destroyed. Its instances still return one by one.
-            edits = [Put(name, part)]
-        elif active is not None:
-            if active.goal == part.hash and active.phase is not RolloutPhase.WAITING:
-                return
-            edits = [Revert(name) if active.old == part.hash else Halt(name)]
-        elif seen.surplus(part):
-            edits = [Delete(unit) for unit in seen.surplus(part)]
-        elif needs_rollout(name, part, seen) and (name in seen.runs or stale_units(part, seen)):
-            policy = replace(part.policy, canary=0, monitor=min(part.policy.monitor, TRIAL_S), on_failure="continue")
-            edits = [Roll(name, part, policy, is_undo=True)]
-        else:
-            edits = start_edits(name, part, seen, part.is_job, retries=False)
-            reached = Stage.RETURNED
-        self._edit_part(name, edits, Stage.BEGUN, reached)
-
-    # -- collecting edits -------------------------------------------------------------------------
-
-    def _deletions(self, parts: list[str]) -> list[Edit]:
-        """Return the edits that destroy these parts, leaving out units that belong to another owner.
-
-        A template is deleted after its instances, because it is what marks them as the application's.
-        """
-        units: list[str] = []
-        for name in parts:
-            seen = self._facts.seen[name]
-            if seen.is_foreign:
-                continue
-            units.extend(seen.runs)
-            if seen.hash:
-                units.append(name)
-        return [Delete(unit) for unit in dict.fromkeys(units)]
-
-    def _stage(self, name: str) -> Stage | None:
-        """Return how far the deployment has got with a part, or None if it has not touched the part yet."""
-        return self._progress[name].stage if name in self._progress else None
-
-    def _add_edits(self, edits: Sequence[Edit]) -> bool:
-        """Add as many of the edits as fit into this step, and return whether all of them did."""
-        for edit in edits:
-            if self._is_full():
-                return False
-            self._edits.append(edit)
-            if isinstance(edit, Put | Roll):
-                self._edited_chars += len(edit.part.content)
-        return True
-
-    def _is_full(self) -> bool:
-        """Return whether the step's transaction has no room for another edit."""
-        has_halt = bool(self._edits) and isinstance(self._edits[-1], Halt)  # A halt takes many operations.
-        return has_halt or len(self._edits) >= EDITS_MAX or self._edited_chars >= EDIT_CHARS_MAX
-
-    def _edit_part(self, name: str, edits: Sequence[Edit], partly: Stage, wholly: Stage) -> None:
-        """Add the edits of a part, and record its new stage: ``wholly`` if all of them fit, and otherwise ``partly``.
-
-        If the step has no room for any of them, the part is left for a later step.
-        """
-        if not self._is_full() or not edits:
-            self._edited.add(name)
-            all_fit = self._add_edits(edits)
-            self._progress[name] = Progress(wholly if all_fit else partly, self._now)
-
-    def _step(self) -> Step:
-        """Return the collected edits and progress as a step after which the deployment continues."""
-        return Step(replace(self._record, deployment=replace(self._deployment, progress=self._progress)), self._edits)
-
-    def _end(self) -> Step:
-        """Return the collected edits as the last step, which ends the deployment."""
-        return Step(finish(self._record, self._now), self._edits)
 
 
 def is_at_work(part: Part, seen: Seen) -> bool:

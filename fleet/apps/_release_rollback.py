@@ -1,0 +1,119 @@
+"""The pure logic that rolls a failed or canceled release back. See ``release.py`` for the whole process."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from ..deploy.rollout import TRIAL_S
+from ..records import RolloutKind, RolloutPhase
+from . import relapses, synced
+from ._release_turn import Step, Turn
+from .parts import Seen
+from .records import ROLLBACK_STOPPED, Stage
+from .release_edits import Delete, Edit, Halt, Put, Revert, Roll, needs_rollout, stale_units, start_edits
+from .release_history import unreturned
+
+
+class RollbackTurn(Turn):
+    """One step of a deployment that can return the application to the unit files of its previous release."""
+
+    def _roll_back(self) -> Step:
+        """Undo the changed parts in the reverse order of their dependencies, and then end the release.
+
+        An unhealthy part is undone at once, because it serves nobody. A part whose old version fails too is *stuck*: it
+        keeps its healthy instances, and the newly created parts that it depends on stay as well. The release ends when
+        it is known whether the old services work again; if they do not, that is recorded as a relapse.
+        """
+        remaining = unreturned(self._progress)
+        waits = self._deployment.waits
+        stuck = [name for name in remaining if self._is_stuck(name)]
+        kept = {first for name in stuck for first in waits.get(name, ()) if first not in self._facts.old.parts}
+        remaining = [name for name in remaining if name not in stuck and name not in kept]
+        awaited = {first for name in remaining for first in waits.get(name, ())}
+        # Parts that take storage back come first, or else a giver whose rollout was halted would begin another one.
+        for name in sorted(remaining, key=lambda name: name not in self._givers):
+            seen = self._facts.seen[name]
+            part = self._facts.new.parts.get(name)
+            is_job = part is not None and part.is_job
+            if is_job and not self._deployment.is_canceled and any(run.is_starting for run in seen.runs.values()):
+                continue  # A running job, such as a migration, is not interrupted.
+            is_due = name not in awaited or seen.active is not None or not all(map(seen.is_up, seen.runs))
+            if is_due and self._acquire_storage(name):
+                self._undo(name, seen)
+        if remaining:
+            return self._step()
+        facts = self._facts
+        failure = self._release.failure
+        if stuck:
+            failure = f"{failure}; the rollback of {', '.join(stuck[:5])} {ROLLBACK_STOPPED}"
+            last_rollout = facts.seen[stuck[0]].rollout
+            relapse = f"{stuck[0]}: {last_rollout.reason if last_rollout else ''}"
+        else:
+            verdict = relapses.find(facts.old, facts.seen, self._progress, self._now)
+            if verdict is None:  # It is not known yet whether the old services work.
+                return self._step()
+            relapse = verdict
+            # A restart brings the old files back into volumes that are synchronized with a folder of the project.
+            stale = synced.restarts(facts.new, facts.old, facts.seen, self._progress, self._release.began)
+            self._add_edits([Put(unit, part, again=True) for unit, part in stale.items()])
+        release = replace(self._release, failure=failure, relapse=relapse, is_partly_undone=bool(stuck))
+        self._record = replace(self._record, releases=(*self._record.releases[:-1], release))
+        return self._end()
+
+    def _is_stuck(self, name: str) -> bool:
+        """Return whether the rollback of a part must stop, because its old version has failed too.
+
+        That requires that some instance still works with the newer version, and so is worth keeping. The part gets
+        another attempt if a service that it depends on has been rolled back since, or if the failed instances have
+        recovered.
+        """
+        seen = self._facts.seen[name]
+        old = self._facts.old.parts
+        last = seen.rollout
+        part = old.get(name)
+        if part is None or last is None or last.phase is not RolloutPhase.FAILED or last.goal != part.hash:
+            return False
+        has_newer = any(seen.is_up(unit) or seen.runs[unit].state.is_pending for unit in stale_units(part, seen))
+        if not (has_newer or (last.kind is RolloutKind.GLOBAL and seen.differs(part))):
+            return False
+        dependencies = (
+            self._progress.get(first)
+            for first in self._deployment.waits.get(name, ()) + part.after
+            if first in old and not old[first].is_job
+        )
+        has_dependency_returned = any(
+            progress is not None and progress.stage is Stage.RETURNED and progress.since > last.ended
+            for progress in dependencies
+        )
+        return not has_dependency_returned and not all(map(seen.is_up, last.failed))
+
+    def _undo(self, name: str, seen: Seen) -> None:
+        """Take the next action that returns a part to its old unit file, or destroy the part if it is new.
+
+        A rollout in progress is reverted or halted. A running service returns through a rollout of its own, which has
+        no canaries and does not stop at failures. A job gets its old file without running again.
+        """
+        part = self._facts.old.parts.get(name)
+        active = seen.active
+        edits: Sequence[Edit]
+        reached = Stage.BEGUN
+        if seen.is_foreign or part is None:
+            edits = self._deletions([name])
+            reached = Stage.RETURNED
+        elif not seen.hash and seen.runs:  # The template was destroyed. Its instances still return one by one.
+            edits = [Put(name, part)]
+        elif active is not None:
+            if active.goal == part.hash and active.phase is not RolloutPhase.WAITING:
+                return
+            edits = [Revert(name) if active.old == part.hash else Halt(name)]
+        elif seen.surplus(part):
+            edits = [Delete(unit) for unit in seen.surplus(part)]
+        elif needs_rollout(name, part, seen) and (name in seen.runs or stale_units(part, seen)):
+            policy = replace(part.policy, canary=0, monitor=min(part.policy.monitor, TRIAL_S), on_failure="continue")
+            edits = [Roll(name, part, policy, is_undo=True)]
+        else:
+            edits = start_edits(name, part, seen, part.is_job, retries=False)
+            reached = Stage.RETURNED
+        self._edit_part(name, edits, Stage.BEGUN, reached)

@@ -1,0 +1,216 @@
+"""The input, the output and the working state of one step of a release. See ``release.py`` for the whole process."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+
+from msgspec.structs import replace
+
+from ..causes import Cause
+from ..records import VolumeOperation
+from . import handover
+from .parts import Seen
+from .records import AppRecord, Contents, Phase, Progress, Stage
+from .release_edits import Delete, Edit, Halt, Put, Roll, stop_edits
+from .release_history import finish
+
+#: The maximum number of edits in one step. Each edit takes up to three operations of the transaction.
+EDITS_MAX = 30
+#: A step takes no more edits once their unit files add up to this many characters.
+EDIT_CHARS_MAX = 256 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """The decision of one step, which the caller writes in a single transaction."""
+
+    #: The application's new record, or None if the application has been removed.
+    record: AppRecord | None
+    #: The changes to make to the stored units.
+    edits: Sequence[Edit] = ()
+    #: The application has stopped, so the waiting volume operations may now replace its data.
+    proceeds: bool = False
+    #: The stored unit files of the live release are to be overwritten with those of the new one.
+    replaces_live: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """Everything that a step needs to know, apart from the application's record."""
+
+    #: The unit files of the release that is being deployed.
+    new: Contents
+    #: The unit files of the release that was live when this one began.
+    old: Contents
+    #: The current state of every part of both releases, by name.
+    seen: Mapping[str, Seen]
+    #: The time, in seconds since 1970.
+    now: float
+    #: The result of each unit's image pull: an error message, None while in progress, or an empty string when done.
+    images: Mapping[str, str | None]
+    #: Whether a unit that was destroyed or moved is still on its old machine.
+    is_stopping: bool = False
+    #: The volume operations of a release that replaces data.
+    restores: Sequence[VolumeOperation] = ()
+    #: The stopped units that still have processes. They are listed only if the release replaces data or has a
+    #: maintenance window.
+    busy: Sequence[str] = ()
+    #: Whether every ingress has confirmed that it serves the maintenance page, if the release has a window.
+    shows_page: bool = True
+
+
+class ReleaseFailure(Exception):
+    """Raised within a step when the release cannot succeed. It names the unit that is to blame."""
+
+    def __init__(self, unit: str, why: str, cause: Cause) -> None:
+        super().__init__(f"{unit}: {why}")
+        self.unit = unit
+        self.cause = cause
+
+
+class Turn:
+    """The working state of a single step: the edits that it has collected, and the progress that they make.
+
+    Subclasses decide which edits to make. This class keeps them within the size of a transaction, and stops the parts
+    that must give up storage, which is needed both when deploying and when rolling back.
+    """
+
+    def __init__(self, record: AppRecord, facts: Facts) -> None:
+        assert record.deployment is not None
+        self._record = record
+        self._deployment = record.deployment
+        self._release = record.releases[-1]
+        self._facts = facts
+        self._now = round(facts.now, 3)
+        self._progress = dict(record.deployment.progress)
+        self._edits: list[Edit] = []
+        # The total size of the unit files in those edits.
+        self._edited_chars = 0
+        # The parts that this step has edited. The facts about them are out of date until the next step.
+        self._edited: set[str] = set()
+
+    # -- collecting edits -------------------------------------------------------------------------
+
+    def _deletions(self, parts: list[str]) -> list[Edit]:
+        """Return the edits that destroy these parts, leaving out units that belong to another owner.
+
+        A template is deleted after its instances, because it is what marks them as the application's.
+        """
+        units: list[str] = []
+        for name in parts:
+            seen = self._facts.seen[name]
+            if seen.is_foreign:
+                continue
+            units.extend(seen.runs)
+            if seen.hash:
+                units.append(name)
+        return [Delete(unit) for unit in dict.fromkeys(units)]
+
+    def _stage(self, name: str) -> Stage | None:
+        """Return how far the deployment has got with a part, or None if it has not touched the part yet."""
+        return self._progress[name].stage if name in self._progress else None
+
+    def _add_edits(self, edits: Sequence[Edit]) -> bool:
+        """Add as many of the edits as fit into this step, and return whether all of them did."""
+        for edit in edits:
+            if self._is_full():
+                return False
+            self._edits.append(edit)
+            if isinstance(edit, Put | Roll):
+                self._edited_chars += len(edit.part.content)
+        return True
+
+    def _is_full(self) -> bool:
+        """Return whether the step's transaction has no room for another edit."""
+        has_halt = bool(self._edits) and isinstance(self._edits[-1], Halt)  # A halt takes many operations.
+        return has_halt or len(self._edits) >= EDITS_MAX or self._edited_chars >= EDIT_CHARS_MAX
+
+    def _edit_part(self, name: str, edits: Sequence[Edit], partly: Stage, wholly: Stage) -> None:
+        """Add the edits of a part, and record its new stage: ``wholly`` if all of them fit, and otherwise ``partly``.
+
+        If the step has no room for any of them, the part is left for a later step.
+        """
+        if not self._is_full() or not edits:
+            self._edited.add(name)
+            all_fit = self._add_edits(edits)
+            self._progress[name] = Progress(wholly if all_fit else partly, self._now)
+
+    def _step(self) -> Step:
+        """Return the collected edits and progress as a step after which the deployment continues."""
+        return Step(replace(self._record, deployment=replace(self._deployment, progress=self._progress)), self._edits)
+
+    def _end(self) -> Step:
+        """Return the collected edits as the last step, which ends the deployment."""
+        return Step(finish(self._record, self._now), self._edits)
+
+    # -- storage that passes from one part to another ---------------------------------------------
+
+    @cached_property
+    def _goal_contents(self) -> Contents:
+        """The unit files that the application is moving to: the old ones during a rollback, otherwise the new ones."""
+        return self._facts.old if self._deployment.phase is Phase.RETURNING else self._facts.new
+
+    @cached_property
+    def _givers(self) -> dict[str, set[str]]:
+        """For each part that takes over storage, the parts that must stop writing to that storage first."""
+        facts = self._facts
+        leaving = facts.new if self._goal_contents is facts.old else facts.old
+        givers: dict[str, set[str]] = {}
+        for transfer in handover.pending(self._goal_contents, leaving, facts.seen):
+            givers.setdefault(transfer.taker, set()).add(transfer.giver)
+        return givers
+
+    def _acquire_storage(self, name: str) -> bool:
+        """Return whether a part may be changed now. If other parts still have its storage, stop them and return False.
+
+        This keeps two units from writing to the same storage. Once those parts are told to stop, the scheduler holds
+        this part's units back until they have exited. A part that this step has already edited may not be changed
+        again.
+        """
+        if name in self._edited:
+            return False
+        if name not in self._givers:
+            return True
+        givers = sorted(self._givers[name])
+        if not any(self._may_finish(giver, name) for giver in givers):
+            is_giver = any(name in others for others in self._givers.values())
+            for giver in givers:
+                self._stop(giver)
+            if is_giver:  # Its own rollout would keep the parts down that are waiting for its storage.
+                self._stop(name)
+        return False
+
+    def _may_finish(self, giver: str, taker: str) -> bool:
+        """Return whether a part that must give up storage is left alone for now, instead of being stopped.
+
+        It is left alone if this step has already edited it, if its own rollout will free the storage, or if it is a
+        running job. A job is waited for until the deadline of ``taker``, or during a rollback unless the release was
+        canceled.
+        """
+        facts = self._facts
+        seen = facts.seen[giver]
+        is_job = any(contents.parts[giver].is_job for contents in (facts.old, facts.new) if giver in contents.parts)
+        is_working = is_job and any(run.is_starting for run in seen.runs.values())
+        if self._deployment.phase is Phase.RETURNING:
+            return giver in self._edited or (is_working and not self._deployment.is_canceled)
+        is_late = self._now - self._release.began > facts.new.parts[taker].policy.deadline
+        return giver in self._edited or self._stage(giver) is Stage.ROLLING or (is_working and not is_late)
+
+    def _stop(self, name: str) -> None:
+        """Stop a part that must give up storage, until its own turn comes.
+
+        It gets its next unit file now, so that nothing can start it again with the file that uses the storage.
+        """
+        part = self._goal_contents.parts.get(name)
+        seen = self._facts.seen[name]
+        if self._deployment.phase is Phase.ROLLING and name not in self._release.changes:
+            raise ReleaseFailure(name, "another command has changed its file", Cause.COMMAND)
+        if seen.active is not None:
+            edits: list[Edit] = [Halt(name)]
+        elif part is None:
+            edits = self._deletions([name])
+        else:
+            edits = [Delete(unit) for unit in seen.surplus(part)] or stop_edits(name, part, seen)
+        self._edit_part(name, edits, Stage.PLACED, Stage.PLACED)
