@@ -1,4 +1,8 @@
-"""Watches the live release in a clone, and then requires the same ports and answers of the new one."""
+"""Checks services that have no health check, by comparing the new release with the live one in a clone.
+
+The live release is observed first. The new release must then listen on the same ports, and answer the requests for its
+routes in the same way.
+"""
 
 from __future__ import annotations
 
@@ -17,74 +21,102 @@ from ..operator.verbs.app_rehearsal import Service
 from .trial import Trial
 from .work import Ended, RunWork, lines
 
-#: Seconds between two observations.
+#: The seconds between two observations.
 _PAUSE_S = 5.0
-#: A difference counts if it is seen this often in a row; a busy machine may miss one answer.  A 5xx counts at once.
+#: How often in a row a difference must be seen to count, since a busy machine may miss an answer. An HTTP 5xx status
+#: counts at once.
 _MISSES_MAX = 3
-#: The new release may take this many times as long to start as the live one, if that is more than ``START_S``.
+#: The new release may take this many times as long to start as the live one did, if that is more than ``START_S``.
 _SLOWDOWN_MAX = 3
 
 
 class _Difference(NamedTuple):
+    """One way in which a service does not behave as expected, with a description for the report."""
+
     service: str
     text: str
     is_server_error: bool
 
 
 class Comparison:
-    """The comparison in one clone."""
+    """Compares the behavior of the live and the new release in one clone.
+
+    Call :meth:`observe_live` before the new release is deployed to the clone, and :meth:`check_new` afterwards.
+    """
 
     def __init__(self, work: RunWork, trial: Trial, subjects: Sequence[Subject]) -> None:
         self._work = work
         self._trial = trial
         self._subjects = [subject for subject in subjects if subject.is_started and not subject.is_job]
-        self._statuses: dict[str, Mapping[str, int]] = {}  # of the live release, by service and route
-        self._seen: dict[str, Observation] = {}  # the newest, by service
+        # The HTTP statuses of the live release, by service and route.
+        self._statuses: dict[str, Mapping[str, int]] = {}
+        # The latest observation of each service.
+        self._observations: dict[str, Observation] = {}
+        # The seconds that a release gets to start behaving as expected.
         self._start_s = START_S
 
     async def observe_live(self) -> None:
-        """Record how the live release answers.  If it does not work as in production, nothing can be proven."""
-        if failure := await self._watch("the live release"):
+        """Record how the live release answers in the clone, as the baseline for the new one.
+
+        If the live release does not work there, the comparison can prove nothing, so the run ends as inconclusive.
+        """
+        failure = await self._watch("the live release")
+        if failure:
             reason = f"the live release does not work in a sealed clone either: {failure.reason}"
             raise Ended(Outcome.INCONCLUSIVE, reason, failure.log)
 
     async def check_new(self) -> Ended | None:
-        """Compare the new release; returns its failure, or completes the report."""
+        """Compare the new release with the baseline. Return its failure, or add the result to the run's report."""
         work = self._work
         if not self._subjects:
             return None
         services = await work.do(app_rehearsal.SERVICES(self._trial.clone), list[Service])
         checked = {service.name for service in services if service.is_checked}
         checked.update(test.service for test in work.run.tests)
-        self._subjects = [  # a service with a check of its own may close a port
+        # A service that has a health check or a test may close a port, so only its routes are compared.
+        self._subjects = [
             replace(subject, ports=()) if subject.name in checked else subject
             for subject in self._subjects
             if subject.name not in checked or subject.requests
         ]
-        if failure := await self._watch("the new release"):
+        failure = await self._watch("the new release")
+        if failure:
             return failure
         compared = lines(comparison.summary(subject, self._statuses[subject.name]) for subject in self._subjects)
         work.run = replace(work.run, report=replace(work.run.report, compared=compared))
         return None
 
     async def _watch(self, release: str) -> Ended | None:
-        """Wait until all services behave as expected, and require them to go on doing so."""
+        """Wait until all services behave as expected, and then check that they keep doing so for ``WATCH_S``.
+
+        Return the failure, or None if there is none. The first call, for the live release, records the baseline.
+        ``release`` names the release in progress messages.
+        """
         if not self._subjects:
             return None
-        work, began = self._work, self._work.actor.now()
+        work = self._work
+        began = work.actor.now()
         await work.step(f"comparing {release}")
-        while difference := await self._first_difference():
+        while True:
+            difference = await self._first_difference()
+            if not difference:
+                break
             if work.actor.now() - began > self._start_s:
                 return await self._trial.blame(difference.service, f"after {self._start_s:.0f} s, {difference.text}")
             await work.step(f"waiting up to {self._start_s:.0f} s for {release}: {difference.text}")
-            if failure := await self._pause():
+            failure = await self._pause()
+            if failure:
                 return failure
         self._start_s = max(self._start_s, _SLOWDOWN_MAX * (work.actor.now() - began))
-        self._statuses = self._statuses or {name: seen.statuses for name, seen in self._seen.items()}
+        if not self._statuses:
+            self._statuses = {name: observation.statuses for name, observation in self._observations.items()}
+
         await work.step(f"watching the ports and routes of {release} for {WATCH_S:g} s")
-        end, misses = work.actor.now() + WATCH_S, 0
+        end = work.actor.now() + WATCH_S
+        misses = 0
         while misses or work.actor.now() < end:
-            if failure := await self._pause():
+            failure = await self._pause()
+            if failure:
                 return failure
             difference = await self._first_difference()
             misses = misses + 1 if difference else 0
@@ -93,18 +125,23 @@ class Comparison:
         return None
 
     async def _pause(self) -> Ended | None:
-        """Wait for the next observation; returns the failure of a service that has ended meanwhile."""
+        """Wait until the next observation is due. Return a failure if a service has stopped working in the meantime."""
         await self._work.pause(_PAUSE_S)
         return await self._trial.settle()
 
     async def _first_difference(self) -> _Difference | None:
-        """Observe all services.  A 5xx goes before any other difference."""
-        found = []
+        """Observe the services, and return the first difference from the expected behavior, or None.
+
+        An HTTP 5xx status takes precedence over any other difference.
+        """
+        differences = []
         for subject in self._subjects:
-            question = app_rehearsal.OBSERVE(self._trial.clone, subject.name, subject.requests)
-            seen = self._seen[subject.name] = await self._work.do(question, Observation)
-            if error := comparison.server_error(subject, seen):
+            command = app_rehearsal.OBSERVE(self._trial.clone, subject.name, subject.requests)
+            observation = await self._work.do(command, Observation)
+            self._observations[subject.name] = observation
+            error = comparison.server_error(subject, observation)
+            if error:
                 return _Difference(subject.name, error, is_server_error=True)
-            texts = comparison.differences(subject, self._statuses.get(subject.name, {}), seen)
-            found += [_Difference(subject.name, text, is_server_error=False) for text in texts]
-        return next(iter(found), None)
+            texts = comparison.differences(subject, self._statuses.get(subject.name, {}), observation)
+            differences += [_Difference(subject.name, text, is_server_error=False) for text in texts]
+        return differences[0] if differences else None

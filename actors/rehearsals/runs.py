@@ -1,4 +1,9 @@
-"""A run from its beginning to its outcome: a rehearsed deployment, an update, or the drill of a backup."""
+"""The course of a run, from its first step to its recorded outcome.
+
+A run has one of three purposes: to rehearse a deployment, to rehearse and apply an image update, or to verify a backup,
+which the code calls a *drill*. The first two deploy to production if the rehearsal passes. A step ends the run early by
+raising :class:`Ended`.
+"""
 
 from __future__ import annotations
 
@@ -28,10 +33,12 @@ from .comparing import Comparison
 from .trial import POLL_S, Trial, culprit_of, is_image_deleted, remove_clone
 from .work import Ended, RunWork
 
-#: How often a run is started, if leaders are lost or the cluster is unavailable.
+#: How often a run is started before it is given up, if it keeps being interrupted, as by the loss of the leader.
 ATTEMPTS_MAX = 3
-#: Seconds that a scheduled run leaves a backup to start; ``daily`` and ``weekly`` both mean midnight.
+#: The seconds that a scheduled run waits for a backup to start first. ``daily`` and ``weekly`` are both due at
+#: midnight.
 BACKUP_START_S = 10.0
+#: The outcomes that imply a verdict on the clone. With any other, the run keeps the verdict that it has.
 _VERDICTS = {
     Outcome.FAILED: Verdict.FAILED,
     Outcome.INCONCLUSIVE: Verdict.INCONCLUSIVE,
@@ -40,11 +47,19 @@ _VERDICTS = {
 
 
 async def carry_out(work: RunWork) -> None:
-    """Begin the active run, or take it over from an earlier leader, and record its outcome."""
+    """Carry out the active run, or take it over from an earlier leader, and record its outcome.
+
+    A run that has already begun its release in production only follows that release; any other starts from the
+    beginning. If a command is refused, the run is inconclusive while the clone has given no verdict, and otherwise
+    held.
+    """
     try:
         if not work.release:
             await _attempt(work)
-        end = Ended(Outcome.VERIFIED, "") if work.run.purpose is Purpose.DRILL else await _follow_release(work)
+        if work.run.purpose is Purpose.DRILL:
+            end = Ended(Outcome.VERIFIED, "")
+        else:
+            end = await _follow_release(work)
     except Ended as ended:
         end = ended
     except ArgosyError as error:
@@ -54,6 +69,7 @@ async def carry_out(work: RunWork) -> None:
 
 
 async def _attempt(work: RunWork) -> None:
+    """Make one attempt at the run, up to the start of its release in production or the end of its drill."""
     run = work.run
     if run.attempts >= ATTEMPTS_MAX:
         raise Ended(Outcome.INCONCLUSIVE, f"it was interrupted {run.attempts} times, last while {run.step}")
@@ -62,11 +78,17 @@ async def _attempt(work: RunWork) -> None:
         await work.step("waiting for any backup that is due at the same time")
         await work.pause(BACKUP_START_S)
         await updating.await_backup(work)
-    await {Purpose.DEPLOY: _deploy, Purpose.UPDATE: _update, Purpose.DRILL: _drill}[run.purpose](work)
+    procedures = {Purpose.DEPLOY: _deploy, Purpose.UPDATE: _update, Purpose.DRILL: _drill}
+    await procedures[run.purpose](work)
 
 
 async def _deploy(work: RunWork) -> None:
-    if (item := await work.read(key_of(CANDIDATES, work.name))) is None:
+    """Rehearse the release that a person has submitted.
+
+    If it passes, deploy it, after a backup if that was asked for.
+    """
+    item = await work.read(key_of(CANDIDATES, work.name))
+    if item is None:
         raise Failed("its files are no longer stored; deploy again")
     candidate = Candidate.load(item.value)
     try:
@@ -75,11 +97,18 @@ async def _deploy(work: RunWork) -> None:
         if end.outcome is Outcome.FAILED and not is_image_deleted(end):
             end.rejects = await _suspects(work, candidate, culprit_of(end))
         raise
-    await _release(work, candidate, (await updating.back_up(work)).id if candidate.backs_up else "")
+    backup_id = ""
+    if candidate.backs_up:
+        backup = await updating.back_up(work)
+        backup_id = backup.id
+    await _release(work, candidate, backup_id)
 
 
 async def _suspects(work: RunWork, candidate: Candidate, culprit: str) -> dict[str, str]:
-    """The images that the failed rehearsal of a person's release counts against, each with the reason."""
+    """Return the new images that are blamed for a failed rehearsal, each with the reason, so that updates avoid them.
+
+    ``culprit`` is the unit that has failed, or an empty string if that is not known.
+    """
     item = await work.read(release_key(work.name, work.app.current))
     live = Contents.load(item.value) if item is not None else Contents()
     images = failed_images.suspects(live.by_name(), candidate.texts, culprit)
@@ -87,38 +116,54 @@ async def _suspects(work: RunWork, candidate: Candidate, culprit: str) -> dict[s
 
 
 async def _update(work: RunWork) -> None:
+    """Rehearse an update to newer images, and deploy it to production if it passes.
+
+    Before the rehearsal, the update is held if an image does not fit the data, if no backup would allow a way back, or
+    if nothing would check the changed services.
+    """
     if not work.run.images:
         await updating.choose_images(work)
-    planning = app_rehearsal.PLAN_UPDATE(work.name, work.run.images)
-    plan = await work.do(planning, UpdatePlan)
+    plan_command = app_rehearsal.PLAN_UPDATE(work.name, work.run.images)
+    plan = await work.do(plan_command, UpdatePlan)
     await updating.compare_images(work, plan.candidate)
     await updating.way_back(work, plan.local, only_checks=True)
     subjects = await updating.select_checked(work, plan.candidate)
-    if work.run.held:
-        planning = app_rehearsal.PLAN_UPDATE(work.name, work.run.images)
-        plan = await work.do(planning, UpdatePlan)
+    if work.run.held:  # Some images were left out, so the plan is out of date.
+        plan_command = app_rehearsal.PLAN_UPDATE(work.name, work.run.images)
+        plan = await work.do(plan_command, UpdatePlan)
     await _rehearse(work, plan.candidate, subjects if work.run.compares else ())
     backup = await updating.way_back(work, plan.local)
-    plan = await work.do(planning, UpdatePlan)  # somebody may have stopped or scaled a service meanwhile
+    plan = await work.do(plan_command, UpdatePlan)  # Somebody may have stopped or scaled a service in the meantime.
     await _release(work, plan.candidate, backup)
 
 
 async def _rehearse(work: RunWork, candidate: Candidate, subjects: Sequence[Subject] = ()) -> None:
-    """Returns only if the release passes.  ``subjects``: the services to compare."""
+    """Try a release in a clone of the application. Return only if it passes, and otherwise raise :class:`Ended`.
+
+    The clone first runs the live release, so that a test that fails with both releases is not blamed on the new one.
+    ``subjects`` are the services whose behavior is compared between the two.
+    """
     trial = Trial(work)
-    await trial.start_live(deployment_of(work.name, candidate) if work.run.purpose is Purpose.DEPLOY else None)
+    deployment = deployment_of(work.name, candidate) if work.run.purpose is Purpose.DEPLOY else None
+    await trial.start_live(deployment)
     comparison = Comparison(work, trial, subjects)
     await comparison.observe_live()
-    before = await trial.test("testing the live release")
+    failed_before = await trial.test("testing the live release")
+
     work.run = replace(work.run, report=replace(work.run.report, seconds=0.0))
-    if failure := await trial.deploy(candidate) or await comparison.check_new():
+    failure = await trial.deploy(candidate) or await comparison.check_new()
+    if failure:
         raise failure
-    after = await trial.test("testing the new release")
+    failed_after = await trial.test("testing the new release")
     services = await trial.examine()
-    if failure := next((one for test, one in after.items() if test not in before), None) or await trial.settle():
+    regressions = [test_failure for test, test_failure in failed_after.items() if test not in failed_before]
+    failure = regressions[0] if regressions else await trial.settle()
+    if failure:
         raise failure
-    if failure := next(iter(after.values()), None):
+    if failed_after:
+        failure = next(iter(failed_after.values()))
         raise Ended(Outcome.INCONCLUSIVE, f"{failure.reason}, and it fails with the live release too", failure.log)
+
     if work.run.purpose is Purpose.UPDATE:
         updating.require_checks(work, services, subjects)
     compared = {subject.name for subject in subjects if subject.is_comparable}
@@ -129,6 +174,7 @@ async def _rehearse(work: RunWork, candidate: Candidate, subjects: Sequence[Subj
 
 
 async def _release(work: RunWork, candidate: Candidate, backup: str) -> None:
+    """Begin the rehearsed release in production. ``backup`` is the id of the backup made for it, if there is one."""
     arguments = replace(deployment_of(work.name, candidate), backed_up=backup, rehearsal=work.run.number)
     arguments = replace(arguments, maintenance=candidate.maintenance or work.run.maintenance)
     await work.do(app_verbs.DEPLOY.of(arguments), object, tries=1)
@@ -138,31 +184,47 @@ async def _release(work: RunWork, candidate: Candidate, backup: str) -> None:
 
 
 async def _follow_release(work: RunWork) -> Ended:
-    number, token = work.release, ""
-    used = {one.new: f"release {number} had it, and was rolled back or replaced" for one in work.run.images}
+    """Wait until the run's release in production has gone live or was rolled back, and return that outcome.
+
+    The outcome rejects the update's images, so that no later update brings them back, unless the release failed for a
+    reason that says nothing about them.
+    """
+    number = work.release
+    token = ""
+    used_images = {image.new: f"release {number} had it, and was rolled back or replaced" for image in work.run.images}
     await work.save(replace(work.run, release=number, step=f"deploying release {number} to production"))
     while True:
         status = await work.send(None, app_verbs.STATUS(work.name, token, POLL_S), AppStatus)
-        token, release = status.token, next((one for one in status.releases if one.release == number), None)
+        token = status.token
+        release = next((row for row in status.releases if row.release == number), None)
         if release is None or (release.ended and not release.reason):
-            return Ended(Outcome.LIVE, "", rejects=used)
+            return Ended(Outcome.LIVE, "", rejects=used_images)
         if release.ended:
             if status.maintenance_advice:
-                work.note(*status.maintenance_advice.split(". "))  # a note is cut to one line
+                work.note(*status.maintenance_advice.split(". "))  # A note is cut to one line.
             work.run = replace(work.run, relapse=one_line(names.shortened(release.relapse)))
-            return Ended(Outcome.ROLLED_BACK, release.reason, rejects=used if _rejects_images(release) else None)
-        if canary := next((row.unit for row in status.services if row.state == "canary"), ""):
+            rejects = used_images if _rejects_images(release) else None
+            return Ended(Outcome.ROLLED_BACK, release.reason, rejects=rejects)
+        canary = next((row.unit for row in status.services if row.state == "canary"), "")
+        if canary:
             await work.step(f"the canaries are healthy; continue with 'argosy unit rollout {canary} promote'")
 
 
 def _rejects_images(release: ReleaseRow) -> bool:
-    """Whether a failed release counts against its images.  Without a cause, any unit's failure does."""
+    """Return whether the failure of a release is blamed on its images, so that updates should not try them again.
+
+    A host before 0.6.0 records no cause. Then the failure of any unit counts, and so does a cancellation.
+    """
     if release.cause is not None:
         return release.cause.rejects_images
     return bool(release.culprit) or cause_of_old_message(release.reason) is Cause.CANCELED
 
 
 async def _drill(work: RunWork) -> None:
+    """Verify the newest backup: restore it into a clone, start the application there, and run the tests.
+
+    Return only if the backup works, and otherwise raise :class:`Ended`.
+    """
     await work.step("reading the repository")
     try:
         backup = updating.newest(await work.do(app_backup.BACKUPS(work.name), list[AppBackup]))
@@ -172,37 +234,49 @@ async def _drill(work: RunWork) -> None:
         raise Ended(Outcome.FAILED, f"the repository has no backup of {work.name} from this cluster")
     work.run = replace(work.run, backup=backup.id)
     if not backup.is_complete:
-        gone = ", ".join(backup.missing).replace(IMAGE, "a pushed image")
-        raise Ended(Outcome.FAILED, f"the backup is incomplete: the repository no longer has its snapshot of {gone}")
+        missing = ", ".join(backup.missing).replace(IMAGE, "a pushed image")
+        raise Ended(Outcome.FAILED, f"the backup is incomplete: the repository no longer has its snapshot of {missing}")
     if backup.omits_data:
         raise Ended(Outcome.FAILED, "the backup is incomplete: it leaves out data, such as paths of a machine")
     if backup.unsafe:
         work.note(f"the backup is unsafe ({backup.unsafe})")
     trial = Trial(work)
-    if why := await trial.create(backup.id):
-        raise Ended(Outcome.FAILED, f"the backup cannot be restored: {why}")
+    copy_error = await trial.create(backup.id)
+    if copy_error:
+        raise Ended(Outcome.FAILED, f"the backup cannot be restored: {copy_error}")
     await work.step("starting the backup's release in the clone")
-    if failure := await trial.settle():
+    failure = await trial.settle()
+    if failure:
         if not is_image_deleted(failure):
-            await Trial(work).start_live()  # the seal may be the cause
+            # The clone's network isolation may be the cause. If the live release fails too, this ends as inconclusive.
+            await Trial(work).start_live()
         raise failure
-    failures = await trial.test("testing the restored application")
+    failed_tests = await trial.test("testing the restored application")
     services = await trial.examine()
-    if failure := next(iter(failures.values()), None) or await trial.settle():
+    failure = next(iter(failed_tests.values()), None) or await trial.settle()
+    if failure:
         raise failure
-    lost = await work.do(app_rehearsal.LOST_IMAGES(trial.clone), dict[str, str])  # the machines have them cached
-    deleted = [image for image, answer in lost.items() if cause_of_pull(image, answer) is Cause.IMAGE_DELETED]
-    if image := next(iter(deleted or lost), ""):
-        why = f"on a new machine, image {image} could not be pulled: {lost[image]}"
+
+    # The clone may have started from cached images, which a new machine would have to pull.
+    pull_errors = await work.do(app_rehearsal.LOST_IMAGES(trial.clone), dict[str, str])
+    deleted = [image for image, error in pull_errors.items() if cause_of_pull(image, error) is Cause.IMAGE_DELETED]
+    image = next(iter(deleted or pull_errors), "")
+    if image:
+        why = f"on a new machine, image {image} could not be pulled: {pull_errors[image]}"
         raise Ended(Outcome.FAILED if deleted else Outcome.INCONCLUSIVE, why)
-    if not any(one.is_checked for one in services):
+    if not any(service.is_checked for service in services):
         raise Ended(Outcome.INCONCLUSIVE, "it starts, but no service has a health check; add one, or give --test")
 
 
 async def _finish(work: RunWork, end: Ended) -> None:
+    """Store the outcome of the run, together with its consequences, in one transaction.
+
+    A verified backup is recorded as proof, rejected images are excluded from later updates, and a notification is
+    queued if the outcome is news.
+    """
     holds = end.holds if isinstance(end, updating.Unfit) else {}
     if end.outcome is Outcome.FAILED and not is_image_deleted(end):
-        end.rejects |= {one.new: f"it has failed rehearsal {work.run.number}" for one in work.run.images}
+        end.rejects |= {image.new: f"it has failed rehearsal {work.run.number}" for image in work.run.images}
     if end.rejects and end.outcome is not Outcome.LIVE and work.run.purpose is Purpose.UPDATE:
         work.note(*map(updates.remedy, holds.values() or [None]))
     run = replace(
@@ -216,11 +290,9 @@ async def _finish(work: RunWork, end: Ended) -> None:
     )
 
     def conclude(record: Rehearsals) -> Rehearsals:
-        return (
-            replace(record, proof=Proof(run.backup, run.ended))
-            if run.outcome is Outcome.VERIFIED
-            else record.rejecting(end.rejects, holds)
-        )
+        if run.outcome is Outcome.VERIFIED:
+            return replace(record, proof=Proof(run.backup, run.ended))
+        return record.rejecting(end.rejects, holds)
 
     schedule = work.record.schedules.get(Purpose.UPDATE)
     every = schedule.every if schedule is not None else ""

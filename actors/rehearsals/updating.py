@@ -1,4 +1,8 @@
-"""What an update does around its rehearsal: it finds images, compares them, secures a way back, and notifies."""
+"""The steps of an image update that come before and after its rehearsal.
+
+They find new images, check that those fit the existing data and can be tested, make sure that a backup allows a way
+back, and word the notification of the outcome. An update that a rule stops is *held*.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,10 @@ from .work import PAUSE_S, Ended, Interrupted, RunWork, Work
 
 
 class Unfit(Ended):
-    """An update is held, because images do not fit the data."""
+    """The outcome of an update that is held because its images may not fit the existing data.
+
+    ``reasons`` has the explanation for each such image, and ``holds`` the kind of the mismatch.
+    """
 
     def __init__(self, reasons: dict[str, str], holds: dict[str, DataHold]) -> None:
         super().__init__(Outcome.HELD, "; ".join(reasons.values()), rejects=reasons)
@@ -39,23 +46,30 @@ class Unfit(Ended):
 
 
 async def search(work: Work) -> None:
-    """Ask the registries for a schedule, and add a run if its time has come and an image is old enough."""
-    schedule, after = work.record.schedules[Purpose.UPDATE], work.app.releases[-1].number
+    """Ask the registries for new images, on behalf of the application's update schedule.
+
+    The time at which each image was first seen is recorded, so that its minimum age can be enforced. If the schedule is
+    due and an image is old enough, a run is added. When a due search starts to fail, a notification is sent.
+    """
+    schedule = work.record.schedules[Purpose.UPDATE]
+    newest_release = work.app.releases[-1].number
     try:
         tags = await work.send(schedule.sponsor, app_rehearsal.CHECK(work.name), list[Tag])
         problem = updates.problem_of(tags)
     except ArgosyError as error:
-        tags, problem = [], str(error)
-    now, problem = work.wall(), one_line(shortened(problem))
+        tags = []
+        problem = str(error)
+    now = work.wall()
+    problem = one_line(shortened(problem))
     is_due = schedule.due is not None and schedule.due <= now
     run = Run(
         Purpose.UPDATE,
         schedule.sponsor,
         now,
-        after,
+        newest_release,
         schedule.tests,
         is_scheduled=True,
-        images=_new(tags),
+        images=_new_images(tags),
         compares=schedule.compares,
         maintenance=schedule.maintenance,
     )
@@ -73,75 +87,95 @@ async def search(work: Work) -> None:
     await work.edit(change, _bad_news(work.name, wording.of_search(work.name, problem)) if is_news else None)
 
 
-def _new(tags: list[Tag]) -> tuple[NewImage, ...]:
+def _new_images(tags: list[Tag]) -> tuple[NewImage, ...]:
+    """Return the images of the tags that have moved, and that an update may take now."""
     return tuple(tag.image for tag in tags if tag.state == "new")
 
 
 async def choose_images(work: RunWork) -> None:
-    """Find the images of an update that a command has requested."""
+    """Find the new images for an update that a person has requested, and end the run if there are none."""
     await work.step("looking for new images")
     tags = await work.do(app_rehearsal.CHECK(work.name, min_age=work.run.min_age), list[Tag])
     work.note(*(f"{tag.image.tag} is not updated: {tag.detail}" for tag in tags if tag.detail))
     work.note(*(updates.remedy(tag.hold) for tag in tags if tag.state == "rejected"))
-    await work.save(replace(work.run, images=_new(tags)), lambda record: updates.noting(record, tags, work.wall()))
+    await work.save(
+        replace(work.run, images=_new_images(tags)), lambda record: updates.noting(record, tags, work.wall())
+    )
     if not work.run.images:
         problem = updates.problem_of(tags)
         raise Ended(Outcome.HELD if problem else Outcome.UNCHANGED, problem or "there is no image to update")
 
 
 async def compare_images(work: RunWork, candidate: Candidate) -> None:
-    """Hold an update that may not fit the data.  A database that starts empty would pass its rehearsal."""
+    """Raise :class:`Unfit` if a new image may not fit the existing data, as after a major upgrade of a database.
+
+    The rehearsal cannot be trusted to find that: a database that ignores its old data and starts empty looks healthy.
+    """
     unfit: dict[str, str] = {}
     holds: dict[str, DataHold] = {}
     for image in work.run.images:
         await work.step(f"pulling {shortened(image.new)}")
         platform = _platform(image, candidate)
-        old, new = [await _declared(work, one, image.units, platform) for one in (image.old, image.new)]
-        if why := data_change(image.tag, old.paths, new.paths, old.data_format, new.data_format):
-            unfit[image.new], holds[image.new] = one_line(why), DataHold.FORMAT
-        elif why := library_change(image.tag, old.c_library, new.c_library):
-            unfit[image.new], holds[image.new] = one_line(why), DataHold.C_LIBRARY
+        old = await _inspect_image(work, image.old, image.units, platform)
+        new = await _inspect_image(work, image.new, image.units, platform)
+        format_change = data_change(image.tag, old.paths, new.paths, old.data_format, new.data_format)
+        if format_change:
+            unfit[image.new] = one_line(format_change)
+            holds[image.new] = DataHold.FORMAT
+            continue
+        c_library_change = library_change(image.tag, old.c_library, new.c_library)
+        if c_library_change:
+            unfit[image.new] = one_line(c_library_change)
+            holds[image.new] = DataHold.C_LIBRARY
     if unfit:
         raise Unfit(unfit, holds)
 
 
-async def _declared(work: RunWork, image: str, units: Sequence[str], platform: str) -> Declared:
+async def _inspect_image(work: RunWork, image: str, units: Sequence[str], platform: str) -> Declared:
+    """Return what an image declares, such as its volumes and health check, waiting while a machine pulls it."""
     command = image_verbs.VOLUMES(work.name, image=image, units=list(units), platform=platform)
-    found = await work.do(command, Declared)
-    while found.pulled_by:
-        found = await work.do(command, Declared)
-    if found.reason:
-        raise Failed(f"{image} cannot be examined: {found.reason}")
-    return found
+    declared = await work.do(command, Declared)
+    while declared.pulled_by:
+        declared = await work.do(command, Declared)
+    if declared.reason:
+        raise Failed(f"{image} cannot be examined: {declared.reason}")
+    return declared
 
 
 async def select_checked(work: RunWork, candidate: Candidate) -> list[Subject]:
-    """Leave out the images that a rehearsal could not check, and return the services.
+    """Remove the images from the update whose services a rehearsal could not check, and return all services.
 
-    Without a comparison, one such image holds the whole update.
+    The whole update is held if no image is left. It is also held for a single such image unless the run compares the
+    releases' behavior.
     """
     run = work.run
     subjects = await work.do(app_rehearsal.SUBJECTS(work.name, run.compares), list[Subject])
     subjects = comparison.with_checks(subjects, {test.service for test in run.tests})
-    for image in run.images:  # the new image may bring the health check that the live one lacks
-        if comparison.unchecked(users := _users(work, image, subjects), run.compares):
-            if (await _declared(work, image.new, image.units, _platform(image, candidate))).has_health_check:
+    for image in run.images:
+        users = _services_using(work, image, subjects)
+        if comparison.unchecked(users, run.compares):
+            # The new image may bring the health check that the live one lacks.
+            declared = await _inspect_image(work, image.new, image.units, _platform(image, candidate))
+            if declared.has_health_check:
                 subjects = comparison.with_checks(subjects, {user.name for user in users if user.is_started})
     reasons = _held_back(work, subjects)
     held = tuple(image for image in run.images if image.tag in reasons)
     if held and (not run.compares or held == run.images):
-        raise _unchecked(work, reasons)
+        raise _hold_for_lack_of_checks(work, reasons)
     if held:
         work.note(*(f"{tag} is not updated: {why}" for tag, why in reasons.items()))
         taken = tuple(image for image in run.images if image not in held)
         step = f"holding back {some(reasons)}: {next(iter(reasons.values()))}"
         await work.save(replace(work.run, images=taken, held=(*run.held, *held), step=one_line(shortened(step))))
-        await work.pause(PAUSE_S)  # so that those who follow the run see it
+        await work.pause(PAUSE_S)  # This gives clients that follow the run time to show the message.
     return subjects
 
 
 def require_checks(work: RunWork, services: list[Service], compared: Sequence[Subject] = ()) -> None:
-    """Hold an update unless each changed service was in fact checked; a new image may have lost its health check."""
+    """Hold the update unless the rehearsal has in fact checked each changed service.
+
+    This is tested again afterwards because a new image may have lost the health check of the old one.
+    """
     before = {subject.name: subject for subject in compared}
     subjects = [
         replace(
@@ -151,98 +185,131 @@ def require_checks(work: RunWork, services: list[Service], compared: Sequence[Su
         )
         for service in services
     ]
-    if reasons := _held_back(work, subjects):
-        raise _unchecked(work, reasons)
+    reasons = _held_back(work, subjects)
+    if reasons:
+        raise _hold_for_lack_of_checks(work, reasons)
 
 
-def _users(work: RunWork, image: NewImage, subjects: Sequence[Subject]) -> list[Subject]:
+def _services_using(work: RunWork, image: NewImage, subjects: Sequence[Subject]) -> list[Subject]:
+    """Return those of ``subjects`` that run this image."""
     services = {service_of(work.name, unit) for unit in image.units}
     return [subject for subject in subjects if subject.name in services]
 
 
 def _held_back(work: RunWork, subjects: Sequence[Subject]) -> dict[str, str]:
+    """Return the reason for each tag of the update that must be left out, because its services cannot be checked."""
     users: dict[str, list[Subject]] = {}
     for image in work.run.images:
-        users.setdefault(image.tag, []).extend(_users(work, image, subjects))
+        users.setdefault(image.tag, []).extend(_services_using(work, image, subjects))
     return comparison.held_back(users, work.run.compares)
 
 
-def _unchecked(work: RunWork, reasons: dict[str, str]) -> Ended:
-    """The end of an update that has too few checks.  The reason is that of the first image; notes name the others."""
-    (_, first), *others = reasons.items()
+def _hold_for_lack_of_checks(work: RunWork, reasons: dict[str, str]) -> Ended:
+    """Return the outcome of an update that is held because its services cannot be checked.
+
+    The outcome has the reason of the first image. Those of the others are added to the report as notes.
+    """
+    (_, first_reason), *others = reasons.items()
     work.note(*(f"{tag} is not updated: {why}" for tag, why in others))
     work.run = replace(work.run, lacks_checks=True)
-    return Ended(Outcome.HELD, first)
+    return Ended(Outcome.HELD, first_reason)
 
 
 def _platform(image: NewImage, candidate: Candidate) -> str:
+    """Return the platform that the image's first unit asks for, such as ``linux/amd64``, or an empty string."""
     container = replicas.instance_spec(image.units[0], candidate.texts[image.units[0]]).container
     return container.platform if container is not None else ""
 
 
 async def way_back(work: RunWork, local: Sequence[str], only_checks: bool = False) -> str:
-    """The id of a fresh, safe backup of the local volumes.  The release itself takes snapshots of replicated ones."""
+    """Make sure that a fresh, safe backup of the ``local`` volumes exists, and return its id.
+
+    It allows the data to be restored if the update damages it. Replicated volumes need none, because the release takes
+    snapshots of them. An administrator's update makes a new backup, while an operator's needs a recent one. Raise
+    :class:`Failed` if there would be no way back.
+
+    With ``only_checks``, no backup is made yet, so that an update without a way back can fail before its rehearsal.
+    """
     if not local:
         return ""
-    lack, may_back_up = f"there would be no way back for {some(local)}", work.run.sponsor.is_administrator
+    lack = f"there would be no way back for {some(local)}"
+    may_back_up = work.run.sponsor.is_administrator
     try:
         backup = await back_up(work) if may_back_up and not only_checks else await _newest_backup(work)
     except Missing:
         raise Failed(f"{lack}; set up backups with 'argosy app backup {work.name} REPOSITORY'") from None
     if may_back_up and only_checks:
         return ""
-    if why := updates.backup_flaw(backup, local, work.app.current, work.wall() - updates.FRESH_S):
-        rule = f"; an operator's update makes no backup, and needs one of the last {updates.FRESH_S / 3600:g} hours"
-        raise Failed(f"{lack}: {why}" + rule * (not may_back_up))
+    flaw = updates.backup_flaw(backup, local, work.app.current, work.wall() - updates.FRESH_S)
+    if flaw:
+        message = f"{lack}: {flaw}"
+        if not may_back_up:
+            hours = updates.FRESH_S / 3600
+            message += f"; an operator's update makes no backup, and needs one of the last {hours:g} hours"
+        raise Failed(message)
     assert backup is not None
     return backup.id
 
 
 async def back_up(work: RunWork) -> AppBackup:
-    """Make a backup, after one that is under way; raises :class:`Failed`."""
+    """Back up the application, after waiting for any backup in progress, and return the new backup.
+
+    Raise :class:`Failed` if none was made.
+    """
     await await_backup(work)
     await work.step(f"backing up {work.name}")
-    before = await _newest_backup(work)
+    previous = await _newest_backup(work)
     await work.do(app_backup.BACKUP(work.name), Task, tries=1)
-    task, made = await _end_of_backup(work), await _newest_backup(work)
-    if task.state == "failed" or made is None or (before is not None and made.id == before.id):
+    task = await _end_of_backup(work)
+    latest = await _newest_backup(work)
+    if task.state == "failed" or latest is None or (previous is not None and latest.id == previous.id):
         raise Failed(f"{task.unit} has made no backup: {task.reason or 'see its log'}")
-    return made
+    return latest
 
 
 async def await_backup(work: RunWork) -> None:
-    """Wait while a backup runs: it pauses the same services as a clone does, and may lock the repository."""
-    while (await work.send(None, app_backup.TASK(backup_unit(work.name)), Task)).state == "running":
+    """Wait while a backup runs, because it pauses the same services as cloning, and may lock the repository."""
+    while True:
+        task = await work.send(None, app_backup.TASK(backup_unit(work.name)), Task)
+        if task.state != "running":
+            return
         await work.step(f"waiting for the backup of {work.name} that is under way")
         await work.pause(PAUSE_S)
 
 
 async def _end_of_backup(work: RunWork) -> Task:
-    while not (task := await work.do(app_backup.TASK(backup_unit(work.name)), Task)).is_over:
+    """Poll the application's backup job until it has ended, and return its final state."""
+    while True:
+        task = await work.do(app_backup.TASK(backup_unit(work.name)), Task)
+        if task.is_over:
+            return task
         await work.actor.sleep(PAUSE_S)
-    return task
 
 
 async def _newest_backup(work: RunWork) -> AppBackup | None:
-    """Listed with the host's rights: an operator learns only whether it is fresh and safe."""
+    """Return the application's newest backup from this cluster, or None.
+
+    The backups are listed with the host's rights. An operator learns from this only whether the newest is fresh and
+    safe.
+    """
     return newest(await work.send(None, app_backup.BACKUPS(work.name), list[AppBackup]))
 
 
 def newest(backups: list[AppBackup]) -> AppBackup | None:
-    """The last of the backups that no other cluster has made."""
-    return next((one for one in reversed(backups) if one.is_own or not one.cluster), None)
+    """Return the last of the backups that was not made by another cluster, or None if there is none."""
+    return next((backup for backup in reversed(backups) if backup.is_own or not backup.cluster), None)
 
 
 def news_of(name: str, run: Run, every: str = "") -> Group:
-    """The notification of an update's outcome.  ``every``: the calendar of its schedule."""
+    """Return the notification about the outcome of an update. ``every`` is the calendar expression of its schedule."""
     if run.outcome is not Outcome.LIVE:
         return _bad_news(name, wording.of_update(name, run, every))
     summary = one_line(f"release {run.release} of {name} is live, with {wording.images_of(run)}")
-    return Group(
-        UPDATE_LIVE, False, 1, (Entry(summary, details=f"argosy app rehearsals {name} {run.number}"),), (name,)
-    )
+    entry = Entry(summary, details=f"argosy app rehearsals {name} {run.number}")
+    return Group(UPDATE_LIVE, False, 1, (entry,), (name,))
 
 
 def _bad_news(name: str, problem: Problem) -> Group:
+    """Return the notification that a problem has stopped an update of the application ``name``."""
     entry = Entry(one_line(problem.summary), problem.reason, f"{problem.remedy}: {problem.fix}", problem.details)
     return Group(UPDATE_STOPPED, False, 1, (entry,), (name,))

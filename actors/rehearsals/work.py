@@ -1,4 +1,8 @@
-"""The leader's work for one application: it sends commands on somebody's behalf, and records its progress."""
+"""The context of a background task that the leader runs for one application.
+
+It sends commands on a user's behalf, stores the task's progress, and stops the task when it is no longer wanted. The
+user is called the *sponsor*: the person who asked for the run or set up its schedule.
+"""
 
 from __future__ import annotations
 
@@ -37,41 +41,60 @@ from ..ports import Ports
 from ..replica.messages import Query
 
 T = TypeVar("T")
-#: Seconds for one command, and for a whole run; its clone expires after the same time.
-COMMAND_S, RUN_S = 300.0, 12 * 3600.0
-#: How often a command is sent while the cluster is unavailable, and the seconds between the attempts.
-TRIES, PAUSE_S = 10, 1.0
+#: The seconds to wait for the answer to one command.
+COMMAND_S = 300.0
+#: The seconds that a whole run may take. Its clone expires after the same time.
+RUN_S = 12 * 3600.0
+#: How often a command or a transaction is tried before the task is interrupted.
+TRIES = 10
+#: The seconds between two tries of a command, and between two checks during a pause.
+PAUSE_S = 1.0
 
 
 class Interrupted(Exception):
-    """The work cannot go on now; the leader starts it again if it is still wanted."""
+    """Raised when a task cannot continue for now. The leader starts it again later if it is still wanted."""
 
 
 class Ended(Exception):
-    """A run has reached its outcome before its last step.  ``rejects``: images that are not to be tried again."""
+    """The outcome of a run, which is raised to skip the run's remaining steps.
+
+    ``log`` has the lines of evidence for the report. ``rejects`` has the images that no update should try again, each
+    with the reason.
+    """
 
     def __init__(
         self, outcome: Outcome, reason: str, log: Iterable[str] = (), rejects: dict[str, str] | None = None
     ) -> None:
         super().__init__(reason)
-        self.outcome, self.reason, self.log, self.rejects = outcome, reason, lines(log), rejects or {}
+        self.outcome = outcome
+        self.reason = reason
+        self.log = lines(log)
+        self.rejects = rejects or {}
 
 
 def lines(texts: Iterable[str]) -> tuple[str, ...]:
-    """The last texts, within the limits of a report."""
+    """Fit texts into a report: keep the last ``LINES_MAX``, and truncate each to ``LINE_CHARS_MAX``."""
     return tuple(text[:LINE_CHARS_MAX] for text in texts)[-LINES_MAX:]
 
 
 class Work:
-    """It ends with :class:`Interrupted` when the leader's term is over."""
+    """Gives a background task access to one application's records, and to the cluster's commands.
+
+    Its methods raise :class:`Interrupted` once the Raft term in which it was created is over, or the application is
+    removed. That keeps a former leader from competing with the new one.
+    """
 
     def __init__(self, actor: LeaderActor, name: str, ports: Ports, interruption: str = "") -> None:
-        self.actor, self.name, self.ports, self.wall = actor, name, ports, ports.clock.wall
+        self.actor = actor
+        self.name = name
+        self.ports = ports
+        self.wall = ports.clock.wall
         self._term = actor.term
-        #: why this leader's previous work for the application was interrupted; empty if it was not
+        #: Why this leader's previous task for the application was interrupted, or an empty string if it was not.
         self.interruption = interruption
 
     def _item(self, prefix: bytes) -> Item:
+        """Return the application's mirrored item below a prefix. Raise :class:`Interrupted` if the task must stop."""
         item = self.actor.items(prefix).get(key_of(prefix, self.name))
         if item is None or not self.actor.active or self.actor.term != self._term:
             raise Interrupted("the leader has changed, or the application was removed")
@@ -79,60 +102,70 @@ class Work:
 
     @property
     def record(self) -> Rehearsals:
-        """The application's runs and schedules."""
+        """The current record of the application's runs and schedules."""
         return Rehearsals.load(self._item(REHEARSALS).value)
 
     @property
     def app(self) -> AppRecord:
-        """The application itself."""
+        """The current record of the application and its releases."""
         return AppRecord.load(self._item(APPS).value)
 
     def check(self) -> None:
-        """Raise an exception if the work must stop."""
+        """Raise :class:`Interrupted` if the leader has changed or the application was removed."""
         self._item(REHEARSALS)
 
     async def send(self, sponsor: Sponsor | None, command: Command, kind: type[T], tries: int = TRIES) -> T:
-        """Execute a command with a sponsor's rights, or with the host's; a refusal is an ``ArgosyError``."""
-        message, why = command if sponsor is None else OnBehalf(sponsor, self.name, command), ""
+        """Execute a command with the rights of ``sponsor``, or of the host if that is None, and return the answer.
+
+        The answer is converted to the type ``kind``. While the cluster is unavailable, the command is tried up to
+        ``tries`` times, and then :class:`Interrupted` is raised. Any other error, such as a refusal, is passed on.
+        """
+        message = command if sponsor is None else OnBehalf(sponsor, self.name, command)
+        last_error = ""
         for _ in range(tries):
             self.check()
             try:
-                return msgspec.convert(
-                    await self.actor.ask(self.actor.system.find("control"), message, COMMAND_S), kind
-                )
+                answer = await self.actor.ask(self.actor.system.find("control"), message, COMMAND_S)
+                return msgspec.convert(answer, kind)
             except Exception as error:
                 if outcome_of(error).http != HTTPStatus.SERVICE_UNAVAILABLE:
                     raise
-                why = str(error)
+                last_error = str(error)
             await self.actor.sleep(PAUSE_S)
-        raise Interrupted(f"the cluster did not answer {command.verb}: {why}")
+        raise Interrupted(f"the cluster did not answer {command.verb}: {last_error}")
 
     async def pause(self, seconds: float) -> None:
-        """Wait, unless the work must stop."""
+        """Sleep for at least ``seconds``, checking regularly whether the task must stop."""
         end = self.actor.now() + seconds
         while self.actor.now() < end:
             await self.actor.sleep(PAUSE_S)
             self.check()
 
     async def read(self, key: bytes) -> Item | None:
-        """A key that the actor does not mirror."""
+        """Read a key that the actor does not mirror from this host's replica of the store."""
         query = Query(lambda store: store.live.get(key), linearizable=False)
         item: Item | None = await self.actor.ask(self.actor.raft_ref, query, WRITE_S)
         return item
 
     async def edit(self, change: Callable[[Rehearsals], Rehearsals], news: Group | None = None) -> None:
-        """Change the record.  ``news`` becomes a notice in the same transaction, so that it is sent exactly once."""
+        """Apply ``change`` to the application's record of rehearsals, and retry if somebody else changes it first.
+
+        ``news`` is queued as a notification in the same transaction, so that it is queued exactly once. When no run is
+        active any more, the stored candidate release is deleted.
+        """
         key = key_of(REHEARSALS, self.name)
         for _ in range(TRIES):
-            targets = await self.read(REPORTED) if news is not None else None
-            guards, record = [commands.modified_at(key, self._item(REHEARSALS).mod)], change(self.record)
+            reported_item = await self.read(REPORTED) if news is not None else None
+            guards = [commands.modified_at(key, self._item(REHEARSALS).mod)]
+            record = change(self.record)
             guards += self._admit(record)
             steps = [commands.put(key, record.dump())]
-            steps += [commands.delete(key_of(CANDIDATES, self.name))] if record.active is None else []
-            if news is not None and targets is not None:
-                reported = Reported.load(targets.value)
+            if record.active is None:
+                steps.append(commands.delete(key_of(CANDIDATES, self.name)))
+            if news is not None and reported_item is not None:
+                reported = Reported.load(reported_item.value)
                 notice = Notice(reported.number + 1, self.wall(), (news,))
-                guards.append(commands.modified_at(REPORTED, targets.mod))
+                guards.append(commands.modified_at(REPORTED, reported_item.mod))
                 steps.append(commands.put(notice_key(notice.number), notice.dump()))
                 steps.append(commands.put(REPORTED, replace(reported, number=notice.number).dump()))
             try:
@@ -145,8 +178,13 @@ class Work:
         raise Interrupted("its record is changing too fast")
 
     def _admit(self, changed: Rehearsals) -> list[commands.Compare]:
-        """If a change begins a scheduled run, admit that, and return the guards of the admission."""
-        run, earlier = changed.active, self.record.active
+        """If the ``changed`` record begins a new run, check that it does not conflict with a release or another run.
+
+        Return the guards that keep this check valid until the change is committed. Raise :class:`Interrupted` on a
+        conflict.
+        """
+        run = changed.active
+        earlier = self.record.active
         if run is None or (earlier is not None and earlier.number == run.number):
             return []
         running = [claims.of_release(self.name, self.app)]
@@ -161,7 +199,10 @@ class Work:
 
 
 class RunWork(Work):
-    """The work on the active run, which also ends when that is canceled or overtaken."""
+    """The context of the task that carries out the active run. It also stops if the run is canceled or superseded.
+
+    ``run`` is the working copy of the run's state. Changes to it are stored by the next :meth:`save`.
+    """
 
     def __init__(self, work: Work) -> None:
         super().__init__(work.actor, work.name, work.ports, work.interruption)
@@ -169,18 +210,22 @@ class RunWork(Work):
 
     @property
     def release(self) -> int:
-        """The release in production that this run has begun; 0 if there is none."""
-        return next((one.number for one in self.app.releases if one.rehearsal == self.run.number), 0)
+        """The number of the release that this run has begun in production, or 0 if it has begun none."""
+        return next((release.number for release in self.app.releases if release.rehearsal == self.run.number), 0)
 
     def check(self) -> None:
-        """Stop if the run was canceled.  Hosts before 0.6.0 begin a release or a removal without canceling it."""
+        """Raise :class:`Interrupted` or :class:`Ended` if the run was canceled or superseded, or has taken too long.
+
+        Hosts before 0.6.0 begin a release or a removal without canceling the run, so that is checked here too.
+        """
         self._with_run(self.record)
         app = self.app
         if app.deployment is not None and app.deployment.phase is Phase.REMOVING:
             raise Ended(Outcome.CANCELED, f"{self.name} is being removed")
         if self.release:
             return
-        if (newest := app.releases[-1]).number != self.run.after and self.run.purpose is not Purpose.DRILL:
+        newest = app.releases[-1]
+        if newest.number != self.run.after and self.run.purpose is not Purpose.DRILL:
             raise Ended(Outcome.CANCELED, f"it was canceled because {newest.who} started release {newest.number}")
         if self.wall() > self.run.began + RUN_S:
             raise Ended(Outcome.INCONCLUSIVE, f"it has not ended within {RUN_S / 3600:g} hours")
@@ -192,12 +237,12 @@ class RunWork(Work):
     async def save(
         self, run: Run, also: Callable[[Rehearsals], Rehearsals] = lambda record: record, news: Group | None = None
     ) -> None:
-        """Store the run's new state, perhaps with another change of the record."""
+        """Store the run's new state. The same transaction applies ``also`` to the record, and queues ``news``."""
         self.run = run
         await self.edit(lambda record: also(self._with_run(record)), news)
 
     async def begin_attempt(self, attempts_max: int) -> None:
-        """Count an attempt at the run, and record why it is needed if it is not the first."""
+        """Count a new attempt at the run and clear its report. If it is not the first, record why it is needed."""
         run = self.run
         if run.attempts:
             why = self.interruption or "the leader has changed"
@@ -206,16 +251,17 @@ class RunWork(Work):
         await self.save(replace(run, attempts=run.attempts + 1, verdict=None, report=Report()))
 
     async def step(self, text: str) -> None:
-        """Tell those who follow the run what happens next."""
+        """Store a progress message, which clients that follow the run will show."""
         if text != self.run.step:
             await self.save(replace(self.run, step=text))
 
     def note(self, *texts: str) -> None:
-        """Add remarks to the report; the next :meth:`save` stores them."""
+        """Add remarks to the run's report, leaving out duplicates. The next :meth:`save` stores them."""
         report = self.run.report
         self.run = replace(self.run, report=replace(report, notes=lines(dict.fromkeys([*report.notes, *texts]))))
 
     def _with_run(self, record: Rehearsals) -> Rehearsals:
+        """Return the record with the working copy of the run. Raise :class:`Interrupted` if the run is not active."""
         if record.active is None or record.active.number != self.run.number:
             raise Interrupted("it was canceled")
         return record.with_run(self.run)
