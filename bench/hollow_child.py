@@ -67,7 +67,7 @@ from . import sampling
 from .bare_units import BareMachine
 from .pacing import PacedMachine, Pacer
 
-#: Names the files for profiles of a voter, which SIGUSR1 begins and SIGUSR2 ends.
+#: Names the files for profiles of each process, which SIGUSR1 begins and SIGUSR2 ends.
 PROFILE_VARIABLE = "BENCH_PROFILE"
 #: How many times slower than real the clocks of all hosts run, so that a busy machine can simulate a large fleet.
 SLOWER = float(os.environ.get("BENCH_SLOWER", "1"))
@@ -396,6 +396,8 @@ async def machines(folder: Path, journal: str, first: int, end: int, kind: type[
     gc.freeze()
     gc.callbacks.append(garbage_collector.Freezer())
     asyncio.get_running_loop().add_reader(0, share.read_orders)
+    if PROFILE_VARIABLE in os.environ:
+        sampling.profile_on_signal(asyncio.get_running_loop(), f"{os.environ[PROFILE_VARIABLE]}.machines{first}")
     await asyncio.Event().wait()
 
 

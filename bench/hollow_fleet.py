@@ -164,7 +164,7 @@ class HollowFleet(ArgosyCluster):
         self.voters: list[subprocess.Popen[bytes]] = []
         self._killed: list[subprocess.Popen[bytes]] = []
         #: environment variables of the processes of machines
-        self.variables = {"BENCH_SLOWER": str(slower), "BENCH_FLEET": str(hollow)}
+        self.variables = {"BENCH_SLOWER": str(slower), "BENCH_FLEET": str(hollow), **_profiling()}
         self.shares: list[tuple[range, subprocess.Popen[bytes]]] = []
 
     def start(self) -> None:
@@ -178,8 +178,7 @@ class HollowFleet(ArgosyCluster):
     def _begin_voter(self, number: int) -> subprocess.Popen[bytes]:
         journal = self.journals.add(self.folder / f"voter{number}.journal")
         command = [sys.executable, "-m", self.child, "voter", str(self.home(number)), journal]
-        more = {name: value for name, value in os.environ.items() if name == PROFILE_VARIABLE}
-        return begin(command, self.folder / f"voter{number}.log", BENCH_SLOWER=str(self.slower), **more)
+        return begin(command, self.folder / f"voter{number}.log", BENCH_SLOWER=str(self.slower), **_profiling())
 
     def kill_voter(self, number: int) -> None:
         """End the process of a voter at once."""
@@ -316,8 +315,8 @@ class HollowFleet(ArgosyCluster):
 
     @contextmanager
     def profile(self) -> Iterator[None]:
-        """Profile the voters meanwhile, if ``BENCH_PROFILE`` says where to."""
-        profiled = self.voters if PROFILE_VARIABLE in os.environ else []
+        """Profile all processes meanwhile, if ``BENCH_PROFILE`` says where to."""
+        profiled = self._processes() if _profiling() else []
         for process in profiled:
             process.send_signal(signal.SIGUSR1)
         yield
@@ -331,6 +330,11 @@ class HollowFleet(ArgosyCluster):
             process.kill()
         for process in self._processes():
             process.wait()
+
+
+def _profiling() -> dict[str, str]:
+    """Return the environment variable that asks for profiles, if it is set."""
+    return {name: value for name, value in os.environ.items() if name == PROFILE_VARIABLE}
 
 
 def _resident(pid: int) -> int:

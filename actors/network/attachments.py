@@ -9,11 +9,10 @@ from __future__ import annotations
 
 import logging
 from dataclasses import dataclass
-from functools import lru_cache, partial
+from functools import partial
 from ipaddress import IPv4Address, IPv4Network
-from typing import Any
+from typing import Any, NamedTuple
 
-import msgspec
 from msgspec.structs import replace
 
 from brain import commands
@@ -21,13 +20,12 @@ from brain.commands import Operation
 from fleet.network import attachments, isolation
 from fleet.network.attachments import Attached, Attachment, Bridge, SavedAttachments, names_in_member_key
 from fleet.network.port import MachineNetwork, NetworkError, NetworkState, TableLost
-from fleet.network.records import MEMBERS, MemberRecord
 from fleet.network.seal import VirtualAddresses
-from fleet.records import key_of
 from fleet.workloads import Containers
 from kernel.actor import Timer, handles
 
-from ..store_client import Mirror, StoreClient
+from ..store_client import StoreClient
+from .members import NetworkMembers
 from .overlay import PROBLEM
 
 logger = logging.getLogger("argosy.network")
@@ -38,8 +36,8 @@ ATTACHMENTS = "attachments"
 ATTACH_S_MAX, CHECK_S = 3.0, 0.01
 #: Seconds until a step that failed is repeated, and between two searches for the addresses of units that are gone.
 RETRY_S, SWEEP_S = 0.5, 30.0
-#: Records in one transaction, and those that are kept decoded.
-WRITES_MAX, RECORDS_MAX = 64, 65_536
+#: Records in one transaction.
+WRITES_MAX = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +54,14 @@ class Detach:
     unit: str
 
 
+class _Record(NamedTuple):
+    """A member record in its stored form."""
+
+    network: str
+    key: bytes
+    value: bytes
+
+
 class Attachments(StoreClient):
     """Brings the disk, the store and the kernel in line with the containers that were admitted."""
 
@@ -66,8 +72,9 @@ class Attachments(StoreClient):
         self._machine, self._network, self._bridge, self._containers = machine, network, bridge, containers
         self._state = network.state
         self._attached = {attachment.unit: attachment for attachment in bridge.saved.containers}
+        self._encoded: dict[str, tuple[Attachment, list[_Record]]] = {}  # by unit
         self._last_address = bridge.saved.last_address
-        self._followed: dict[str, Mirror] = {}
+        self._followed: dict[str, NetworkMembers] = {}
         #: the networks that the kernel's rules, which an earlier incarnation has loaded, know better than this one
         self._unread = set(bridge.saved.networks)
         self._saved: SavedAttachments | None = None if self._attached or self._unread else bridge.saved
@@ -144,6 +151,7 @@ class Attachments(StoreClient):
     def _on_detach(self, message: Detach) -> None:
         if self._attached.pop(message.unit, None) is not None:
             self._admitted.pop(message.unit, None)
+            self._encoded.pop(message.unit, None)
             self._changed()
 
     def _forget_departed(self) -> None:
@@ -169,10 +177,11 @@ class Attachments(StoreClient):
         return {network.name for attachment in self._attached.values() for network in attachment.networks}
 
     def _follow(self, name: str) -> None:
-        self._followed[name] = self.mirror(key_of(MEMBERS, name, ""), self._on_members, self._on_members)
+        self._followed[name] = NetworkMembers(self, name, self._machine, self._on_members)
 
-    def _on_members(self, *_: object) -> None:
-        self._begin("records")
+    def _on_members(self, concerns_own: bool) -> None:
+        if concerns_own:
+            self._begin("records")
         self._begin("rules")
 
     # -- steps ------------------------------------------------------------------------------------
@@ -225,35 +234,54 @@ class Attachments(StoreClient):
             self._running["records"] = True
             return
         for name in sorted(self._followed.keys() - self._networks()):
-            if self._followed[name].ready and name not in {n.name for one in saved.containers for n in one.networks}:
-                self.drop_mirror(self._followed.pop(name))
+            if self._is_read(name) and name not in {n.name for one in saved.containers for n in one.networks}:
+                self.drop_mirror(self._followed.pop(name).mirror)
                 self._running["records"] = True
 
     def _writes(self, saved: SavedAttachments) -> list[Operation]:
         """What makes the store agree with these containers; deletions come first, so no address is in it twice."""
-        wanted = {key: r.dump() for one in saved.containers for key, r in one.members(self._machine).items()}
-        deletions, puts = [], []
-        for name, mirror in self._followed.items():
-            own = key_of(MEMBERS, name, self._machine, "")
-            stored = {key: item.value for key, item in mirror.items.items() if key.startswith(own)}
-            deletions += [commands.delete(key) for key in stored if key not in wanted]
-            missing = (key for key in wanted if key.startswith(own) and stored.get(key) != wanted[key])
-            puts += [commands.put(key, wanted[key]) for key in missing] if mirror.ready else []
+        wanted: dict[str, dict[bytes, bytes]] = {}
+        for attachment in saved.containers:
+            for network, key, value in self._records_of(attachment):
+                wanted.setdefault(network, {})[key] = value
+        deletions: list[Operation] = []
+        puts: list[Operation] = []
+        for name, members in self._followed.items():
+            records = wanted.get(name, {})
+            if records == members.own:
+                continue
+            deletions += [commands.delete(key) for key in members.own if key not in records]
+            if members.mirror.ready:
+                puts += [commands.put(key, value) for key, value in records.items() if members.own.get(key) != value]
         return deletions + puts
+
+    def _is_read(self, network: str) -> bool:
+        return self._followed[network].mirror.ready
+
+    def _records_of(self, attachment: Attachment) -> list[_Record]:
+        """Return a container's member records, one for each of its networks.  They are encoded only once."""
+        known, records = self._encoded.get(attachment.unit, (None, []))
+        if known is not attachment:
+            members = attachment.members(self._machine).items()
+            records = [_Record(names_in_member_key(key).network, key, record.dump()) for key, record in members]
+            if attachment.unit in self._attached:
+                self._encoded[attachment.unit] = (attachment, records)
+        return records
 
     async def _load_rules(self) -> None:
         state = self._state
-        self._unread = {name for name in self._unread if name in self._followed and not self._followed[name].ready}
+        self._unread = {name for name in self._unread if name in self._followed and not self._is_read(name)}
         if state.config is None or not state.is_ready:
             return
         if self._unread and await self.outcome(partial(self._network.adopt, isolation.TABLE)):
             return
         self._unread = set()  # rules without the members on other machines are safer than none
         attached = list(self._attached.values())
-        members = {name: self._remote_members(name) for name in sorted(self._networks())}
+        local: dict[str, list[str]] = {}
         for attachment in attached:
             for network in attachment.networks:
-                members[network.name].add(attachment.address)
+                local.setdefault(network.name, []).append(attachment.address)
+        members = {name: self._followed[name].addresses(state.subnet, local[name]) for name in sorted(local)}
         if sealed := [attachment for attachment in attached if attachment.is_sealed]:
             self._bridge.allow_peers({attachment.address: self._peers(attachment, members) for attachment in sealed})
         internal = [attachment.address for attachment in attached if attachment.is_internal]
@@ -265,31 +293,12 @@ class Attachments(StoreClient):
             self._script = script
         self._admitted = admitted
 
-    def _peers(self, attachment: Attachment, members: dict[str, set[str]]) -> frozenset[str]:
+    def _peers(self, attachment: Attachment, members: dict[str, tuple[str, ...]]) -> frozenset[str]:
         """The containers and the services in the networks of a sealed container."""
         names = (network.name for network in attachment.networks)
         return frozenset(peer for name in names for peer in (*members[name], *self._virtual.by_network.get(name, ())))
 
     def _is_recorded(self, attachment: Attachment) -> bool:
         """Whether the copy of each of its networks has come as far as the container's own record."""
-        for key, record in attachment.members(self._machine).items():
-            item = self._followed[names_in_member_key(key).network].items.get(key)
-            if item is None or item.value != record.dump():
-                return False
-        return True
-
-    def _remote_members(self, name: str) -> set[str]:
-        """The addresses of a network on other machines; about its own subnet, this machine knows better."""
-        own = self._state.subnet.rpartition(".")[0] + "."
-        addresses = (_address_in(item.value) for item in self._followed[name].items.values())
-        return {address for address in addresses if address and not address.startswith(own)}
-
-
-@lru_cache(RECORDS_MAX)
-def _address_in(value: bytes) -> str:
-    """The address of a member record; empty if the record is invalid."""
-    try:
-        record = MemberRecord.load(value)
-    except msgspec.DecodeError:
-        return ""
-    return record.address if attachments.is_valid(record) else ""
+        records = self._records_of(attachment)
+        return all(self._followed[network].own.get(key) == value for network, key, value in records)

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import lru_cache
 from ipaddress import IPv4Network
 from itertools import islice
+from typing import NamedTuple
 
 from brain.store import Item
 from fleet.network.attachments import application_of, names_in_member_key
 from fleet.network.instances import instance_of, needs_bridge
-from fleet.network.names_table import NetworkNames, Service
+from fleet.network.names_table import Instance, NetworkNames, Service
 from fleet.network.records import MEMBERS, SUBNETS, MemberRecord, NetworkConfig, SubnetRecord
 from fleet.network.services import ALIASES, SERVICES, AliasRecord, ServiceRecord
 from fleet.records import ENDPOINTS, EndpointRecord, endpoints_prefix, key_of, name_in, names_in_endpoint_key
@@ -18,6 +20,8 @@ from ..store_client import Mirror, StoreClient
 
 #: Instances of one service that a machine sends connections to.
 INSTANCES_MAX = 1_000
+#: The number of records of each kind that are kept decoded, because a change makes a whole service or network stale.
+_DECODED_MAX = 8_192
 
 
 def _values(mirror: Mirror, keys: Iterable[bytes]) -> list[bytes]:
@@ -131,15 +135,45 @@ class FollowedService(_Followed):
                 self._keep_only(needed)
                 return None
             record = ServiceRecord.load(stored[0])
-        endpoints = [EndpointRecord.load(value) for value in values(endpoints_prefix(record.service))[0]]
-        machines = sorted({endpoint.machine for endpoint in endpoints if config is not None and needs_bridge(endpoint)})
+        (endpoints,) = values(endpoints_prefix(record.service))
+        bridged = [_machine_to_bridge(value) if config is not None else "" for value in endpoints]
+        machines = sorted(set(bridged) - {""})
         subnets = zip(machines, values(*(key_of(SUBNETS, machine) for machine in machines)), strict=True)
         bridges = {machine: str(IPv4Network(SubnetRecord.load(one[0]).subnet)[1]) for machine, one in subnets if one}
         self._keep_only(needed)
-        containers = IPv4Network(config.container_range) if config is not None else None
-        found = (instance_of(endpoint, containers, bridges.get(endpoint.machine, "")) for endpoint in endpoints)
+        containers = config.container_range if config is not None else ""
+        pairs = zip(endpoints, bridged, strict=True)
+        found = (_instance(value, containers, bridges.get(machine, "")) for value, machine in pairs)
         instances = tuple(instance for instance in found if instance is not None)
         return Service(record.address, instances) if record.address or instances else None
+
+
+@lru_cache(_DECODED_MAX)
+def _machine_to_bridge(endpoint: bytes) -> str:
+    """Return the machine of an endpoint that is reached at that machine's bridge, or else an empty string."""
+    record = EndpointRecord.load(endpoint)
+    return record.machine if needs_bridge(record) else ""
+
+
+@lru_cache(_DECODED_MAX)
+def _instance(endpoint: bytes, container_range: str, bridge: str) -> Instance | None:
+    containers = IPv4Network(container_range) if container_range else None
+    return instance_of(EndpointRecord.load(endpoint), containers, bridge)
+
+
+class _Member(NamedTuple):
+    """What a member record says, with the application to which its unit belongs."""
+
+    unit: str
+    application: str
+    record: MemberRecord
+
+
+@lru_cache(_DECODED_MAX)
+def _member(key: bytes, value: bytes) -> _Member:
+    record = MemberRecord.load(value)
+    unit = names_in_member_key(key).unit
+    return _Member(unit, application_of(unit, record.aliases), record)
 
 
 class FollowedNetwork(_Followed):
@@ -158,9 +192,10 @@ class FollowedNetwork(_Followed):
         newest: dict[tuple[str, str], str] = {}  # by alias and unit; a global unit may have an alias for each machine
         owners: dict[str, str] = {}  # by unit
         for key, item in oldest_first:
-            member, unit = MemberRecord.load(item.value), names_in_member_key(key).unit
-            newest.update(((alias, unit), member.address) for alias in member.aliases)
-            owners[unit] = application_of(unit, member.aliases)
+            unit, application, record = _member(key, item.value)
+            owners[unit] = application
+            for alias in record.aliases:
+                newest[alias, unit] = record.address
         names = NetworkNames(services, {}, {})
         for (alias, unit), address in newest.items():
             if alias not in services:

@@ -152,6 +152,7 @@ class ServiceNames(StoreClient):
         for name in sorted({*self._table.services, *self._services}):
             self._follow(name)
         self._follow_networks()
+        self._stale_networks.update(self._networks)
         if self._is_voter and self._state.config is not None and self._all is None:
             self._all = self.mirror(SERVICES, lambda items: self._follow_all(), self._on_record)
 
@@ -206,12 +207,12 @@ class ServiceNames(StoreClient):
 
     def _follow_networks(self) -> None:
         wanted = {network for client in self._clients.values() for network in client.networks}
+        self._stale_networks |= (self._networks.keys() ^ wanted) | (self._table.networks.keys() - wanted)
         for network in sorted(self._networks.keys() - wanted):
             self._networks.pop(network).stop()
         for network in sorted(wanted - self._networks.keys()):
             mark = partial(self._mark, self._stale_networks, network)
             self._networks[network] = FollowedNetwork(self, network not in self._table.networks, mark)
-        self._stale_networks |= wanted | self._table.networks.keys()
         self._schedule()
 
     # -- applying ----------------------------------------------------------------------------------

@@ -7,6 +7,7 @@ however many there are.  Only addresses and numbers reach a script, never a name
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network
 
 from .names_table import Instance, Service
@@ -119,8 +120,14 @@ def _rules(instances: list[Instance]) -> Iterator[str]:
     for (protocol, number), ports in sorted(targets.items()):
         every = dict.fromkeys(whole, number) | ports
         match = f"{'udp' if protocol == 'udp' else 'tcp'} dport {number:d} "
-        yield from _in_turn(match, [f"{IPv4Address(one.address)}:{port:d}" for one, port in every.items()])
-    yield from _in_turn("", [str(IPv4Address(instance.address)) for instance in whole])
+        yield from _in_turn(match, [f"{_checked(target.address)}:{port:d}" for target, port in every.items()])
+    yield from _in_turn("", [_checked(instance.address) for instance in whole])
+
+
+@lru_cache(8_192)
+def _checked(address: str) -> str:
+    """Return an IPv4 address for use in a script.  Any other text raises ``ValueError``."""
+    return str(IPv4Address(address))
 
 
 def _in_turn(match: str, targets: list[str]) -> Iterator[str]:

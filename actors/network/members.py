@@ -1,0 +1,69 @@
+"""A machine's copy of the member records of one network."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import lru_cache
+
+import msgspec
+
+from brain.store import Item
+from fleet.network import attachments
+from fleet.network.records import MEMBERS, MemberRecord
+from fleet.records import key_of
+
+from ..store_client import StoreClient
+
+#: The number of member records that are kept decoded.
+_DECODED_MAX = 8_192
+
+
+class NetworkMembers:
+    """Follows one network, so that a change in it costs nothing for the machine's other networks."""
+
+    def __init__(self, owner: StoreClient, network: str, machine: str, on_change: Callable[[bool], None]) -> None:
+        """``on_change`` is called after each change, with whether it may concern this machine's own records."""
+        #: The stored records of this machine's containers, by key.
+        self.own: dict[bytes, bytes] = {}
+        self._own_prefix = key_of(MEMBERS, network, machine, "")
+        self._on_change = on_change
+        self._addresses: tuple[str, ...] = ()
+        self._computed_for: tuple[str, list[str]] | None = None
+        self.mirror = owner.mirror(key_of(MEMBERS, network, ""), self._on_reset, self._on_record)
+
+    def addresses(self, subnet: str, local: list[str]) -> tuple[str, ...]:
+        """Return the sorted addresses of the network's members.
+
+        The machine knows its own ``subnet`` better than the store does, so ``local`` replaces the records in it.
+        """
+        if self._computed_for != (subnet, local):
+            prefix = subnet.rpartition(".")[0] + "."
+            stored = (_address_in(item.value) for item in self.mirror.items.values())
+            remote = {address for address in stored if address and not address.startswith(prefix)}
+            self._addresses = tuple(sorted(remote.union(local)))
+            self._computed_for = (subnet, local)
+        return self._addresses
+
+    def _on_reset(self, items: Mapping[bytes, Item]) -> None:
+        self.own = {key: item.value for key, item in items.items() if key.startswith(self._own_prefix)}
+        self._computed_for = None
+        self._on_change(True)
+
+    def _on_record(self, key: bytes, item: Item | None, before: Item | None) -> None:
+        is_own = key.startswith(self._own_prefix)
+        if item is None:
+            self.own.pop(key, None)
+        elif is_own:
+            self.own[key] = item.value
+        self._computed_for = None
+        self._on_change(is_own)
+
+
+@lru_cache(_DECODED_MAX)
+def _address_in(value: bytes) -> str:
+    """Return the address in a member record, or an empty string if the record is invalid."""
+    try:
+        record = MemberRecord.load(value)
+    except msgspec.DecodeError:
+        return ""
+    return record.address if attachments.is_valid(record) else ""
