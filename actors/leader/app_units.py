@@ -46,6 +46,8 @@ class UnitStates:
     states_of: Callable[[str], Mapping[str, StateRecord]]
     places_of: Callable[[str], Mapping[str, PlaceRecord]]
     refusals: Mapping[str, str] = field(default_factory=dict)  # the scheduler's reasons for units without a machine
+    #: The verdicts on units so far.  Whoever keeps them for longer must delete those whose records or refusals change.
+    verdicts: dict[str, Run] = field(default_factory=dict)
 
     def seen(self, application: str, parts: Iterable[str]) -> dict[str, Seen]:
         """What is stored under the names of an application's parts."""
@@ -57,7 +59,7 @@ class UnitStates:
             units = stored.instances(name)
         else:
             units = [name] if name in stored else []
-        runs = {unit: self._run(unit, stored[unit].record) for unit in units}
+        runs = {unit: self._run(unit) for unit in units}
         if name not in stored:
             is_foreign = any(self.owner(unit) != application for unit in units)
             return Seen(runs=runs, is_foreign=is_foreign, writes=self._writes(units, set()))
@@ -65,7 +67,7 @@ class UnitStates:
         is_own = item is not None and item.mod > stored.created(name)  # else it is that of a destroyed unit
         last = RolloutRecord.load(item.value) if item is not None and is_own else None
         extra = [unit for unit in rollout.surge_names(name, last) if unit in stored] if last is not None else []
-        beside = {unit: self._run(unit, stored[unit].record) for unit in extra}
+        beside = {unit: self._run(unit) for unit in extra}
         files = {record.content, (record.next or record).content}
         if last is not None and not last.phase.is_over:
             known = StoredVersions(stored, {}, self.items(VERSIONS))
@@ -83,7 +85,12 @@ class UnitStates:
         """The application of a stored unit; empty if it has none.  Its file tells if a ``unit`` command has made it."""
         return owner_of(self.stored[unit].record) or (spec.application if (spec := self.stored.spec(unit)) else "")
 
-    def _run(self, unit: str, wanted: UnitRecord) -> Run:
+    def _run(self, unit: str) -> Run:
+        if unit not in self.verdicts:
+            self.verdicts[unit] = self._judge(unit, self.stored[unit].record)
+        return self.verdicts[unit]
+
+    def _judge(self, unit: str, wanted: UnitRecord) -> Run:
         done = self.items(DONE).get(key_of(DONE, unit))
         end = JobEnd.load(done.value) if done is not None else None
         return health.judge(unit, wanted, self.places_of(unit), self.states_of(unit), end, self.refusals.get(unit, ""))

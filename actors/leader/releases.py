@@ -8,6 +8,7 @@ the meantime. All progress is in the store, so the next leader can continue a re
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -60,9 +61,14 @@ DEBOUNCE_S = 0.02
 
 #: The maximum number of units that one round checks for whether they are stopping, so that a round stays short.
 _CHECKED_MAX = 5_000
+#: A step costs time for each unit of its application. After one that had nothing to do, the application rests for this
+#: many seconds per unit, so that the starts of a large service are judged together instead of one by one.
+_REST_S_PER_UNIT = 0.003
+#: The longest such rest, in seconds.
+_REST_S_MAX = 0.75
 
 #: Decodes the unit files of a release. Every round reads the same few releases, so the result is cached.
-_load_contents = lru_cache(16)(Contents.load)
+_load_contents = lru_cache(64)(Contents.load)
 
 
 class Releases(IndexedActor):
@@ -115,6 +121,10 @@ class Releases(IndexedActor):
         self._stopping: set[str] = set()
         # The units whose records have changed since `_stopping` was last updated for them.
         self._unchecked: set[str] = set()
+        # The verdicts on the units of those applications, until their records change.
+        self._verdicts: dict[str, Run] = {}
+        # The time before which each application gets no further step, unless its record changes.
+        self._rests_until: dict[str, float] = {}
 
     def on_mirror_ready(self) -> None:
         """Rebuild the lists of applications that need attention, after a mirror has read the store afresh."""
@@ -123,6 +133,8 @@ class Releases(IndexedActor):
         self._relapsed = {name: record for name, record in records.items() if relapses.is_open(record)}
         self._stopping = set()
         self._unchecked = set(self.units_with(STATES))
+        self._verdicts = {}
+        self._rests_until = {}
         self.wake()
 
     def on_indexed(self, key: bytes, item: Item | None) -> None:
@@ -136,13 +148,29 @@ class Releases(IndexedActor):
             self._relapsed.pop(name, None)
             if record is not None and relapses.is_open(record):
                 self._relapsed[name] = record
+            self._rests_until.pop(name, None)
+            if name not in self._deploying:
+                prefix = f"{name}-"
+                self._verdicts = {unit: run for unit, run in self._verdicts.items() if not unit.startswith(prefix)}
         elif key.startswith(UNITS):
-            self._unchecked.add(name_in(UNITS, key))
+            self._on_unit_changed(name_in(UNITS, key))
+        elif key.startswith(DONE):
+            self._on_unit_changed(name_in(DONE, key))
         elif key.startswith((STATES, PLACES)):
             prefix = STATES if key.startswith(STATES) else PLACES
-            self._unchecked.add(names_in(prefix, key)[1])
+            self._on_unit_changed(names_in(prefix, key)[1])
         if self.is_busy or key.startswith(APPS) or len(self._unchecked) >= _CHECKED_MAX:
             self.wake()
+
+    def _on_unit_changed(self, unit: str) -> None:
+        self._unchecked.add(unit)
+        self._verdicts.pop(unit, None)
+
+    def _set_unplaced(self, reasons: dict[str, str]) -> None:
+        """Take over the scheduler's reasons for units without a machine, on which their verdicts depend."""
+        for unit, _ in self._unplaced.items() ^ reasons.items():
+            self._verdicts.pop(unit, None)
+        self._unplaced = reasons
 
     @property
     def is_busy(self) -> bool:
@@ -157,11 +185,11 @@ class Releases(IndexedActor):
         try:
             scheduler = self.system.find("scheduler")
             prefixes = tuple(f"{name}-" for name in self._deploying)
-            self._unplaced = await self.ask(scheduler, Unplaced(), 1.0)
+            self._set_unplaced(dict(await self.ask(scheduler, Unplaced(), 1.0)))
             deployed_units = tuple(unit for unit in self._unplaced if unit.startswith(prefixes))
             self._stranded = await self.ask(scheduler, Stranded(deployed_units), 1.0) if deployed_units else set()
         except Exception:  # The scheduler is busy or restarting.
-            self._unplaced = {}
+            self._set_unplaced({})
         for name, record in list(self._deploying.items()):
             with suppress(Exception):  # The store is busy; the next poll asks again.
                 await self._observe_window(name, record)
@@ -190,12 +218,15 @@ class Releases(IndexedActor):
         if self._unchecked:  # No decision is made until it is known which units are stopping.
             return Round(again_s=0.0)
         if not self.is_busy:
-            self._unplaced = {}
+            self._set_unplaced({})
             return Round()
         units = self._unit_states()
-        steps = [self._advance(name, units) for name in sorted(self._deploying)]
+        now = self.now()
+        self._rests_until = {name: until for name, until in self._rests_until.items() if until > now}
+        again_s = min(self._rests_until.values(), default=math.inf) - now
+        steps = [self._advance(name, units) for name in sorted(self._deploying.keys() - self._rests_until.keys())]
         steps += [self._watch_relapse(name, units) for name in sorted(self._relapsed)]
-        return Round([step for step in steps if step is not None])
+        return Round([step for step in steps if step is not None], again_s)
 
     def _unit_states(self) -> UnitStates:
         """Return a view of the mirrored units, from which the state of an application's parts is judged."""
@@ -205,6 +236,7 @@ class Releases(IndexedActor):
             lambda unit: self._records_by_machine(StateRecord, STATES, unit),
             lambda unit: self._records_by_machine(PlaceRecord, PLACES, unit),
             self._unplaced,
+            self._verdicts,
         )
 
     def _records_by_machine(self, kind: type[R], prefix: bytes, unit: str) -> dict[str, R]:
@@ -242,6 +274,8 @@ class Releases(IndexedActor):
         shows_page = self._page_confirmed.get(name) == newest.began
         step = release.step(record, release.Facts(new, old, seen, now, images, is_stopping, restores, busy, shows_page))
         if step.record == record and not step.edits and not step.proceeds:
+            unit_count = sum(len(part.runs) for part in seen.values())
+            self._rests_until[name] = self.now() + min(unit_count * _REST_S_PER_UNIT, _REST_S_MAX)
             return None
 
         # Turn the decision into one transaction.
