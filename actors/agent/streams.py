@@ -6,6 +6,8 @@ request confirms the answer, so a lost answer is repeated.  See docs/decisions/1
 
 from __future__ import annotations
 
+import math
+from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
@@ -34,8 +36,11 @@ VOTER_RANGES_MAX = 80_000
 _EXAMINED_MAX = 2_000
 #: Streams that are answered in one turn, if their events cannot wait.
 _PROMPT_PER_TURN = 50
-#: Streams that are answered after each pause, if their events can wait.
+#: The most streams that are answered after each pause, if their events can wait.
 _PACED_PER_TURN = 10
+#: Below that limit, answering every stream once takes this many pauses.  Each answer makes a machine reload its rules,
+#: so a burst of starts must reach it in few answers.
+_PAUSES_PER_CYCLE = 100
 #: The length of that pause in seconds.  It ends late on a busy voter, which then sends fewer and larger answers.
 _PACE_S = 0.01
 
@@ -86,8 +91,8 @@ class Streams:
         self._store_watch = 0
         self._readers: dict[RangeLog, dict[_Reader, None]] = {}
         self._swept_revisions = [0, 0]  # the next revision at each of the last two sweeps
-        self._prompt = _Queue(self, owner, 0.0, _PROMPT_PER_TURN)
-        self._paced = _Queue(self, owner, _PACE_S, _PACED_PER_TURN)
+        self._prompt = _Queue(self, owner, 0.0, lambda: _PROMPT_PER_TURN)
+        self._paced = _Queue(self, owner, _PACE_S, self._paced_per_turn)
 
     def __len__(self) -> int:
         return len(self._streams)
@@ -255,6 +260,9 @@ class Streams:
 
     # -- answers ----------------------------------------------------------------------------------
 
+    def _paced_per_turn(self) -> int:
+        return min(math.ceil(len(self._streams) / _PAUSES_PER_CYCLE), _PACED_PER_TURN)
+
     def _schedule(self, stream: _Stream) -> None:
         if stream.asker is None:
             return
@@ -365,7 +373,7 @@ class Streams:
 class _Queue:
     """Answers streams in the order in which they became due, a few after each pause."""
 
-    def __init__(self, streams: Streams, owner: StoreClient, pause_s: float, per_turn: int) -> None:
+    def __init__(self, streams: Streams, owner: StoreClient, pause_s: float, per_turn: Callable[[], int]) -> None:
         self._streams = streams
         self._owner = owner
         self._pause_s = pause_s
@@ -387,7 +395,7 @@ class _Queue:
 
     def _answer_some(self) -> None:
         self._is_due = False
-        for _ in range(min(self._per_turn, len(self._waiting))):
+        for _ in range(min(self._per_turn(), len(self._waiting))):
             stream = next(iter(self._waiting))
             del self._waiting[stream]
             self._streams.answer(stream)

@@ -30,7 +30,7 @@ from fleet.records import (
 )
 from fleet.records.rollouts import RolloutFailure
 from fleet.unitfile import names
-from fleet.volumes.writes import written_by
+from fleet.volumes.writes import may_write, written_by
 
 from ..stored_units import StoredUnits, new_record, skip
 from ..stored_versions import StoredVersions, begin, halt, with_version
@@ -78,7 +78,8 @@ class UnitStates:
     def _writes(self, units: list[str], files: set[str]) -> dict[str, Collection[str]]:
         """``Seen.writes`` of units that may get these files."""
         found: dict[str, Collection[str]] = {unit: written_by(unit, self.stored[unit].record.content) for unit in units}
-        found[""] = {storage for unit in units for content in files for storage in written_by(unit, content)}
+        writing = [content for content in files if may_write(content)]
+        found[""] = {storage for unit in units for content in writing for storage in written_by(unit, content)}
         return {unit: storage for unit, storage in found.items() if storage}
 
     def owner(self, unit: str) -> str:

@@ -198,8 +198,16 @@ class FollowedNetwork(_Followed):
                 newest[alias, unit] = record.address
         names = NetworkNames(services, {}, {})
         for (alias, unit), address in newest.items():
-            if alias not in services:
-                names.addresses[alias] = (*names.addresses_of(alias), address)
-            if (owner := owners[unit]) and not names.services_of(alias, owner):
-                names.by_application.setdefault(owner, {})[alias] = (*names.addresses_of(alias, owner), address)
+            owner = owners[unit]
+            is_service = alias in services
+            if not is_service:
+                names.addresses[alias] = (*names.addresses.get(alias, ()), address)
+            if owner and not (is_service and _has_own_service(services[alias], owner)):
+                own = names.by_application.setdefault(owner, {})
+                own[alias] = (*own.get(alias, ()), address)
         return names
+
+
+@lru_cache(_DECODED_MAX)
+def _has_own_service(services: tuple[str, ...], application: str) -> bool:
+    return any(service.endswith(f".{application}") for service in services)

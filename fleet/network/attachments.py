@@ -6,6 +6,7 @@ the networks of its ``.network`` files, an odd one to a container that all other
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
@@ -182,7 +183,7 @@ def next_address(subnet: str, confined: bool, taken: Collection[str], last: str)
     The first address of a subnet is the bridge's, and the last one the probe's.
     """
     usable = [host for host in list(IPv4Network(subnet).hosts())[1:-1] if (int(host) % 2 == 0) is confined]
-    later = [host for host in usable if last and host > IPv4Address(last)]
+    later = usable[bisect_right(usable, IPv4Address(last)) :] if last else []
     free = next((str(host) for host in later + usable if str(host) not in taken), "")
     if not free:
         kind = "with" if confined else "without"

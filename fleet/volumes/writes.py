@@ -65,8 +65,16 @@ def _mounted(container: ContainerSpec) -> Iterator[str]:
                 yield server[1] + device if server and device.startswith(":") else device
 
 
+@lru_cache(CACHED_MAX)
+def may_write(content: str) -> bool:
+    """Return whether a unit file can name any storage.  This is much cheaper than parsing it."""
+    return _MAY_WRITE.search(content) is not None
+
+
 def written_by(unit: str, content: str) -> tuple[str, ...]:
     """As :func:`written`, for a stored file.  A template stands for its first instance."""
+    if not may_write(content):
+        return ()
     name = names.parse(unit)
     if name.is_template or (name.template and _is_alike(content)):
         unit = f"{name.prefix}@1{name.suffix}"
@@ -76,13 +84,13 @@ def written_by(unit: str, content: str) -> tuple[str, ...]:
 @lru_cache(CACHED_MAX)
 def _is_alike(content: str) -> bool:
     """Whether all instances with this file are certain to name the same storage."""
-    return not _MAY_WRITE.search(content) or not any(part in content for part in ("%", "@.", instances.SECTION))
+    return not any(part in content for part in ("%", "@.", instances.SECTION))
 
 
 @lru_cache(CACHED_MAX)
 def _written_by(unit: str, content: str) -> tuple[str, ...]:
     try:
-        return written(parser.load_shared(unit, content)) if _MAY_WRITE.search(content) else ()
+        return written(parser.load_shared(unit, content))
     except ValueError:  # a timer, or a file that no machine can start
         return ()
 

@@ -16,7 +16,7 @@ async def fetch_image(call: Call, args: FetchArguments) -> str:
     """Fetch the image of a unit's new file to this machine; returns why it cannot be had, or nothing."""
     ports, machine = call.host.ports, call.actor.system.find("machine")
     here = await call.ask(machine, ReadSpecifiers())
-    spec = parser.load(args.unit, args.content, here)[0]
+    spec = parser.load_shared(args.unit, args.content, here)
     container, engine = spec.container, ports.containers
     if container is None or engine is None or "Image" in container.late_keys:
         return ""

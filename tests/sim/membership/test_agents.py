@@ -368,8 +368,8 @@ def test_an_agent_announces_the_units_that_are_placed_on_it() -> None:
 def test_the_file_of_a_placed_unit_is_read_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """And again when it has changed."""
     read: list[str] = []
-    load = parser.load
-    monkeypatch.setattr(parser, "load", lambda unit, *rest: read.append(unit) or load(unit, *rest))
+    load = parser.load_shared
+    monkeypatch.setattr(parser, "load_shared", lambda unit, *rest: read.append(unit) or load(unit, *rest))
     agent_rights._claims.cache_clear()
     store = _store()
     for _ in range(3):
