@@ -63,7 +63,7 @@ def _lose_under_busy_leader(seed: int, voters: int, victim: str, turn_s: float) 
         stage.fleet.leader().keep_busy(turn_s, 600)
         world.run(world.random.uniform(0, 5))
         machine = stage.machine("a1") if victim == "agent" else _followers(stage)[0]
-        _lose(stage, machine, LEASE_S + 0.5 + 4 * turn_s, 20 * turn_s)
+        _lose(stage, machine, LEASE_S + 0.5 + 5 * turn_s, 20 * turn_s)
 
 
 LOSSES = [(3, "agent"), (3, "voter"), (1, "agent")]
