@@ -74,3 +74,15 @@ def test_a_command_makes_no_more_calls_among_more_applications(costs, command):
     few, many = (calls[command] for calls in costs)
     assert few.total() > 0
     assert many.total() < 1.1 * few.total(), (many - few).most_common(12)
+
+
+def test_a_release_judges_each_instance_only_when_its_records_change():
+    """Each instance is created, placed, launched, claimed and started, which takes fewer than ten changes."""
+    instances = 40
+    with World(1, Faults()) as world:
+        stage = Stage(world, 1, size=1)
+        files = [{"name": "shop-web@.service", "content": FILE.format(name="shop", version=1)}]
+        arguments = {"name": "shop", "files": files, "replicas": {"shop-web@.service": instances}}
+        calls = _calls(stage, lambda: stage.fleet.do("app.deploy", **arguments))
+        assert [row["state"] for row in stage.fleet.do("app.list")] == ["running"]
+        assert instances <= calls["UnitStates._judge"] < 10 * instances

@@ -12,6 +12,7 @@ import pytest
 from actors.agent import rights
 from actors.agent.errors import NotAllowed
 from actors.machine import Identity
+from actors.network import members
 from actors.operator.command import Command
 from actors.ports import Ports
 from brain import commands
@@ -333,3 +334,16 @@ def test_a_stop_that_waits_for_a_withdrawal_can_be_interrupted(fleet: WithContai
         assert fleet.stop_host(machine)
         machine.start()
         fleet.until(lambda: not fleet.where("app") + fleet.where("side"))
+
+
+def test_a_new_member_makes_a_machine_read_only_that_network(fleet: WithContainers, monkeypatch) -> None:
+    for number in range(5):
+        fleet.run(f"idle{number}", "a1", f"other{number}")
+    first = fleet.run("first", "a1", "shop")
+    fleet.world.run(1)
+    read = set()
+    address_in = members._address_in
+    monkeypatch.setattr(members, "_address_in", lambda value: read.add(address_in(value)) or address_in(value))
+    second = fleet.run("second", "a2", "shop")
+    fleet.until(lambda: fleet.allows("a1", first, second))
+    assert read == {first, second}
