@@ -1,8 +1,14 @@
-"""The actor base: a real ``pykka.Actor`` with a bounded mailbox and a shared dispatcher.
+"""The base class of all actors: a ``pykka.Actor`` with a bounded mailbox that runs on a shared dispatcher.
 
-A subclass handles one message at a time, changes its own state and sends messages.  It
-never blocks: time comes from :meth:`Actor.after`, answers from :meth:`Actor.ask` in an
-``async`` handler (see :mod:`kernel.task`).
+An actor handles one message at a time, changes only its own state, and sends messages to other actors. It has no thread
+of its own. The dispatcher gives it a *turn* whenever its mailbox has work, and its handlers, timers and callbacks all
+run in those turns, so they need no locks.
+
+An actor on the event loop must never block. It uses :meth:`Actor.after` to act later, and awaits :meth:`Actor.ask` in
+an ``async`` handler to get a reply (see :mod:`kernel.task`).
+
+When an actor fails, its supervisor replaces it with a new instance, called an *incarnation*. The mailbox and all
+references to the actor survive. The timers, coroutines and callbacks of the old incarnation are dropped.
 """
 
 from __future__ import annotations
@@ -33,19 +39,22 @@ logger = logging.getLogger("argosy.actor")
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-#: What Pykka itself sends; everything else is for ``on_receive`` or a handler.
-_PYKKAS_OWN = frozenset((ActorStop, messages.ProxyCall, messages.ProxyGetAttr, messages.ProxySetAttr))
+#: The types of Pykka's internal messages, which Pykka handles itself. All others go to a handler or to ``on_receive``.
+_PYKKA_MESSAGE_TYPES = frozenset((ActorStop, messages.ProxyCall, messages.ProxyGetAttr, messages.ProxySetAttr))
 
-#: Messages one mailbox may hold unless the class says otherwise.
+#: The default capacity of a mailbox, in messages.
 MAILBOX_MESSAGES_MAX = 100_000
 
 
-#: The message types of each handler.  Not an attribute of the method, because compiled methods have none.
+#: The message types of each handler. They are kept in a table because methods compiled by mypyc cannot have attributes.
 _handled_types: dict[Callable[..., Any], tuple[type, ...]] = {}
 
 
 def handles(*types: type) -> Callable[[F], F]:
-    """Mark a method as the handler of these message types."""
+    """Return a decorator that makes a method the handler of these message types.
+
+    A message is matched by its exact type, so the handler does not receive instances of subclasses.
+    """
 
     def mark(method: F) -> F:
         _handled_types[method] = types
@@ -55,43 +64,55 @@ def handles(*types: type) -> Callable[[F], F]:
 
 
 class Actor(pykka.Actor):
-    """Base of every Argosy actor: handles one message at a time, in turns that a shared dispatcher gives it."""
+    """The base class of every Argosy actor. It handles one message at a time, in turns given by a shared dispatcher.
 
-    #: ``loop`` (handlers never block), or ``pool`` (handlers may block).
+    A subclass marks its handlers with :func:`handles`, and may override the class attributes below.
+    """
+
+    #: Where handlers run: ``loop`` is the event loop, where they must not block, and ``pool`` is a pool of threads.
     dispatch: ClassVar[str] = "loop"
+    #: The capacity of the mailbox, in messages.
     mailbox_messages_max: ClassVar[int] = MAILBOX_MESSAGES_MAX
-    #: whether each actor of the class has counters of its own beside those of the class
+    #: Whether each actor of the class keeps its own statistics, in addition to the totals of the class.
     own_stats: ClassVar[bool] = False
-    #: The class's name in metrics and listings, if not its own: dashboards keep working when a class is renamed.
+    #: The name that metrics and listings show instead of the class's name. It keeps dashboards working after a rename.
     reported_as: ClassVar[str] = ""
-    #: What a full mailbox does: ``reject`` the new message or ``drop_oldest``.
+    #: What a full mailbox does with a new message: ``reject`` it, or ``drop_oldest`` to make room for it.
     mailbox_overflow: ClassVar[str] = "reject"
-    #: Whether :meth:`dismantle` is called on an incarnation that has ended or was replaced.  For actors on the loop
-    #: that are numerous or large: a host never collects old cycles.
+    #: Whether :meth:`dismantle` is called on an incarnation that has ended or was replaced. Set this for actors on the
+    #: event loop that are numerous or large, because a host never garbage-collects long-lived reference cycles.
     is_dismantled: ClassVar[bool] = False
+    #: The handler of each message type, including inherited handlers.
     _handlers: ClassVar[dict[type, Callable[[Any, Any], Any]]] = {}
 
-    # Both are set before the constructor runs, so that it can use them.
+    # The actor system sets these two attributes before the constructor runs, so that the constructor can use them.
     actor_inbox: Mailbox = None  # type: ignore[assignment]
     system: System = None  # type: ignore[assignment]
 
     def __init_subclass__(cls, **kwargs: Any) -> None:
+        """Build the subclass's table of handlers from the inherited table and its methods marked with ``@handles``."""
         super().__init_subclass__(**kwargs)
-        table = dict(cls._handlers)
+        handlers = dict(cls._handlers)
         for attribute in vars(cls).values():
             if callable(attribute):
-                table.update(dict.fromkeys(_handled_types.get(attribute, ()), attribute))
-        cls._handlers = table
+                for message_type in _handled_types.get(attribute, ()):
+                    handlers[message_type] = attribute
+        cls._handlers = handlers
 
     def __init__(self, *_args: Any, **_kwargs: Any) -> None:
-        if self.actor_inbox is None:  # not started by a system, which would have set it
-            mailbox = self.actor_inbox = Mailbox(type(self), next(numbers))
+        if self.actor_inbox is None:  # An actor that is created outside an actor system makes its own mailbox.
+            mailbox = Mailbox(type(self), next(numbers))
+            self.actor_inbox = mailbox
             mailbox.ref = Ref(mailbox)
             mailbox.actor = self
 
     @classmethod
     def start(cls, *args: Any, **kwargs: Any) -> Any:
-        """Start an actor outside a system; as Pykka's, less the debug lines it always formats."""
+        """Create and start an unsupervised actor outside any actor system, and return its reference.
+
+        This does what Pykka's ``start`` does, but skips its debug messages, which are formatted even if they are not
+        logged.
+        """
         actor = cls(*args, **kwargs)
         assert actor.actor_inbox is not None, (
             "Actor.__init__() have not been called. Did you forget to call super() in your override?"
@@ -104,18 +125,21 @@ class Actor(pykka.Actor):
 
     @staticmethod
     def _create_actor_inbox() -> Mailbox:
-        raise NotImplementedError  # ours belongs to an actor from the beginning
+        """Refuse Pykka's way to create an inbox, because a :class:`Mailbox` must know its actor's class."""
+        raise NotImplementedError
 
     @staticmethod
     def _create_future() -> Future[Any]:
         return Future()
 
     def _start_actor_loop(self) -> None:
+        """Attach the mailbox to the default dispatcher, instead of starting a thread as Pykka would."""
         mailbox = self.actor_inbox
         mailbox.dispatcher = default_dispatcher()
         mailbox.begin()
 
     def _stop(self) -> None:
+        """Unregister the actor, run its ``on_stop`` hook, and close the mailbox even if the hook fails."""
         mailbox = self.actor_inbox
         unregister(mailbox.ref)
         mailbox.mark_stopped()
@@ -127,55 +151,67 @@ class Actor(pykka.Actor):
         mailbox.close("stopped")
 
     def deliver(self, message: Any) -> Any:
-        """Hand one message to its handler; what it returns answers an ask."""
-        kind = type(message)
-        handler = self._handlers.get(kind)
+        """Pass a message to its handler and return the result, which becomes the reply if the sender asked for one.
+
+        A message without a handler goes to Pykka if it is one of Pykka's own, and otherwise to ``on_receive``.
+        """
+        message_type = type(message)
+        handler = self._handlers.get(message_type)
         if handler is not None:
             return handler(self, message)
-        if kind in _PYKKAS_OWN:
+        if message_type in _PYKKA_MESSAGE_TYPES:
             return self._handle_receive(message)
         return self.on_receive(message)
 
     @property
     def actor_ref(self) -> Ref:
-        """The reference others hold; it survives restarts of the actor."""
+        """The reference through which others send messages to this actor. It stays valid when the actor restarts."""
         return self.actor_inbox.ref  # type: ignore[no-any-return]
 
     @property
     def actor_urn(self) -> str:  # type: ignore[override]
-        """A name that no other actor has, in any process."""
+        """A URN that identifies this actor uniquely, also across processes."""
         return urn(self.actor_inbox)
 
     @property
     def actor_stopped(self) -> Stopped:  # type: ignore[override]
-        """Set when the actor has ended."""
+        """An event-like flag that is set once the actor has stopped."""
         return Stopped(self.actor_inbox)
 
     # -- for subclasses ---------------------------------------------------------------
 
     @property
     def path(self) -> str:
-        """``machine/name`` of this actor."""
+        """The actor's path, in the form ``machine/name``, by which logs and listings identify it."""
         return self.actor_inbox.path
 
     def now(self) -> float:
-        """Monotonic seconds of this host; only differences mean something."""
+        """Return this host's monotonic time in seconds. Only differences between readings are meaningful."""
         return self.actor_inbox.dispatcher.clock()
 
     def after(self, seconds: float, action: Callable[[], Any]) -> Timer:
-        """Run ``action``, which may be ``async``, in this actor's turn after a delay, unless it ends before."""
+        """Run ``action`` once in this actor's turn after a delay, and return a timer that can cancel it.
+
+        ``action`` may be ``async``. It does not run if the actor stops or restarts first.
+        """
         return Timer(self.actor_inbox, seconds, action, None)
 
     def every(self, seconds: float, action: Callable[[], Any]) -> Timer:
-        """Run ``action``, which may be ``async``, in this actor's turn again and again."""
+        """Run ``action`` in this actor's turn at a fixed interval, and return a timer that can cancel it.
+
+        The first run is after one interval. ``action`` may be ``async``; the next run does not wait for it to finish.
+        """
         return Timer(self.actor_inbox, seconds, action, seconds)
 
     def start_task(self, coroutine: Coroutine[Any, Any, Any]) -> None:
-        """Run a coroutine in this actor's turns, beside the handler that starts it; its failure is the actor's."""
+        """Run a coroutine as a background task of this actor. An exception that it raises fails the actor.
+
+        The coroutine runs at once up to its first suspension, and continues in later turns of this actor.
+        """
         self.actor_inbox.start(coroutine)
 
     def sleep(self, seconds: float) -> Wait[None]:
-        """Wait; the actor handles other messages meanwhile."""
+        """Return an awaitable that suspends the calling coroutine for a while. The actor handles other messages."""
 
         def begin(resume: Resume) -> None:
             self.after(seconds, lambda: resume(None, None))
@@ -183,38 +219,57 @@ class Actor(pykka.Actor):
         return Wait(begin)
 
     def ask(self, ref: Any, message: Any, timeout: float) -> Wait[Any]:
-        """Ask and wait for the answer, at most ``timeout`` seconds; raises :class:`AskTimeout`, or what was refused."""
-        return Wait(Question(self.actor_inbox, ref, message, timeout).begin)
+        """Return an awaitable that sends a request to another actor, and suspends the caller until the reply arrives.
+
+        The actor handles other messages in the meantime. The ``await`` raises the exception with which the other actor
+        replied, or :class:`AskTimeout` if there is no reply within ``timeout`` seconds.
+        """
+        question = Question(self.actor_inbox, ref, message, timeout)
+        return Wait(question.begin)
 
     def ask_all(self, questions: Sequence[tuple[Any, Any]], timeout: float) -> Wait[list[Any]]:
-        """Ask (ref, message) pairs at once; the answers in the same order, an exception where there was none."""
+        """Return an awaitable that sends several requests concurrently, and waits until all have ended.
+
+        ``questions`` are pairs of a reference and a message. The result lists the replies in the same order. A request
+        that fails or times out does not raise: its exception takes the place of its reply.
+        """
 
         def begin(resume: Resume) -> None:
             answers: list[Any] = [None] * len(questions)
-            missing = len(questions)
+            pending_count = len(questions)
 
-            def answered(position: int, value: Any, error: BaseException | None) -> None:
-                nonlocal missing
+            def on_reply(position: int, value: Any, error: BaseException | None) -> None:
+                nonlocal pending_count
                 answers[position] = value if error is None else error
-                missing -= 1
-                if not missing:
+                pending_count -= 1
+                if not pending_count:
                     resume(answers, None)
 
             for position, (ref, message) in enumerate(questions):
-                self.ask_then(ref, message, timeout, partial(answered, position))
+                self.ask_then(ref, message, timeout, partial(on_reply, position))
             if not questions:
                 resume(answers, None)
 
         return Wait(begin)
 
     def outcome(self, begin: Callable[[Resume], None]) -> Wait[Any]:
-        """Wait for work outside the actors: ``begin(done)``; any thread may call ``done(value, error)``, once."""
-        inbox, incarnation = self.actor_inbox, self.actor_inbox.incarnation
+        """Turn a callback-based operation outside the actors, such as a disk write, into an awaitable.
+
+        Awaiting it calls ``begin(done)`` to start the operation, which must call ``done(value, error)`` once, from any
+        thread. The ``await`` then returns ``value`` or raises ``error``; it also raises what ``begin`` raises. The
+        result is dropped if the actor has stopped or restarted by then.
+        """
+        inbox = self.actor_inbox
+        incarnation = inbox.incarnation
 
         def start(resume: Resume) -> None:
             def done(value: Any, error: BaseException | None) -> None:
+                def resume_unless_restarted() -> None:
+                    if inbox.incarnation == incarnation:
+                        resume(value, error)
+
                 if inbox.incarnation == incarnation and not inbox.closed:
-                    inbox.post(lambda: resume(value, error) if inbox.incarnation == incarnation else None)
+                    inbox.post(resume_unless_restarted)
 
             try:
                 begin(done)
@@ -224,15 +279,21 @@ class Actor(pykka.Actor):
         return Wait(start)
 
     def metrics(self) -> Iterator[Sample]:
-        """What this actor measures; collected on the thread of the host's event loop."""
+        """Return this actor's metric samples; by default there are none. It is called on the host's event loop."""
         return iter(())
 
     def in_turn(self, action: Callable[..., Any]) -> Callable[..., None]:
-        """A callback for any thread: ``action`` runs in this actor's turn, unless it restarts or ends."""
-        inbox, incarnation = self.actor_inbox, self.actor_inbox.incarnation
+        """Wrap ``action`` in a thread-safe callback, which queues it to run in this actor's turn.
+
+        The callback passes its positional arguments on. It does nothing once the actor has stopped or restarted.
+        """
+        inbox = self.actor_inbox
+        incarnation = inbox.incarnation
 
         def run(arguments: tuple[Any, ...]) -> Any:
-            return action(*arguments) if inbox.incarnation == incarnation else None
+            if inbox.incarnation != incarnation:  # The actor restarted while this call was queued.
+                return None
+            return action(*arguments)
 
         def callback(*arguments: Any) -> None:
             if inbox.incarnation == incarnation and not inbox.closed:
@@ -241,28 +302,32 @@ class Actor(pykka.Actor):
         return callback
 
     def dismantle(self) -> None:
-        """Drop all attributes, so that the cycles between this actor and its parts are broken."""
+        """Drop the attributes of an actor that has ended, to break the reference cycles between it and its parts.
+
+        Reference counting can then free its memory without the garbage collector. See :attr:`is_dismantled`.
+        """
         self.__dict__ = {"actor_inbox": self.actor_inbox, "system": self.system}
 
     def show(self, view: Any) -> None:
-        """Let others on this actor's thread read ``view`` through ``ref.view``, until another is shown.
+        """Expose an object that other code on this actor's thread may read as ``ref.view``, without sending a message.
 
-        An actor that does so in its constructor always has a view, after a failure that of its last incarnation.
+        The object stays visible until the next call. An actor that calls this in its constructor always has a view:
+        between a failure and the restart, readers see the view of the failed incarnation.
         """
         self.actor_inbox.view = view
 
     def ask_then(
         self, ref: Any, message: Any, timeout: float, on_reply: Callable[[Any, BaseException | None], None]
     ) -> None:
-        """Ask, and call ``on_reply(value, error)`` in this actor's own turn, exactly once.
+        """Send a request, and call ``on_reply(value, error)`` exactly once, in this actor's turn.
 
-        ``timeout`` in seconds; ``error`` is then :class:`AskTimeout`.  Nothing is called
-        after this incarnation of the actor has ended.
+        This is the callback form of :meth:`ask`. If there is no reply within ``timeout`` seconds, ``error`` is an
+        :class:`AskTimeout`. The callback is not called if this actor stops or restarts first.
         """
         Question(self.actor_inbox, ref, message, timeout).begin(on_reply)
 
     def watch(self, ref: Ref) -> None:
-        """Get one ``Terminated`` when the actor behind ``ref`` ends for good."""
+        """Have one ``Terminated`` message sent to this actor when the actor behind ``ref`` ends. Restarts send none."""
         ref._mailbox.watch(self.actor_inbox)
 
 
