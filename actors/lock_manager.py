@@ -1,7 +1,11 @@
-"""The lock manager: gives the actors of this host access to the reboot lock.
+"""The lock manager gives the actors of this host access to the reboot lock.
 
-The store decides when it applies a ``lock`` command (``brain/locks.py``).  This actor proposes the commands,
-answers waiting machines as soon as they are granted a slot, and lists the groups.
+The reboot lock limits how many machines reboot at once. Each *group* of machines has a counting semaphore with a number
+of *slots* and a queue. A machine that is granted a slot gets a fencing *token*, which it needs to release it.
+
+This actor grants nothing itself: the store decides when it applies a ``lock`` command (see ``brain/locks.py``). The
+actor proposes those commands, replies to waiting callers as soon as their machines are granted a slot, and reports the
+state of the groups. CoreOS's locksmith keeps the same lock under keys of its own, and its changes are merged in.
 """
 
 from __future__ import annotations
@@ -29,22 +33,26 @@ from .store_client import StoreClient
 
 logger = logging.getLogger("argosy.locks")
 
-#: Seconds that a machine may wait in the queue.
+#: The longest time, in seconds, that a request may wait in the queue.
 WAIT_S_MAX = 86_400.0
-#: Why a lock is refused: others hold it or wait for it, the quorum needs the machine, the time to wait is over, or
-#: an operator removed the machine from the queue.
+#: The reasons for a refusal, as metrics label them: others hold the lock or wait for it, the quorum needs the machine,
+#: the wait has timed out, or the machine was removed from the queue.
 REFUSALS = ("held", "quorum", "timeout", "removed")
 #: Seconds that the Raft peer has to report whether it knows a leader.
 LEADER_S = 2.0
 #: Seconds between two checks, on the leader's host, for waiting machines that are gone or can be granted a slot.
 LOOK_S = 0.5
-#: Seconds until a machine that could not be removed from a queue is removed again.
+#: Seconds between attempts to remove a machine from a queue.
 LEAVE_AGAIN_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
 class Acquire:
-    """Ask: take a slot, and wait up to ``wait`` seconds for one.  Answer: ``{granted, token}``."""
+    """Request a slot of a group for a machine, waiting in the queue for up to ``wait`` seconds.
+
+    The reply is a dictionary with ``granted`` and, if that is true, the ``token``. A wait that times out raises
+    :class:`ReplicaError`. ``by`` names the requester in the group's history.
+    """
 
     group: str
     machine: str
@@ -55,7 +63,10 @@ class Acquire:
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """Ask: release a slot.  The holder's token is needed unless ``force``."""
+    """Request that a machine's slot is released, or that the machine leaves the queue.
+
+    Releasing a slot requires the holder's ``token``, unless ``force`` is set.
+    """
 
     group: str
     machine: str
@@ -66,7 +77,10 @@ class Release:
 
 @dataclass(frozen=True, slots=True)
 class SetPhase:
-    """Ask: set the holder's phase, and the seconds from now that it may take."""
+    """Request that a holder's phase, such as ``rebooting``, is recorded, with a deadline in seconds from now.
+
+    A holder that exceeds its deadline is reported as overdue, but keeps its slot.
+    """
 
     group: str
     machine: str
@@ -77,7 +91,7 @@ class SetPhase:
 
 @dataclass(frozen=True, slots=True)
 class SetMax:
-    """Ask: how many may hold at once; 0 pauses all grants."""
+    """Request a new number of slots for a group. Current holders keep their slots, and 0 pauses all grants."""
 
     group: str
     max_holders: int
@@ -85,115 +99,139 @@ class SetMax:
 
 @dataclass(frozen=True, slots=True)
 class LockStatus:
-    """Ask: all groups, or one.  Answer: a list of :class:`GroupStatus`."""
+    """Request the status of one group, or of all if ``group`` is empty. The reply is a list of :class:`GroupStatus`."""
 
     group: str = ""
 
 
 class HolderStatus(Struct, frozen=True):
-    """A machine that holds a slot."""
+    """A machine that holds a slot, as clients see it."""
 
     machine: str
     token: int
     reason: str
-    since_s: float  # ago
+    #: How many seconds ago the slot was granted.
+    since_s: float
     phase: str
+    #: Whether the machine has held the slot beyond its deadline.
     overdue: bool
 
 
 class WaiterStatus(Struct, frozen=True):
-    """A machine in the queue."""
+    """A machine that waits in the queue for a slot, as clients see it."""
 
     machine: str
     reason: str
-    since_s: float  # ago
+    #: How many seconds ago the machine joined the queue.
+    since_s: float
 
 
 class GroupStatus(Struct, frozen=True):
-    """A group as clients see it; ``stale``: no leader is known that could confirm it."""
+    """The state of one group of the reboot lock, as clients see it."""
 
     group: str
+    #: The number of slots.
     max: int
     holders: list[HolderStatus]
+    #: The names of the waiting machines, in order.
     queue: list[str]
+    #: The number of free slots. It is negative if ``max`` was lowered below the number of holders.
     available: int
+    #: The same machines as in ``queue``, with details.
     waiting: list[WaiterStatus]
     history: tuple[locks.Entry, ...]
+    #: Whether this state may be out of date, because the host knows no leader.
     stale: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class ClaimsOf:
-    """Ask: what a machine holds and waits for, as far as this host knows.  Answer: a list of :class:`Claim`."""
+    """Request the slots that a machine holds or waits for, according to this host's copy of the groups.
+
+    The reply is a list of :class:`Claim`.
+    """
 
     machine: str
 
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """A machine holds a slot of a group, or waits for one."""
+    """A slot of a group that a machine holds, or the machine's position in that group's queue."""
 
     group: str
-    by: str  # who asked for it
+    #: Who requested the slot.
+    by: str
     reason: str
-    token: int = 0  # 0 while it waits
-    place: str = ""  # its position in the queue, as a phrase for messages
+    #: The fencing token, or 0 while the machine waits.
+    token: int = 0
+    #: A phrase for messages that describes the position in the queue. It is empty for a holder.
+    place: str = ""
 
 
 class LockManager(StoreClient):
-    """Proposes commands of the reboot lock, and tells waiting machines when they are granted a slot."""
+    """Proposes the commands of the reboot lock, and tells waiting callers when their machines are granted a slot."""
 
     def __init__(self, name: str, ports: Ports, raft_ref: Any) -> None:
         """``name`` is the name of this machine."""
         super().__init__(raft_ref)
         self._name = name
         self._ports = ports
-        #: waiting callers by group and machine, each with the revision since which the machine is in the queue
+        #: The waiting callers by group and machine: each one's pending reply, and the revision at which it was queued.
         self._waiting: dict[tuple[str, str], list[tuple[Promise, int]]] = {}
+        #: The mirror of the groups' records in the store.
         self._groups: Any = None
+        #: The mirror of locksmith's records of the same groups.
         self._semaphores: Any = None
-        self._looking: Timer | None = None  # while this host leads
+        #: The timer that runs :meth:`_reconcile` while this host leads.
+        self._reconcile_timer: Timer | None = None
         self._is_reconciling = False
+        #: The number of requests through this host that were granted.
         self.grants = 0
+        #: The number of requests through this host that were refused, by reason.
         self.refusals = dict.fromkeys(REFUSALS, 0)
 
     def metrics(self) -> Iterator[Sample]:
-        """Each group's lock, and what this host granted and refused."""
+        """Yield the state of each group, and the numbers of requests through this host that were granted or refused."""
         for lock in self.status():
-            group = (lock.group,)
-            yield Sample("argosy_lock_holders", len(lock.holders), group)
-            yield Sample("argosy_lock_max", lock.max, group)
-            yield Sample("argosy_lock_queue", len(lock.queue), group)
+            labels = (lock.group,)
+            yield Sample("argosy_lock_holders", len(lock.holders), labels)
+            yield Sample("argosy_lock_max", lock.max, labels)
+            yield Sample("argosy_lock_queue", len(lock.queue), labels)
             oldest_s = max((holder.since_s for holder in lock.holders), default=0.0)
-            yield Sample("argosy_lock_oldest_hold_seconds", oldest_s, group)
-            yield Sample("argosy_lock_overdue", sum(holder.overdue for holder in lock.holders), group)
+            yield Sample("argosy_lock_oldest_hold_seconds", oldest_s, labels)
+            yield Sample("argosy_lock_overdue", sum(holder.overdue for holder in lock.holders), labels)
         yield Sample("argosy_lock_grants", self.grants)
-        for kind, count in self.refusals.items():
-            yield Sample("argosy_lock_refusals", count, (kind,))
+        for reason, count in self.refusals.items():
+            yield Sample("argosy_lock_refusals", count, (reason,))
 
     def on_start(self) -> None:
-        """Follow the groups."""
+        """Mirror the groups and locksmith's records from the store, and subscribe to changes of leadership."""
         self._semaphores = self.mirror(locks.SEMAPHORES)
-        self._groups = self.mirror(LOCKS, self._on_groups, lambda key, *_: self._check(name_in(LOCKS, key)))
+        self._groups = self.mirror(LOCKS, self._on_groups, lambda key, *_: self._answer_waiters(name_in(LOCKS, key)))
         self.system.subscribe(LeaderChanged, self.actor_ref, replay=True)
 
     @handles(LeaderChanged)
     def _on_leader(self, message: LeaderChanged) -> None:
-        if self._looking is not None:
-            self._looking.cancel()
-        self._looking = self.every(LOOK_S, self._reconcile) if message.leading else None
+        """Run the periodic reconciliation only while this host leads, so that one host in the cluster does it."""
+        if self._reconcile_timer is not None:
+            self._reconcile_timer.cancel()
+        self._reconcile_timer = self.every(LOOK_S, self._reconcile) if message.leading else None
 
     # -- commands --------------------------------------------------------------------------------
 
     @handles(Acquire)
     async def _on_acquire(self, message: Acquire) -> dict[str, Any]:
-        wait = min(message.wait, WAIT_S_MAX)
+        """Propose to take a slot, and reply with the store's decision.
+
+        If no slot is granted at once and the caller is willing to wait, the reply follows when the wait ends.
+        """
+        wait_s = min(message.wait, WAIT_S_MAX)
         command = commands.lock_acquire(
             message.group,
             message.machine,
             reason=message.reason,
             boot_id=self._ports.processes.boot_id,
-            wait=wait > 0,
+            wait=wait_s > 0,
             by=message.by,
             via=self._name,
             voters=await self._voters_for(message.group, message.machine),
@@ -201,15 +239,19 @@ class LockManager(StoreClient):
         answer = dict(await self.change(command))
         if answer["granted"]:
             self.grants += 1
-        elif wait:
-            return await self._wait(message.group, message.machine, wait, answer["revision"])
+        elif wait_s:
+            return await self._wait(message.group, message.machine, wait_s, answer["revision"])
+        elif "quorum" in answer:
+            self.refusals["quorum"] += 1
         else:
-            self.refusals["quorum" if "quorum" in answer else "held"] += 1
+            self.refusals["held"] += 1
         return answer
 
     @handles(Release)
     async def _on_release(self, message: Release) -> dict[str, Any]:
-        group, machine = message.group, message.machine
+        """Propose to release a machine's slot or to remove it from the queue, and reply with the store's decision."""
+        group = message.group
+        machine = message.machine
         voters = await self._voters_for(group, machine)
         command = commands.lock_release(
             group, machine, token=message.token, force=message.force, by=message.by, voters=voters
@@ -218,7 +260,9 @@ class LockManager(StoreClient):
 
     @handles(SetPhase)
     async def _on_phase(self, message: SetPhase) -> dict[str, Any]:
-        group, machine = message.group, message.machine
+        """Propose a holder's new phase and deadline, and reply with the store's decision."""
+        group = message.group
+        machine = message.machine
         voters = await self._voters_for(group, machine)
         command = commands.lock_set_phase(
             group, machine, token=message.token, phase=message.phase, deadline_s=message.deadline_s, voters=voters
@@ -227,91 +271,122 @@ class LockManager(StoreClient):
 
     @handles(SetMax)
     async def _on_set_max(self, message: SetMax) -> dict[str, Any]:
+        """Propose a group's new number of slots, and reply with the old and the new number."""
         voters = await self._voters_for(message.group)
         command = commands.lock_set_max(message.group, message.max_holders, by="operator", voters=voters)
         return dict(await self.change(command))
 
     async def _voters_for(self, group: str, subject: str = "") -> list[str]:
-        """:meth:`_voters` for a command on a group; an invalid group name is refused first, without a quorum."""
+        """Validate a group's name, and return the result of :meth:`_voters` for a command on that group.
+
+        Validating here refuses an invalid name at once, even while the cluster has no quorum.
+        """
         locks.check_group(group)
         return await self._voters(subject)
 
     async def _voters(self, subject: str = "") -> list[str]:
-        """Names of the voters, of which a majority must stay up; ``subject``: the machine that a command is about.
+        """Return the voters' names for a lock command, so that the store grants no reboot that would cost the quorum.
 
-        One that cannot write gets a name that no live machine has, so the store of every version counts it as down.
+        A voter that cannot write must count as down. It is listed under a name that no live machine has, which makes
+        the store of every version treat it so. ``subject``, the machine that the command is about, always keeps its
+        name, since the store must recognize it as a voter. The list is empty if an external etcd provides the quorum.
         """
-        status: ReplicaStatus = await self.ask(self.raft_ref, Status(), 6.0)
-        names = {voter: status.name_of(voter) for voter in status.voters} if not status.external else {}
-        return sorted(
-            f"{name} (cannot write)" if name != subject and self._cannot_write(voter) else name
-            for voter, name in names.items()
-        )
+        status: ReplicaStatus = await self.ask(self.raft_ref, Status(), timeout=6.0)
+        if status.external:
+            return []
+        names = []
+        for voter in status.voters:
+            name = status.name_of(voter)
+            if name != subject and self._cannot_write(voter):
+                name = f"{name} (cannot write)"
+            names.append(name)
+        return sorted(names)
 
     def _cannot_write(self, machine: str) -> bool:
-        """As far as this host has a copy of the store."""
+        """Return whether the machine with this ID is stalled, or has reported that it cannot write.
+
+        The answer comes from this host's replica of the store. An agent has no replica, and always returns False.
+        """
         replica = self.raft_ref.view
         if not isinstance(replica, Replica):
             return False
-        item, is_stalled = (
-            replica.store.live.get(key_of(MACHINES, machine)),
-            key_of(STALLS, machine) in replica.store.live,
-        )
+        item = replica.store.live.get(key_of(MACHINES, machine))
+        is_stalled = key_of(STALLS, machine) in replica.store.live
         return is_stalled or (item is not None and MachineRecord.load(item.value).cannot_write)
 
     # -- waiting ---------------------------------------------------------------------------------
 
     async def _wait(self, group: str, machine: str, seconds: float, revision: int) -> dict[str, Any]:
-        """Wait for the grant; ``revision``: since which the machine is in the queue."""
-        promise, key = Promise(), (group, machine)
+        """Wait until a queued machine is granted a slot, and return the reply for the caller.
+
+        ``revision`` is a revision of the store at which the machine was in the queue. Raises :class:`ReplicaError`
+        after ``seconds``, or if the machine is removed from the queue.
+        """
+        promise = Promise()
+        key = (group, machine)
         self._waiting.setdefault(key, []).append((promise, revision))
         timer = self.after(seconds, lambda: self._give_up(key, promise))
-        self._check(group)  # it may have been granted meanwhile
+        self._answer_waiters(group)  # The slot may have been granted before this caller was registered.
         try:
             return dict(await promise)
         finally:
             timer.cancel()
 
     async def _give_up(self, key: tuple[str, str], promise: Promise) -> None:
+        """Fail a caller whose wait has timed out, and take its machine out of the queue unless other callers wait."""
         if promise.done:
             return
-        others = [entry for entry in self._waiting.pop(key, []) if entry[0] is not promise]
+        callers = self._waiting.pop(key, [])
+        other_callers = [(other, revision) for other, revision in callers if other is not promise]
         self.refusals["timeout"] += 1
         promise.fail(ReplicaError(TIMED_OUT, "the lock was not granted in time; left the queue"))
-        if others:
-            self._waiting[key] = others  # the machine stays in the queue for them
+        if other_callers:
+            self._waiting[key] = other_callers
         else:
-            await self._leave(*key)
+            group, machine = key
+            await self._leave(group, machine)
 
     async def _leave(self, group: str, machine: str, by: str = "") -> None:
-        """Remove a machine from the queue, unless somebody waits for it again."""
+        """Remove a machine from the queue, retrying until that succeeds or a new caller waits for the machine.
+
+        If the machine was granted a slot in the meantime, the slot is released, because nobody would use it.
+        """
         token = 0
         while (group, machine) not in self._waiting:
             try:
                 await self._on_release(Release(group, machine, token, by=by))
                 return
-            except locks.LockError:  # it was granted the lock in the last moment: release that
+            except (
+                locks.LockError
+            ):  # The machine was granted a slot at the last moment, and the release needs its token.
                 token = await self._token(group, machine)
-            except Exception as error:  # there is no quorum
+            except Exception as error:  # There is no quorum.
                 logger.info("%s is still in the queue of lock %s: %s", machine, group, error)
                 await self.sleep(LEAVE_AGAIN_S)
 
     async def _token(self, group: str, machine: str) -> int:
-        """The token with which a machine holds a lock; 0 if it does not."""
-        _, found = await self.ask(self.raft_ref, Range(key_of(LOCKS, group), linearizable=True), 6.0)
-        holder = locks.load(found[0][1].value, group).holders.get(machine) if found else None
+        """Return the token of a machine's slot in a group, from a linearizable read, or 0 if it holds no slot."""
+        _, found = await self.ask(self.raft_ref, Range(key_of(LOCKS, group), linearizable=True), timeout=6.0)
+        if not found:
+            return 0
+        _, item = found[0]
+        holder = locks.load(item.value, group).holders.get(machine)
         return holder.token if holder is not None else 0
 
     def _on_groups(self, items: dict[bytes, Item]) -> None:
+        """Handle a complete load of the groups: reply to waiting callers, and remove orphaned entries from the queues.
+
+        An entry is orphaned if it was queued through this host but no caller waits for it here, as after a restart.
+        """
         for key, item in items.items():
             group = name_in(LOCKS, key)
-            self._check(group)
+            self._answer_waiters(group)
             for waiter in locks.load(item.value, group).queue:
                 if waiter.via == self._name and (group, waiter.machine) not in self._waiting:
                     self.start_task(self._leave(group, waiter.machine, "its host was restarted"))
 
-    def _check(self, group: str) -> None:
-        """Answer machines that were granted a slot, or removed from the queue."""
+    def _answer_waiters(self, group: str) -> None:
+        """Reply to a group's waiting callers whose machines were granted a slot, or were removed from the queue."""
         item = self._groups.items.get(key_of(LOCKS, group))
         if item is None:
             return
@@ -321,11 +396,13 @@ class LockManager(StoreClient):
                 self.grants += 1
                 promise.reply({"granted": True, "token": holder.token})
         queued = {waiter.machine for waiter in state.queue}
-        for (name, machine), waiting in list(self._waiting.items()):
-            if name != group or machine in queued:
+        for (awaited_group, machine), callers in list(self._waiting.items()):
+            if awaited_group != group or machine in queued:
                 continue
-            removed = [promise for promise, revision in waiting if self._groups.revision >= revision]
-            self._waiting[name, machine] = [entry for entry in waiting if entry[0] not in removed]
+            # The mirror may lag. Absence means removal only once it has reached the revision that queued the machine.
+            removed = [promise for promise, revision in callers if self._groups.revision >= revision]
+            remaining = [(promise, revision) for promise, revision in callers if promise not in removed]
+            self._waiting[group, machine] = remaining
             for promise in removed:
                 self.refusals["removed"] += 1
                 promise.fail(ReplicaError("failed", f"{machine} was removed from the queue of lock {group}"))
@@ -333,31 +410,39 @@ class LockManager(StoreClient):
     # -- on the leader's host --------------------------------------------------------------------
 
     async def _reconcile(self) -> None:
-        """Update groups when machines have come or gone, without a request."""
+        """Propose the changes to groups that are due although nobody has sent a request.
+
+        Waiters whose host is gone leave the queue, a slot is granted once the quorum can spare the machine, and
+        locksmith's changes are merged. Each command is first tried on the local replica and proposed only if it would
+        change something, so that merely waiting writes nothing to the log.
+        """
         if self._is_reconciling or not (self._groups.ready and self._semaphores.ready):
             return
-        due = [name for name in self._names() if self._is_due(name)]
-        if not due:
+        due_groups = [group for group in self._group_names() if self._is_due(group)]
+        if not due_groups:
             return
         self._is_reconciling = True
         try:
             voters = await self._voters()
-            checks = [commands.lock_reconcile(name, by="cluster", voters=voters) for name in due]
-            changing = Query(lambda store: [check for check in checks if locks.would_change(store, check)])
-            for command in await self.ask(self.raft_ref, changing, 6.0):
+            candidates = [commands.lock_reconcile(group, by="cluster", voters=voters) for group in due_groups]
+            dry_run = Query(lambda store: [command for command in candidates if locks.would_change(store, command)])
+            effective = await self.ask(self.raft_ref, dry_run, timeout=6.0)
+            for command in effective:
                 self.propose(command)
-        except Exception as error:  # tried again soon
+        except Exception as error:  # The timer tries again soon.
             logger.info("the locks could not be checked: %s", error)
         finally:
             self._is_reconciling = False
 
-    def _names(self) -> list[str]:
-        """All groups, including those that only locksmith uses."""
-        own = {name_in(LOCKS, key) for key in self._groups.items}
-        return sorted((own | {locks.group_of(key) for key in self._semaphores.items}) - {""})
+    def _group_names(self) -> list[str]:
+        """Return the sorted names of all groups, including those that exist only in locksmith's records."""
+        names = {name_in(LOCKS, key) for key in self._groups.items}
+        names.update(locks.group_of(key) for key in self._semaphores.items)
+        names.discard("")  # ``group_of`` returns this for a key that is not the record of a group.
+        return sorted(names)
 
     def _is_due(self, group: str) -> bool:
-        """Whether a machine waits, or locksmith's record differs from ours."""
+        """Return whether a group needs reconciling: machines wait in its queue, or locksmith has changed its record."""
         item = self._groups.items.get(key_of(LOCKS, group))
         stored = locks.load(item.value if item is not None else None, group)
         return bool(stored.queue) or self._current(group) != stored
@@ -365,53 +450,68 @@ class LockManager(StoreClient):
     # -- status ----------------------------------------------------------------------------------
 
     def _current(self, group: str) -> locks.Group:
+        """Return a group's state according to the mirrors, with any changes by locksmith merged in."""
         items = {**self._semaphores.items, **self._groups.items}
-        return locks.current(items.get, key_of(LOCKS, group), group, int(self._ports.clock.wall() * 1000))
+        now_ms = int(self._ports.clock.wall() * 1000)
+        return locks.current(items.get, key_of(LOCKS, group), group, now_ms)
 
     @handles(LockStatus)
     async def _on_status(self, message: LockStatus) -> list[GroupStatus]:
+        """Reply with the status of the requested groups, marked as stale if no leader is known."""
         try:
-            is_stale = not (await self.ask(self.raft_ref, Status(), LEADER_S)).leader
-        except Exception:  # the peer, or all voters, do not answer
+            raft_status = await self.ask(self.raft_ref, Status(), LEADER_S)
+            is_stale = not raft_status.leader
+        except Exception:  # The local Raft peer does not answer or, on an agent, no voter does.
             is_stale = True
         return [replace(group, stale=is_stale) for group in self.status(message.group)]
 
     def status(self, group: str = "") -> list[GroupStatus]:
-        """All groups as this host knows them, or one, whether it exists or not."""
+        """Return the status of all groups as this host knows them, or only that of ``group``.
+
+        A group that is not stored is shown with its defaults. If there are no groups at all, ``default`` is listed.
+        """
         if self._groups is None:
             return []
         now_ms = self._ports.clock.wall() * 1000
 
-        def since_s(since_ms: int) -> float:
+        def age_s(since_ms: int) -> float:
             return round(max(0.0, (now_ms - since_ms) / 1000), 1)
 
-        out = []
-        for state in map(self._current, [group] if group else self._names() or ["default"]):
+        if group:
+            names = [group]
+        else:
+            names = self._group_names() or ["default"]
+        statuses = []
+        for name in names:
+            state = self._current(name)
             holders = [
                 HolderStatus(
-                    machine,
-                    holder.token,
-                    holder.reason,
-                    since_s(holder.since_ms),
-                    holder.phase,
-                    (now_ms - holder.since_ms) / 1000 > holder.deadline_s,
+                    machine=machine,
+                    token=holder.token,
+                    reason=holder.reason,
+                    since_s=age_s(holder.since_ms),
+                    phase=holder.phase,
+                    overdue=(now_ms - holder.since_ms) / 1000 > holder.deadline_s,
                 )
                 for machine, holder in sorted(state.holders.items())
             ]
-            waiting = [WaiterStatus(waiter.machine, waiter.reason, since_s(waiter.since_ms)) for waiter in state.queue]
+            waiting = [WaiterStatus(waiter.machine, waiter.reason, age_s(waiter.since_ms)) for waiter in state.queue]
             queue = [waiter.machine for waiter in state.queue]
-            out.append(GroupStatus(state.group, state.max, holders, queue, state.available, waiting, state.history))
-        return out
+            status = GroupStatus(state.group, state.max, holders, queue, state.available, waiting, state.history)
+            statuses.append(status)
+        return statuses
 
     @handles(ClaimsOf)
     def _on_claims(self, message: ClaimsOf) -> list[Claim]:
+        """Reply with every slot that a machine holds and every queue that it waits in, across all groups."""
         if not (self._groups.ready and self._semaphores.ready):
             raise ReplicaError(NO_LEADER, "this host has not loaded the reboot locks yet; try again")
         claims = []
-        for state in map(self._current, self._names()):
-            held = state.holders.get(message.machine)
-            if held is not None:
-                claims.append(Claim(state.group, held.by or "", held.reason, held.token))
+        for name in self._group_names():
+            state = self._current(name)
+            holder = state.holders.get(message.machine)
+            if holder is not None:
+                claims.append(Claim(state.group, holder.by or "", holder.reason, holder.token))
             for position, waiter in enumerate(state.queue, 1):
                 if waiter.machine == message.machine:
                     holders = ", ".join(sorted(state.holders)) or "nobody"

@@ -1,10 +1,13 @@
-"""The machine actor: runs the units that are placed on this machine.
+"""The machine actor runs the units that the scheduler has placed on this machine.
 
-Follows the machine's placements in the store, keeps one supervisor per unit, and answers the supervisors'
-requests.  Its parts hold the machine's lease and write the units' states.  Together they ensure that a unit
-never runs twice, unless it has ``OnPartition=keep``: a unit starts only after its state, bound to the lease,
-is in the store; the lease file that the shims obey is renewed only with the lease; and the state is deleted
-only when nothing of the unit is left.
+It mirrors the machine's placements from the store, keeps one *supervisor* (a :class:`UnitManager`) for each unit, and
+answers the supervisors' requests. Its parts, in ``actors/local/``, hold the machine's lease, publish the machine's
+record, and write the units' states to the store.
+
+Three rules ensure that a unit never runs twice, unless it has ``OnPartition=keep``. First, a unit starts only after its
+state is in the store, bound to the machine's lease. Second, the deadline in the local lease file, at which the shims
+stop their units, is extended only when the lease is renewed. Third, a unit's state is deleted only when none of its
+processes is left.
 """
 
 from __future__ import annotations
@@ -77,8 +80,9 @@ logger = logging.getLogger("argosy.machine")
 
 #: Seconds between two checks of the container engine's version.
 ENGINE_LOOK_S = 5.0
-#: The same while an engine is missed: its containers move unless it is known to be back in time.
-_MISSED_LOOK_S = 1.0
+#: Seconds between those checks while the engine is down. Its containers are moved unless its return is seen in time.
+_ENGINE_DOWN_LOOK_S = 1.0
+#: The problem that the machine reports while its container engine is down.
 ENGINE_DOWN = (
     f"{ProblemCode.ENGINE_DOWN}: the container engine does not answer; start it, or "
     "restart this host if it was removed on purpose"
@@ -89,20 +93,20 @@ SWEEP_S = 30.0
 SWEEP_AGAIN_S = 2.0
 #: Sub-states of units that metrics show even while no unit is in them.
 SUBS_SHOWN = ("running", "exited", "dead", "failed", "auto-restart", "start", "start-pre", "stop-sigterm")
-#: Seconds between checks whether a unit that was placed here again can get a new supervisor.
+#: Seconds between checks whether a unit's old supervisor has ended, so that a new one can take its name.
 SUPERVISE_AGAIN_S = 0.05
 
 
 @dataclass(frozen=True, slots=True)
 class RecordChanged:
-    """Tell the machine actor that the machine's public record has changed."""
+    """Tell the machine actor that a fact in the machine's public record has changed, so that it writes the record."""
 
 
 @dataclass(frozen=True, slots=True)
 class PrepareRestart:
-    """Ask the machine actor to keep the lease during a planned restart of the host process.
+    """Ask the machine actor to make its lease outlast a planned restart of the host process, so that no unit moves.
 
-    Answer: whether it is kept.  Afterwards this machine writes nothing, and starts no unit.
+    The reply is whether that succeeded. From then on, this process writes no states and starts no units.
     """
 
 
@@ -110,7 +114,10 @@ class Machine(StoreClient):
     """Holds the machine's lease, and keeps a supervisor for each unit that is placed here."""
 
     def __init__(self, identity: Identity, ports: Ports, raft_ref: Any, secret_keys: Ref | None) -> None:
-        """``secret_keys``: the actor that decrypts secrets; None without a vote: secrets then arrive decrypted."""
+        """Create the actor and its parts.
+
+        ``secret_keys`` is the actor that decrypts secrets. It is None on an agent, which receives them decrypted.
+        """
         super().__init__(raft_ref)
         self._secret_keys = secret_keys
         self._identity = identity
@@ -124,13 +131,19 @@ class Machine(StoreClient):
             identity.container_endpoint,
             identity.specifiers(ports.processes.boot_id),
         )
-        self._places = key_of(PLACES, identity.id) + b"/"
-        self._units: dict[str, Ref] = {}  # their supervisors
+        #: The prefix of the keys of this machine's placements.
+        self._placements_prefix = key_of(PLACES, identity.id) + b"/"
+        #: The supervisor of each unit. A unit that has lost its placement keeps its supervisor until it has ended.
+        self._units: dict[str, Ref] = {}
         self._placements: dict[str, Placement] = {}
+        #: Whether the placements have been loaded from the store at least once.
         self._placements_known = False
+        #: Whether the initial cleanup, :meth:`_sweep`, is under way or done.
         self._swept = False
-        self._is_resting: bool | None = None  # as last published
-        self._engine_version = ""  # empty while no engine answers
+        #: The last published result of :meth:`_check_rest`.
+        self._is_resting: bool | None = None
+        #: The version of the container engine. It is empty while no engine answers.
+        self._engine_version = ""
         self._devices: Devices | None = None
         self._store = StoreAccess(self, raft_ref)
         self._writer: RecordWriter = RecordWriter(self, self._store, self._record, lambda: self._lease.held)
@@ -150,13 +163,14 @@ class Machine(StoreClient):
         self._pod_withdrawals = PodWithdrawals(self)
         self._shutdown = Shutdown(self, self._placements, self._units)
         self._volumes = UsedVolumes(self.system.publish)
+        #: Why this machine cannot mount replicated volumes. It is empty if it can.
         self._cannot_mount = ""
         self._distribution: DistributionState | None = None
         self.show(self._lease)
 
     def on_start(self) -> None:
-        """Follow the placements; continue the lease or get one."""
-        self.mirror(self._places, self._on_places, self._on_place)
+        """Mirror this machine's placements, resume or acquire its lease, and start to monitor the container engine."""
+        self.mirror(self._placements_prefix, self._on_places, self._on_place)
         self.system.subscribe(ProblemsChanged, self.actor_ref)
         self.system.subscribe(NetworkState, self.actor_ref)
         self.system.subscribe(MountAbility, self.actor_ref, replay=True)
@@ -167,22 +181,30 @@ class Machine(StoreClient):
         self.every(SWEEP_S, self._sweep_containers)
 
     def metrics(self) -> Iterator[Sample]:
-        """The lease, and a zero for each sub-state; supervisors count their own units."""
+        """Yield whether the lease is held, and a unit count of zero for each common sub-state.
+
+        Each supervisor reports its own unit. The zeros keep the time series present while no unit is in a sub-state.
+        """
         yield Sample("argosy_machine_lease_held", self._lease.held)
         for sub in SUBS_SHOWN:
             yield Sample("argosy_units", 0, (sub,))
 
     def _lease_changed(self) -> None:
+        """Tell every supervisor that the lease was gained or lost. If it was gained, first resume writing states."""
         if self._lease.held:
             self._writer.resume()
             self._states.lease_held()
             self.start_task(self._sweep())
             self._direct_guard()
-        for ref in self._units.values():
-            ref.offer(LeaseState(self._lease.held))
+        for supervisor in self._units.values():
+            supervisor.offer(LeaseState(self._lease.held))
 
     def _check_rest(self) -> bool:
-        """The lease rests in a large fleet, unless a unit stops with it; one that has lost its placement may."""
+        """Return whether the lease may *rest*, that is, be renewed less often, and publish any change of that.
+
+        Resting reduces the load on the voters, and is only for agents of a large fleet. It requires that every unit
+        here keeps running without the lease. A unit that has lost its placement might not, so it prevents resting.
+        """
         voters = self.raft_ref.view
         is_resting = (
             isinstance(voters, Voters)
@@ -195,35 +217,45 @@ class Machine(StoreClient):
         return is_resting
 
     def _on_disk_error(self, error: OSError) -> None:
-        """End the host, after it has left the cause in its record."""
-        text = f"{ProblemCode.DISK_FAULT}: {error.filename or 'the lease file'} cannot be written ({error.strerror})"
-        self.system.problems.report("lease", text, cannot_write=True)
+        """End the host process, because the lease file cannot be written.
 
-        async def end() -> None:
+        It first tries to store the cause in the machine's record, where operators can see it.
+        """
+        filename = error.filename or "the lease file"
+        problem = f"{ProblemCode.DISK_FAULT}: {filename} cannot be written ({error.strerror})"
+        self.system.problems.report("lease", problem, cannot_write=True)
+
+        async def end_host() -> None:
             await self._writer.write_once()
-            self.system.fatal(DiskError(text))
+            self.system.fatal(DiskError(problem))
 
-        self.start_task(end())
+        self.start_task(end_host())
 
     @handles(PrepareRestart)
     async def _on_prepare_restart(self, _: PrepareRestart) -> bool:
+        """Stop writing states, and reply whether the lease will outlast the restart of the host process."""
         return await self._states.stop()
 
     @handles(ShutDown)
     async def _on_shut_down(self, message: ShutDown) -> list[str]:
+        """Announce that the machine is shutting down, stop its units, and reply with those that did not end in time."""
         self._shutdown.has_begun = True
         self._writer.changed()
-        left = await self._shutdown.run(message.seconds, message.keeps_storage)
-        if self._lease.held:  # the host ends next
-            await self._writer.write_once()
-        return left
+        still_running = await self._shutdown.run(message.seconds, message.keeps_storage)
+        if self._lease.held:
+            await self._writer.write_once()  # The host process ends next, so the record cannot wait.
+        return still_running
 
     # -- the public record --------------------------------------------------------------------
 
     def _record(self) -> MachineRecord:
-        containers, problems = self._ports.containers, self.system.problems
-        record = self._identity.record(self._engine_version, containers is not None and bool(containers.existing()))
-        network = readiness(self._ports.network.state if self._ports.network else None, self._identity.host)
+        """Build the machine's public record, which tells the scheduler and operators its abilities and problems."""
+        containers = self._ports.containers
+        problems = self.system.problems
+        has_containers = containers is not None and bool(containers.existing())
+        record = self._identity.record(self._engine_version, has_containers)
+        network_state = self._ports.network.state if self._ports.network else None
+        network = readiness(network_state, self._identity.host)
         return replace(
             record,
             problems=problems.texts,
@@ -238,12 +270,14 @@ class Machine(StoreClient):
 
     @handles(DistributionState)
     def _on_distribution(self, message: DistributionState) -> None:
+        """Update the machine's record when the state of the operating system's package updates changes."""
         if message != self._distribution:
             self._distribution = message
             self._writer.changed()
 
     @handles(MountAbility)
     def _on_mount_ability(self, message: MountAbility) -> None:
+        """Record whether this machine can mount replicated volumes, and resume a cleanup that waited for that."""
         if message.problem != self._cannot_mount:
             self._cannot_mount = message.problem
             self._writer.changed()
@@ -254,19 +288,24 @@ class Machine(StoreClient):
         self._writer.changed()
 
     def _direct_guard(self) -> None:
-        """Tell the container guard the voters, to which it reports if this process stalls."""
+        """Give the voters' addresses to the container guard.
+
+        The guard is a separate process, which reports to the voters if the host process stalls.
+        """
         if self._ports.containers is not None and self._engine_version:
             self._ports.containers.report_to(self._ports.net.peer_addresses())
 
     async def _follow_engine(self, containers: Containers) -> None:
-        """Keep the engine's version up to date: it may be installed, started or stopped at any time.
+        """Poll the container engine for as long as this actor runs, since it may be installed or stopped at any time.
 
-        A machine needs no engine: a silent one is a problem only if it has answered before, or has containers.
+        The machine's record is updated when the engine's version, its devices or the installed CPU emulators change. A
+        machine does not need an engine, so one that does not answer is a problem only if it has answered before, or if
+        the machine has containers.
         """
         has_answered = False
         lacks_emulator = self._identity.lacks_emulator()
         while True:
-            if self._identity.lacks_emulator() != lacks_emulator:  # one was installed or removed
+            if self._identity.lacks_emulator() != lacks_emulator:  # An emulator was installed or removed.
                 lacks_emulator = not lacks_emulator
                 self._writer.changed()
             version = await self.outcome(lambda done: containers.find_version(lambda found: done(found, None)))
@@ -277,15 +316,18 @@ class Machine(StoreClient):
                 self._end_released()
             if version:
                 await self._find_devices(containers)
-            has_answered |= bool(version)
-            is_missed = not version and (has_answered or bool(containers.existing()))
-            self.system.problems.report("engine", ENGINE_DOWN if is_missed else "")
+                has_answered = True
+            is_down = not version and (has_answered or bool(containers.existing()))
+            self.system.problems.report("engine", ENGINE_DOWN if is_down else "")
             self._direct_guard()
-            for unit in sorted(self._units.keys() - self._placements.keys()) if is_missed else ():
-                self._units[unit].offer(EngineDown())
-            await self.sleep(_MISSED_LOOK_S if is_missed else ENGINE_LOOK_S)
+            if is_down:
+                # Units that must leave this machine would otherwise wait for the engine to confirm their end.
+                for unit in sorted(self._units.keys() - self._placements.keys()):
+                    self._units[unit].offer(EngineDown())
+            await self.sleep(_ENGINE_DOWN_LOOK_S if is_down else ENGINE_LOOK_S)
 
     async def _find_devices(self, containers: Containers) -> None:
+        """Look up the devices that containers can use here, and update the machine's record if they have changed."""
         devices = await self.outcome(lambda done: containers.find_devices(lambda found: done(found, None)))
         if devices is not None and devices != self._devices:
             self._devices = devices
@@ -294,37 +336,41 @@ class Machine(StoreClient):
     # -- placements -----------------------------------------------------------------------------
 
     def _on_places(self, items: dict[bytes, Item]) -> None:
+        """Handle a complete load of this machine's placements: apply each, and drop those that no longer exist."""
         for key, item in items.items():
             self._on_place(key, item, None)
-        for unit in [unit for unit in self._placements if self._places + unit.encode() not in items]:
+        removed_units = [unit for unit in self._placements if self._placements_prefix + unit.encode() not in items]
+        for unit in removed_units:
             self._remove_placement(unit)
         self._placements_known = True
         self.start_task(self._lease.placements_known())
         self.start_task(self._sweep())
 
     def _on_place(self, key: bytes, item: Item | None, _: Item | None) -> None:
-        unit = name_in(self._places, key)
+        """Pass a new, changed or deleted placement to the unit's supervisor, starting one if necessary."""
+        unit = name_in(self._placements_prefix, key)
         if item is None:
             self._remove_placement(unit)
             return
-        wanted = PlaceRecord.load(item.value)
-        keeps_running = wanted.on_partition == "keep"
+        record = PlaceRecord.load(item.value)
+        keeps_running = record.on_partition == "keep"
         if self._is_resting and not keeps_running:
+            # A resting lease counts as held for a while after its end. An exclusive unit must not rely on that.
             self._lease.check_end()
         placement = Placement(
-            unit,
-            wanted.content,
-            wanted.hash,
-            wanted.launched,
-            item.create,
-            wanted.run,
-            keeps_running,
-            wanted.withdraws,
-            wanted.is_done,
-            wanted.writes,
-            item.mod if wanted.writes else 0,
-            wanted.mounts,
-            wanted.follows_storage,
+            unit=unit,
+            content=record.content,
+            hash=record.hash,
+            launched=record.launched,
+            fence=item.create,
+            run=record.run,
+            keeps_running=keeps_running,
+            withdraws=record.withdraws,
+            is_done=record.is_done,
+            writes=record.writes,
+            revision=item.mod if record.writes else 0,
+            mounts=record.mounts,
+            follows_storage=record.follows_storage,
         )
         placement = keep_mounts(self._placements.get(unit), placement)
         if self._placements.get(unit) == placement and unit in self._units:
@@ -337,40 +383,51 @@ class Machine(StoreClient):
             self._supervise(unit)
 
     def _remove_placement(self, unit: str) -> None:
+        """Forget a unit's placement, and tell its supervisor to remove the unit from this machine."""
         self._placements.pop(unit, None)
         if unit in self._units:
             self._units[unit].offer(Assign(None))
 
     def _supervise(self, unit: str) -> None:
+        """Start a supervisor for a unit as a child actor. The supervisor then asks for its placement."""
         self._units[unit] = self.system.spawn(
             UnitManager, unit, self._here, self.actor_ref, self._ports, name=f"units/{unit}", parent=self
         )
 
     async def _sweep(self) -> None:
-        """Once per incarnation, when the lease is held and the placements are known: end units that are not placed
-        here, and delete the states that a previous incarnation wrote of units that are gone."""
+        """Clean up what an earlier incarnation of this actor, or an earlier host process, has left behind.
+
+        This ends the units that still exist here without a placement, and deletes the stored states and the shipped
+        files of units that are gone. It runs once, as soon as the lease is held and the placements are known, and is
+        retried if the store cannot be read.
+        """
         if self._swept or not self._lease.held or not self._placements_known:
             return
         self._swept = True
         try:
-            places = await self._store.list(self._places)
+            places = await self._store.list(self._placements_prefix)
             states = await self._store.list(key_of(STATES, self._identity.id) + b"/")
         except Exception:
             self._swept = False
             self.after(SWEEP_AGAIN_S, self._sweep)
             return
-        placed = {name_in(self._places, key) for key in places} | set(self._placements)
+        placed = {name_in(self._placements_prefix, key) for key in places} | set(self._placements)
         containers = self._ports.containers
-        found = self._ports.processes.existing() + (containers.existing() if containers else [])
-        self._end_unplaced([unit for unit in found if unit not in placed])
-        self._predecessors.on_found(found, self.now())
+        process_units = self._ports.processes.existing()
+        container_units = containers.existing() if containers else []
+        existing_units = process_units + container_units
+        self._end_unplaced([unit for unit in existing_units if unit not in placed])
+        self._predecessors.on_found(existing_units, self.now())
         self._volumes.on_found(unit for unit in self._units if unit not in self._placements)
         self._states.delete_stale(states)
         if self._ports.files is not None:
             self._ports.files.sweep(self._units)
 
     def _end_released(self) -> None:
-        """Clean up after the units that were given up while the engine or the storage did not answer."""
+        """Remove the containers of units that were given up while the engine or the storage did not answer.
+
+        This does nothing until both answer again and the initial cleanup has begun.
+        """
         if (
             self._ports.containers is not None
             and self._swept
@@ -379,17 +436,20 @@ class Machine(StoreClient):
         ):
             self._end_unplaced(self._ports.containers.existing())
 
-    def _end_unplaced(self, found: list[str]) -> None:
-        """Supervise those of these units that are not placed here, until nothing of them is left."""
-        for unit in found:
+    def _end_unplaced(self, units: list[str]) -> None:
+        """Start a supervisor for each of these units that has neither a placement nor a supervisor.
+
+        A supervisor without a placement stops its unit and removes what is left of it.
+        """
+        for unit in units:
             if unit not in self._placements and unit not in self._units and self.system.find(f"units/{unit}") is None:
                 logger.info("unit %s is not placed here: ending it", unit)
                 self._supervise(unit)
 
     def _sweep_containers(self) -> None:
-        """Remove containers that belong to no unit of this machine."""
-        if self._cannot_mount == CUT_OFF:  # those that were released must not lose their volumes to a sweep
-            return
+        """Have the engine remove this machine's containers that belong to no placed or supervised unit."""
+        if self._cannot_mount == CUT_OFF:
+            return  # Containers that were given up while the storage is unreachable must not lose their volumes.
         if self._ports.containers is not None and self._swept and self._lease.held:
             self._ports.containers.sweep_soon(set(self._placements) | set(self._units))
 
@@ -397,13 +457,19 @@ class Machine(StoreClient):
 
     @handles(Started)
     def _on_started(self, message: Started) -> None:
-        ref = self._units.get(message.unit)
-        if ref is not None:
-            ref.offer(LeaseState(self._lease.held))
-            ref.offer(Assign(self._placements.get(message.unit)))
+        """Send the state of the lease and the unit's placement to a supervisor that has just started or restarted."""
+        supervisor = self._units.get(message.unit)
+        if supervisor is not None:
+            supervisor.offer(LeaseState(self._lease.held))
+            supervisor.offer(Assign(self._placements.get(message.unit)))
 
     @handles(MayStart)
     async def _on_may_start(self, message: MayStart) -> bool:
+        """Reply whether a unit may start now. It may only after its state has been written to the store as a claim.
+
+        The request is refused if the supervisor's placement is out of date, if the machine is shutting down, or if
+        another unit on this machine has yet to give up storage that this one writes to.
+        """
         placement = self._placements.get(message.unit)
         if placement is None or placement.fence != message.fence or self._shutdown.has_begun:
             return False
@@ -413,70 +479,97 @@ class Machine(StoreClient):
 
     @handles(ReadSpecifiers)
     def _on_read_specifiers(self, message: ReadSpecifiers) -> MachineSpecifiers | None:
+        """Reply with the values that the ``%`` specifiers of unit files have on this machine."""
         return self._here.specifiers
 
     @handles(ReadSecrets)
     async def _on_read_secrets(self, message: ReadSecrets) -> dict[str, bytes]:
-        found: dict[str, bytes] = {}
+        """Reply with the decrypted values of the requested secrets, leaving out those that do not exist."""
+        secrets: dict[str, bytes] = {}
         for name in message.names:
             item = await self._store.get(key_of(SECRETS, name))
             if item is not None:
-                found[name] = item.value
-        if found and self._secret_keys is not None:
-            found = await self.ask(self._secret_keys, Decrypt(found), 8.0)
-        return found
+                secrets[name] = item.value
+        if secrets and self._secret_keys is not None:
+            secrets = await self.ask(self._secret_keys, Decrypt(secrets), timeout=8.0)
+        return secrets
 
     @handles(ReadPiece)
     async def _on_read_piece(self, message: ReadPiece) -> bytes | None:
-        item = await self._store.get(key := piece_key(message.version, message.number))
-        return await readable_piece(self, key, item.value) if item is not None else None
+        """Reply with one piece of a shipped file's archive, or with None if that piece does not exist."""
+        key = piece_key(message.version, message.number)
+        item = await self._store.get(key)
+        if item is None:
+            return None
+        return await readable_piece(self, key, item.value)
 
     @handles(IsOutdated)
     async def _on_is_outdated(self, message: IsOutdated) -> bool:
+        """Reply whether a running deployment has yet to update or destroy a unit, whose shipped files are then old."""
         item = await self._store.get(key_of(APPS, message.application))
         return item is not None and is_outdated(AppRecord.load(item.value), message.unit)
 
     @handles(Report)
     def _on_report(self, message: Report) -> None:
-        if message.state.unit in self._units:  # otherwise the report was sent before the supervisor ended
-            self._states.report(self._shutdown.shown(message.state))
-            placement = self._placements.get(message.state.unit)
-            if placement is not None and placement.hash == message.state.hash:
-                self._volumes.on_current(placement)
+        """Queue a unit's new state to be written to the store.
+
+        Once the unit reports the placed version of its file, the volumes that only earlier versions used are released.
+        """
+        state = message.state
+        if state.unit not in self._units:
+            return  # This is a late report of a supervisor that has ended since.
+        self._states.report(self._shutdown.shown(state))
+        placement = self._placements.get(state.unit)
+        if placement is not None and placement.hash == state.hash:
+            self._volumes.on_current(placement)
 
     @handles(AwaitWithdrawn)
     async def _on_await_withdrawn(self, message: AwaitWithdrawn) -> str:
+        """Wait until the store shows that a unit is withdrawn from traffic.
+
+        The reply is empty on success. After the timeout, it says what is still missing.
+        """
         is_stored = await self._states.await_withdrawn(message.endpoint, message.seconds)
         return "" if is_stored else "the store does not answer"
 
     @handles(AwaitConfirmed)
     async def _on_await_confirmed(self, message: AwaitConfirmed) -> str:
+        """Wait until every ingress has confirmed that it has no more requests for a withdrawn unit.
+
+        The reply is empty on success. After the timeout, it says what is still missing.
+        """
         return await Confirmations(self, message.endpoint).wait(message.seconds)
 
     @handles(WithdrawsInPod)
     def _on_withdraws_in_pod(self, message: WithdrawsInPod) -> None:
+        """Note that a unit of a pod is finishing its requests, so that the pod's other units wait for it."""
         self._pod_withdrawals.begin(message.pod, message.unit, message.seconds)
 
     @handles(AwaitPod)
     async def _on_await_pod(self, message: AwaitPod) -> str:
+        """Reply once no other unit of the pod is still finishing requests, since a request may need all of them."""
         await self._pod_withdrawals.finish(message.pod, message.unit)
         return ""
 
     @handles(Gone)
     async def _on_gone(self, message: Gone) -> None:
+        """Stop the supervisor of a unit of which nothing is left, and delete the unit's state and shipped files.
+
+        If the unit was placed here again in the meantime, it gets a new supervisor as soon as the old one has ended.
+        """
         unit = message.unit
-        ref = self._units.pop(unit, None)
-        if ref is not None:
-            ref.offer(ActorStop())
+        supervisor = self._units.pop(unit, None)
+        if supervisor is not None:
+            supervisor.offer(ActorStop())
         self._states.remove(unit)
         self._volumes.on_gone(unit, self._placements.get(unit))
         if self._ports.files is not None:
             self._ports.files.drop(unit)
-        while unit in self._placements:  # it was placed here again meanwhile
+        while unit in self._placements:
             await self.sleep(SUPERVISE_AGAIN_S)
             if unit in self._units:
                 return
             if unit in self._placements and self.system.find(f"units/{unit}") is None:
                 self._supervise(unit)
                 return
-        self._states.touch(unit)
+        self._states.touch(unit)  # This schedules the deletion of the stored state.

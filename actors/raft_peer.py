@@ -1,10 +1,14 @@
-"""The Raft peer: the actor around the pure core in ``brain/raft.py``.
+"""The Raft peer is the actor that connects the pure Raft algorithm in ``brain/raft.py`` to disk, network and clock.
 
-Owns this host's log, snapshots and replica of the store.  Exchanges messages with the other peers, commits
-commands for local actors, and serves reads, watches and leases.  It may be killed at any moment: everything
-it needs is on disk or comes from its peers.
+It owns this host's log, its snapshots and its replica of the store. It exchanges Raft messages with the other peers,
+commits commands on behalf of local actors, and serves reads, watches and leases. It may be killed at any moment,
+because everything that it needs is on disk or comes from the other peers.
 
-The messages that it handles are in ``replica/messages.py``, and its parts are the other modules there.
+Handlers only feed their input to Raft and call :meth:`RaftPeer.kick`. The main loop, ``_pump``, then carries out the
+effects of all those messages as one batch, so that many writes share one disk sync.
+
+Most of the work is delegated to helper objects, the peer's *parts*, which are in ``actors/replica/``. The messages that
+the peer handles are defined in ``actors/replica/messages.py``.
 """
 
 from __future__ import annotations
@@ -82,24 +86,24 @@ from .replica.watches import Watches
 
 logger = logging.getLogger("argosy.raft")
 
-#: Seconds after which a write to the disk counts as stalled, and between two attempts to transfer leadership.
+#: Seconds after which a disk write counts as stalled. It is also the time between attempts to transfer leadership.
 DISK_STALL_S = 1.0
-#: A leader transfers leadership when a write to its disk takes longer than this (seconds).  Until then the others'
-#: disks commit for it, and an election would only add to the trouble if those are slow, too.
+#: A leader transfers leadership when a write to its disk takes longer than this many seconds. Until then, entries are
+#: committed with the followers' disks alone, and an election would only make matters worse if those are slow too.
 _HAND_OVER_S = 10.0
 #: Seconds that the leader has to answer a request that a follower forwards.
 RELAY_S = 6.0
 #: Seconds that a quorum has to confirm the leader before a backup is made.
 SAVE_S = 5.0
-#: Seconds between two measurements of the round trips, and checks for problems.
+#: Seconds between the periodic checks that adapt timeouts to the round-trip time and report this peer's problems.
 MEASURE_S = 1.0
-#: Error codes of the leader that a follower returns unchanged.
+#: The error codes that a follower passes on unchanged when the leader refuses a forwarded request.
 REFUSALS = ("config_busy", "not_caught_up", "missing", "config_change", "no_space", "overloaded", CORRUPT)
 
 
 @dataclass(frozen=True, slots=True)
 class _Pump:
-    """Sent to itself: handle the effects of all earlier messages as one batch."""
+    """The message that the peer sends itself to run its main loop after the messages that are already queued."""
 
 
 _PUMP = _Pump()
@@ -135,47 +139,66 @@ class RaftPeer(Actor):
         self.packing = Packing(self.replica, self, self.proposals)
         self.applier = Applier(self.replica, self.proposals, self.reads, self.watches, self.expiry)
         self.comparison = Comparison(self.replica, self, self.quarantine)
+        #: Protects committed entries from an external etcd that was restored from a backup. None without such an etcd.
         self.committed = Committed(self.replica, self, ports.disk) if ports.etcd is not None else None
         self._handover = Handover()
-        self._is_pumping = False
-        self._last_tick = self._measured_at = 0.0
-        self._transferred_at = 0.0  # when a slow disk last made this peer transfer leadership
-        self._connected: Config | None = None
+        #: Whether a ``_Pump`` message is waiting in the mailbox.
+        self._is_pump_queued = False
+        self._last_tick = 0.0
+        #: When the timeouts were last adapted to the round-trip time.
+        self._measured_at = 0.0
+        #: When a slow disk last made this peer transfer leadership.
+        self._transferred_at = 0.0
+        #: The Raft configuration whose members the network was last told to connect to.
+        self._connected_config: Config | None = None
+        #: The leader and the term that were last announced on this host.
         self._published: tuple[str, int] | None = None
+        #: The last known leader. It is kept during elections, so that a re-election is not counted as a change.
         self._last_leader = ""
 
     # -- starting ---------------------------------------------------------------------------
 
     def on_start(self) -> None:
-        """Read the log from disk; messages are queued until that is done."""
+        """Begin to load the Raft state from disk. Messages stay in the mailbox until it is loaded."""
         self.actor_inbox.suspended = True
         self.start_task(self._open())
 
     async def _open(self) -> None:
-        disk, journal = self._ports.disk, self.replica.journal
+        """Load the snapshot and the log, sync them to disk, and start Raft.
+
+        A damaged log or a disk error ends the host process.
+        """
+        disk = self._ports.disk
+        journal = self.replica.journal
         try:
-            await self.on_disk(lambda done: disk.submit([], done))  # after the writes of the previous incarnation
+            # An empty batch completes only after the writes that the previous incarnation of this actor submitted.
+            await self.on_disk(lambda done: disk.submit([], done))
             opened = journal.open()
             mark = self.committed.read() if self.committed is not None else Mark()
+            # After a crash, what was just read may be only in the page cache. Sync it before Raft relies on it.
             await self.on_disk(lambda done: disk.submit(journal.settle(), done))
         except (DamagedLogError, DiskError) as error:
-            self.system.fatal(error)  # restarting the actor does not repair the file
+            self.system.fatal(error)  # Restarting the actor would not repair the file.
             return
         self._begin(opened, mark)
 
     def _begin(self, opened: Opened, mark: Mark) -> None:
-        """Start Raft with the state that was read from disk."""
+        """Create the Raft state machine from the state on disk, start the timers, and begin to handle messages."""
         replica = self.replica
         config = opened.meta.config if opened.meta is not None else Config(frozenset())
-        draw, settings = self._ports.rng.below, replica.settings
-        raft = self._raft_class(replica.machine, config, opened.log, opened.hard_state, draw, settings.raft)
+        random_below = self._ports.rng.below
+        settings = replica.settings
+        raft = self._raft_class(replica.machine, config, opened.log, opened.hard_state, random_below, settings.raft)
         replica.pumped_at = self.now()
-        replica.raft, replica.store, replica.is_up = raft, opened.store, True
+        replica.raft = raft
+        replica.store = opened.store
+        replica.is_up = True
         self.snapshots.note_stored(opened.log.snapshot_index, opened.store.revision, opened.store.was_compact)
         if self.committed is not None:
             self.committed.begin(mark)
         if config.voters == {replica.machine}:
-            for _ in range(settings.raft.election_ticks * 2):  # the only voter: it needs no votes of others
+            # The only voter has nobody to wait for, so fast-forward through its election timeout.
+            for _ in range(settings.raft.election_ticks * 2):
                 if raft.role is Role.FOLLOWER:
                     raft.tick()
         self._last_tick = self.now()
@@ -192,37 +215,47 @@ class RaftPeer(Actor):
     # -- services for the parts -------------------------------------------------------------------
 
     def peer(self, machine: str, lane: int = CONTROL) -> Any:
-        """The Raft peer of another machine."""
+        """Return a reference to the Raft peer of another machine, reached over the given lane of the transport."""
         if machine == EXTERNAL:
             return self._external()
         return self._router.ref(machine, "raft", lane)
 
     def _external(self) -> Any:
-        """This host's access to the external store that votes."""
-        return self.system.find("etcd") or self._router.ref(EXTERNAL, "raft")  # without it, no message arrives
+        """Return a reference to the local actor that represents an external etcd as a member of the Raft group.
+
+        If this host runs no such actor, the result is a reference that delivers nothing.
+        """
+        return self.system.find("etcd") or self._router.ref(EXTERNAL, "raft")
 
     def on_disk(self, submit: Callable[[DiskDone], None]) -> Wait[None]:
-        """Wait for a batch of disk operations: ``submit(done)`` begins it.  Raises :class:`DiskError`."""
+        """Return an awaitable that calls ``submit(done)`` to start a batch of disk operations, and waits for its end.
+
+        The ``await`` raises :class:`DiskError` if the batch fails.
+        """
         return self.outcome(lambda done: submit(lambda error: done(None, error)))
 
     def kick(self) -> None:
-        """Run the main loop after the messages that are already queued."""
-        if not self._is_pumping:
-            self._is_pumping = True
+        """Schedule one run of the main loop after the messages that are already queued, unless one is scheduled."""
+        if not self._is_pump_queued:
+            self._is_pump_queued = True
             self.actor_inbox.push(_PUMP)
 
     # -- time ---------------------------------------------------------------------------------
 
     def _tick(self) -> None:
+        """Advance Raft's logical clock, which drives elections and heartbeats, and do the parts' periodic work."""
         now = self.now()
-        gap = now - self._last_tick
+        elapsed_s = now - self._last_tick
         self._last_tick = now
-        while self.replica.heard:  # their messages may still be in the mailbox
-            self.replica.raft.heard_from(*self.replica.heard.popitem())
+        # The stand-in thread notes the peers that it has heard from while this actor was busy. Their messages may
+        # still be in the mailbox, so tell Raft now, before it takes them for dead.
+        while self.replica.heard:
+            member, term = self.replica.heard.popitem()
+            self.replica.raft.heard_from(member, term)
         if not self.snapshots.installing:
             self.replica.raft.tick()
             self.membership.tick(now)
-        self.expiry.tick(gap)
+        self.expiry.tick(elapsed_s)
         self.compaction.tick(now)
         self.packing.tick(now)
         self._check_disk(now)
@@ -239,31 +272,46 @@ class RaftPeer(Actor):
         self.kick()
 
     def _follow_round_trip(self) -> None:
-        """Adapt the timings to the leader's distance; the leader and candidates take the farthest voter."""
+        """Adapt the election timeout, and on the leader the machines' leases, to the network's round-trip time.
+
+        A follower uses the round trip to its leader. The leader, or a peer that knows no leader, uses the longest round
+        trip to any voter. Leases grow with it because they must outlast an election.
+        """
         raft = self.replica.raft
-        peers = {raft.leader} if raft.leader and not self.replica.leads else raft.config.hosts - {raft.id}
-        round_trip = max(map(self._ports.net.round_trip_s, peers), default=0.0)
-        raft.set_election_ticks(round(distance.election_s(round_trip) / self.replica.settings.tick_s))
+        follows_leader = raft.leader and not self.replica.leads
+        peers = {raft.leader} if follows_leader else raft.config.hosts - {raft.id}
+        round_trip_s = max(map(self._ports.net.round_trip_s, peers), default=0.0)
+        election_s = distance.election_s(round_trip_s)
+        raft.set_election_ticks(round(election_s / self.replica.settings.tick_s))
         if self.replica.leads:
-            ttl_ms = distance.lease_ms(round_trip)
+            ttl_ms = distance.lease_ms(round_trip_s)
             self.expiry.presence.patience_s = ttl_ms / 1000
-            self.expiry.extend(distance.leases_to_extend(self.replica.store, ttl_ms), ttl_ms)
+            short_leases = distance.leases_to_extend(self.replica.store, ttl_ms)
+            self.expiry.extend(short_leases, ttl_ms)
 
     def _check_disk(self, now: float) -> None:
-        """Transfer leadership when this disk stalls and those of a quorum do not."""
+        """Tell Raft whether this host's disk is stalled, and give up leadership if it stays so while a quorum works.
+
+        A leader whose disk is full gives up sooner than one whose disk is merely slow.
+        """
         raft = self.replica.raft
         stalled_s = self.log_writer.stalled_for(now)
         raft.lagging = stalled_s > DISK_STALL_S
         patience_s = DISK_STALL_S if self.replica.disk_full else _HAND_OVER_S
         if stalled_s <= patience_s or not self.replica.leads or now - self._transferred_at < DISK_STALL_S:
             return
+        # If entries are committed that are not on this disk yet, the disks of a quorum of followers work.
         if raft.log.commit > raft.log.stable:
             self._transferred_at = now
             logger.warning("the disk has not answered for %g s: transferring leadership", patience_s)
             self._on_transfer(TransferLeadership())
 
     def _check_lateness(self, now: float) -> None:
-        """Transfer leadership after sustained lateness; but first end leases that the successor would start afresh."""
+        """Transfer leadership to a voter that keeps up, if this host's main loop has been running late for long.
+
+        The transfer waits while a machine has stopped renewing its lease. A new leader gives every lease its full TTL
+        again, which would delay the failover of that machine's units.
+        """
         self._handover.note_run(self.replica.pumped_at, self.replica.leads, self.replica.raft.log.commit)
         successor = self._handover.successor(self.replica.raft, now)
         if successor and not self.expiry.misses_machine():
@@ -276,7 +324,12 @@ class RaftPeer(Actor):
 
     @handles(_Pump)
     def _pump(self, _: _Pump) -> None:
-        self._is_pumping = False
+        """Run the main loop: submit the queued proposals and reads to Raft, and carry out everything that it asks for.
+
+        Like etcd's, the Raft core does no I/O and returns its requests in ``Ready`` batches. They contain messages to
+        send, entries to persist, committed entries to apply, confirmed reads, and followers that need a snapshot.
+        """
+        self._is_pump_queued = False
         self.proposals.send()
         self.reads.send()
         raft = self.replica.raft
@@ -295,7 +348,7 @@ class RaftPeer(Actor):
                 self.snapshots.send(follower)
         if self.snapshots.installing:
             self.log_writer.flush()
-        if raft.config is not self._connected:
+        if raft.config is not self._connected_config:
             self._connect()
         self.membership.settle()
         self._publish()
@@ -303,6 +356,7 @@ class RaftPeer(Actor):
         self.replica.pumped_at = self.now()
 
     def _send(self, message: Message) -> None:
+        """Deliver a Raft message to its recipient: this peer itself, the external etcd, or the peer of another host."""
         if message.to == self.replica.machine:
             self.replica.raft.step(message)
             self.kick()
@@ -315,10 +369,11 @@ class RaftPeer(Actor):
 
     @handles(Message)
     def _on_message(self, message: Message) -> None:
+        """Pass a message from another peer to Raft, unless it must be dropped to protect this peer's log."""
         if self.snapshots.installing:
-            return  # the snapshot replaces the log; Raft tolerates lost messages
+            return  # The snapshot is replacing the log, and Raft tolerates lost messages.
         if self.committed is not None and not self.committed.admits(message):
-            return
+            return  # The sender's log contradicts entries that this host knows to be committed.
         self.replica.counters.received(message, self.now())
         if message.kind == Kind.HEARTBEAT_REPLY:
             self._handover.note_reply(message, self.now())
@@ -327,22 +382,33 @@ class RaftPeer(Actor):
 
     @handles(LinkDown)
     def _on_link_down(self, message: LinkDown) -> None:
+        """Note that the connection to a machine is lost. If it was the leader, Raft begins an election early."""
         self.replica.heard.pop(message.machine, None)
         self.replica.raft.unreachable(message.machine)
         self.compaction.link_down(message.machine)
 
     def _connect(self) -> None:
-        """Keep links to all members."""
-        config = self._connected = self.replica.raft.config
-        known = {member: info[1] for member, info in config.info if member in config.everyone}
-        known = known or dict(self.replica.settings.seeds)
-        known.pop(self.replica.machine, None)
-        known.pop(EXTERNAL, None)
-        self._ports.net.set_peers(known)
+        """Give the network the addresses of all other members, so that it keeps connections to them.
+
+        A host that has just joined has no Raft configuration yet, and uses the seed addresses from its settings.
+        """
+        config = self.replica.raft.config
+        self._connected_config = config
+        # A member's info consists of its name, its transport address and its client URL.
+        addresses = {member: info[1] for member, info in config.info if member in config.everyone}
+        if not addresses:
+            addresses = dict(self.replica.settings.seeds)
+        addresses.pop(self.replica.machine, None)
+        addresses.pop(EXTERNAL, None)
+        self._ports.net.set_peers(addresses)
 
     def _publish(self) -> None:
-        """Announce a new leader or term to this host's actors and this peer's parts."""
-        replica, raft = self.replica, self.replica.raft
+        """If the leader or the term has changed, announce that to this host's actors and to this peer's parts.
+
+        A quarantined peer that finds itself elected passes the leadership on at once.
+        """
+        replica = self.replica
+        raft = replica.raft
         current = (raft.leader, raft.term)
         if current == self._published:
             return
@@ -361,7 +427,11 @@ class RaftPeer(Actor):
             self._on_transfer(TransferLeadership())
 
     def _restored(self, meta: Meta, store: Store, leader: str) -> None:
-        """Continue from a snapshot of the leader that is now on disk."""
+        """Switch to the store of a snapshot that the leader has sent, once that snapshot is on disk.
+
+        The entries that the snapshot covers are never applied here one by one. Proposals in flight therefore fail with
+        an unknown outcome, and all watches end, so that their subscribers read their ranges again.
+        """
         self._last_tick = self.now()
         self.replica.raft.restored(meta.index, meta.term, meta.config, leader)
         for image in list(self.replica.store.images):
@@ -377,36 +447,48 @@ class RaftPeer(Actor):
         self.kick()
 
     def metrics(self) -> Iterator[Sample]:
-        """See :mod:`actors.replica.metrics`."""
+        """Return the metrics of Raft and the store, which :mod:`actors.replica.metrics` defines."""
         return replica_metrics(self.replica, len(self.proposals), len(self.watches))
 
     # -- writes and reads ---------------------------------------------------------------------
 
     @handles(Propose)
     def _on_propose(self, message: Propose) -> Promise:
+        """Submit a command to the log. The reply is its result, once it is committed and applied on this peer.
+
+        A quarantined peer accepts only ``blind`` commands, which do not depend on the content of its store.
+        """
         if not message.blind:
             self.replica.check_quarantine()
         return self.proposals.propose(message)
 
     @handles(Forward)
     def _on_forward(self, message: Forward) -> bool:
+        """Accept the commands that a follower forwards to this leader, and reply whether they were accepted."""
         return self.proposals.take(message)
 
     @handles(Range)
     def _on_range(self, message: Range) -> Any:
+        """Read a range of keys, and reply with the store's current revision and the items."""
+
         def read(store: Store) -> Any:
-            found = store.range(message.key, message.end, message.revision, message.limit)
-            return store.revision, found
+            items = store.range(message.key, message.end, message.revision, message.limit)
+            return store.revision, items
 
         return self._on_query(Query(read, message.linearizable))
 
     @handles(Query)
     def _on_query(self, message: Query) -> Any:
+        """Reply with the result of a function of the store. A linearizable query first waits for a read index."""
         self.replica.check_quarantine()
         return self.reads.query(message)
 
     @handles(ReadIndex)
     def _on_read_index(self, _: ReadIndex) -> Promise:
+        """Reply with the log index that a follower must have applied before it serves a linearizable read.
+
+        Only the leader replies with an index, after a quorum has confirmed that it still leads.
+        """
         promise = Promise()
         if self.replica.leads:
             self.reads.queue(promise.reply, promise.fail, ANSWER_S_MAX)
@@ -416,15 +498,18 @@ class RaftPeer(Actor):
 
     @handles(Watch)
     def _on_watch(self, message: Watch) -> Watching:
+        """Start a watch on a range of keys, and reply with its ID and the store's current revision."""
         self.replica.check_quarantine()
         return self.watches.add(message)
 
     @handles(WatchProgress)
     def _on_watch_progress(self, message: WatchProgress) -> int:
+        """Reply with the revision up to which a watch's events were sent, or 0 if the watch has ended."""
         return self.watches.progress(message.watch)
 
     @handles(WatchesProgress)
     def _on_watches_progress(self, message: WatchesProgress) -> list[int]:
+        """Reply with the progress of several watches, each as for :class:`WatchProgress`."""
         return [self.watches.progress(watch) for watch in message.watches]
 
     @handles(Unwatch)
@@ -433,16 +518,23 @@ class RaftPeer(Actor):
 
     @handles(Save)
     async def _on_save(self, _: Save) -> list[bytes]:
+        """Reply with a backup of the store as snapshot chunks, after a quorum has confirmed that it is up to date."""
         self.replica.check_quarantine()
         await self.reads.confirmed(SAVE_S)
         return await self.snapshots.back_up()
 
     @handles(WantSnapshot)
     def _on_want_snapshot(self, message: WantSnapshot) -> None:
+        """Send a snapshot to a member that prefers one to replaying a long log."""
         self.snapshots.send(message.member)
 
     @handles(SnapshotChunk)
     def _on_snapshot_chunk(self, message: SnapshotChunk) -> int | Promise:
+        """Receive a chunk of the leader's snapshot, and reply with the progress of the transfer.
+
+        The snapshot is refused if this host's log has diverged from an external etcd's, because installing it would
+        discard committed writes.
+        """
         if self.committed is not None and self.committed.has_diverged:
             raise ReplicaError(CORRUPT, DIVERGED)
         return self.snapshots.take(message)
@@ -451,22 +543,29 @@ class RaftPeer(Actor):
 
     @handles(KeepAlive)
     async def _on_keep_alive(self, message: KeepAlive) -> Any:
+        """Renew leases and reply with their TTLs. Only the leader tracks their expiry, so a follower forwards this."""
         if not self.replica.leads:
             return await self._ask_leader(message)
         return await self.expiry.keep_alive(message.leases)
 
     @handles(TimeToLive)
     async def _on_time_to_live(self, message: TimeToLive) -> Any:
+        """Reply with a lease's remaining and granted time in milliseconds. A follower forwards this to the leader."""
         if not self.replica.leads:
             return await self._ask_leader(message)
         return self.expiry.time_to_live(message.lease)
 
     @handles(Silent)
     def _on_silent(self, message: Silent) -> set[int]:
+        """Reply with the leases whose renewal is overdue, so that the scheduler can detect an outage early."""
         return self.expiry.overdue(message.seconds, message.share)
 
     async def _ask_leader(self, message: Any) -> Any:
-        """Forward a request to the leader; raises :class:`ReplicaError` with the leader's reason."""
+        """Forward a request to the leader and return its reply.
+
+        Raises :class:`ReplicaError`, with the leader's own code if that is in ``REFUSALS``. Any other failure,
+        including a timeout, has the code ``NO_LEADER``.
+        """
         leader = self.replica.raft.leader
         if not leader:
             raise ReplicaError(NO_LEADER, "no leader is known")
@@ -481,26 +580,39 @@ class RaftPeer(Actor):
 
     @handles(ChangeConfig)
     async def _on_change_config(self, message: ChangeConfig) -> Any:
+        """Change the cluster's membership, and reply once that is committed. A follower forwards this to the leader."""
         if self.replica.leads:
             return await self.membership.change(message)
         return await self._ask_leader(ForwardedChange(message.change, message.member, list(message.info)))
 
     @handles(ForwardedChange)
     async def _on_forwarded_change(self, message: ForwardedChange) -> Any:
+        """Handle a membership change that a follower has forwarded as if it had been requested here."""
         name, address, url = message.info
         return await self._on_change_config(ChangeConfig(message.change, message.member, (name, address, url)))
 
     @handles(StillMember)
     async def _on_still_member(self, message: StillMember) -> int:
+        """Reply with the log index at which a member was removed, or 0 if it is not known to have been removed."""
         return await self.membership.removed_at(message.member)
 
     @handles(TransferLeadership)
     def _on_transfer(self, message: TransferLeadership) -> None:
+        """Transfer leadership to the requested voter, or else to the responsive voter with the most complete log.
+
+        Nothing happens if this peer is not the leader, or if there is no such voter.
+        """
         raft = self.replica.raft
         if not self.replica.leads:
             return
-        hosts = ((p.match, peer) for peer, p in raft.progress.items() if p.active and peer in raft.config.hosts)
-        target = message.to or max(hosts, default=(0, ""))[1]
+        target = message.to
+        if not target:
+            candidates = (
+                (progress.match, peer)
+                for peer, progress in raft.progress.items()
+                if progress.active and peer in raft.config.hosts
+            )
+            _, target = max(candidates, default=(0, ""))
         if target:
             raft.transfer(target)
             self.kick()
@@ -509,24 +621,36 @@ class RaftPeer(Actor):
 
     @handles(HearsLeader)
     def _on_hears_leader(self, _: HearsLeader) -> bool:
+        """Reply whether this peer has recently heard from a leader."""
         return self.replica.raft.hears_leader
 
     @handles(StateHash)
     def _on_state_hash(self, _: StateHash) -> list[int]:
+        """Reply with the store's revision and hash, by which replicas are compared, and the log time in milliseconds.
+
+        The log time is the clock against which TTLs are measured. It is reported as 0 while this peer does not know it.
+        """
         now_ms = self.replica.log_time_ms()
-        return [self.replica.store.revision, self.replica.store.hash, now_ms if self.replica.log_clock.is_known else 0]
+        if not self.replica.log_clock.is_known:
+            now_ms = 0
+        return [self.replica.store.revision, self.replica.store.hash, now_ms]
 
     @handles(CompareLog)
     def _on_compare_log(self, message: CompareLog) -> None:
+        """Check whether the log in the external etcd still contains an entry that this host knows to be committed."""
         if self.committed is not None:
             self.committed.compare(message)
 
     @handles(Quarantine)
     def _on_quarantine(self, message: Quarantine) -> None:
+        """Enter quarantine, because another peer has found that this store differs from the majority's."""
         self.quarantine(message.revision)
 
     def quarantine(self, revision: int) -> None:
-        """Refuse clients, because this store differs from the majority's.  The peer still replicates the log."""
+        """Stop serving clients and give up leadership, because this store differs from the majority's at a revision.
+
+        The peer goes on replicating the log, so it still counts towards the quorum.
+        """
         if not self.replica.quarantine:
             self.replica.quarantine = (
                 f"this peer's store differs from the others' at revision {revision}: it serves nobody; "
@@ -537,4 +661,5 @@ class RaftPeer(Actor):
 
     @handles(Status)
     def _on_status(self, _: Status) -> ReplicaStatus:
+        """Reply with this peer's view of the cluster: its role, the leader, the members and the log's progress."""
         return self.replica.status()
