@@ -7,7 +7,7 @@ Such a cluster has none of the original's units, addresses or targets.  The comm
 from __future__ import annotations
 
 from fleet.rebuild.problems import rebuild_command
-from fleet.rebuild.records import REBUILD, Rebuild, is_held
+from fleet.rebuild.records import REBUILD, Rebuild, RebuildStage, is_held
 from kernel.errors import Failed
 
 from .call import Call
@@ -29,6 +29,12 @@ HELD_VERBS = frozenset(
         volume.INIT_REPOSITORY,
     )
 )
+
+
+async def is_being_rebuilt(call: Call) -> bool:
+    """Return whether this cluster has a rebuild that is not finished."""
+    item = await call.read(lambda store: store.live.get(REBUILD))
+    return item is not None and Rebuild.load(item.value).stage is not RebuildStage.FINISHED
 
 
 async def refuse_while_held(call: Call) -> None:

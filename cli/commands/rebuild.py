@@ -12,11 +12,14 @@ import msgspec
 from actors.operator.verbs import rebuild as verbs
 from fleet.cluster.keyring import Keyring
 from fleet.rebuild.records import CONFIRMATION, RebuildStage
+from fleet.rebuild.settings import with_repositories
+from fleet.settings.spelling import masked
 from fleet.volumes import backups
+from kernel.text import decode
 
 from ..output import show
 from ..output.show import Answer
-from ..session import FAILED, USAGE, ClientSession, die, warn
+from ..session import FAILED, USAGE, ClientSession, die
 from .app_backups import REPOSITORY_S
 from .options import answers, pass_session
 from .settings import read_settings_file
@@ -41,6 +44,7 @@ _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
     help="Confirm that the old cluster no longer runs. Then everything starts here, and takes over its addresses.",
 )
 @click.option("--verify", is_flag=True, help="Start each application's backup in a temporary, sealed clone.")
+@click.option("--skip", "skipped", multiple=True, metavar="APP", help="Do not restore this application. Repeatable.")
 @click.option("--show-settings", is_flag=True, help="Print the saved settings, and change nothing.")
 @click.option(
     "--settings", "settings_file", type=click.File("rb"), help="Apply this file instead of the saved settings."
@@ -57,6 +61,7 @@ def cluster_rebuild(
     snapshot: str,
     is_confirmed: bool,
     verify: bool,
+    skipped: tuple[str, ...],
     show_settings: bool,
     settings_file: BinaryIO | None,
 ) -> Answer:
@@ -90,23 +95,24 @@ def cluster_rebuild(
         session, repository, _credentials(password_file, s3_access_key_id, s3_secret_file), keyring, snapshot
     )
     if show_settings:
-        return Answer(msgspec.to_builtins(lost.settings), *file.dump(lost.settings).splitlines())
+        shown = with_repositories(lost.settings, masked)
+        return Answer(msgspec.to_builtins(shown), *file.dump(shown).splitlines())
+    if unknown := sorted(set(skipped).difference(lost.state.applications)):
+        die(show.cell(f"--skip {unknown[0]}: the lost cluster had no such application"), USAGE)
     found = msgspec.to_builtins(report.found(lost))
     if not click.get_current_context().params["as_json"]:
         show.table(found, report.COLUMNS)
         sys.stdout.flush()
-    rebuilder = Rebuilder(session, target, lost, own_settings or lost.settings)
+    rebuilder = Rebuilder(session, target, lost, own_settings, skipped)
     verified: list[str] = []
     if stage is not RebuildStage.FINISHED:
         rebuilder.check()
-        if rebuilder.loses_replication:
-            warn("warning: replicated storage needs three voters, so the volumes will be local to one machine")
         rebuilder.prepare()
         if is_confirmed:
             rebuilder.take_over()
         elif verify:
             verified = rebuilder.verify()
-    missing = list(report.missing(lost, session.fetch(verbs.EXAMINE.query(), REPOSITORY_S)))
+    missing = list(report.missing(lost, session.fetch(verbs.EXAMINE.query(), REPOSITORY_S), skipped))
     data = {"found": found, "verified": verified, "failed": rebuilder.failures, "held": not is_confirmed}
     lines = [f"the backup of {name} starts in a sealed clone" for name in verified]
     lines += _about_missing(missing, is_confirmed)
@@ -122,7 +128,7 @@ def cluster_rebuild(
 
 def _read_keyring(path: Path) -> Keyring:
     try:
-        keyring = Keyring(path.read_text(errors="replace"))
+        keyring = Keyring(decode(path.read_bytes()))
     except ValueError as error:
         die(f"--recovery-key {path}: {error}", USAGE)
     if not keyring.keys:

@@ -12,11 +12,15 @@ from actors.operator.verbs import rebuild as verbs
 from brain import snapshot
 from brain.store import Store, prefix_end
 from brain.wal import DamagedLogError
-from fleet.apps.backups.catalog import MANIFEST, AppBackup, application_of
+from fleet.apps.backups.catalog import MANIFEST, AppBackup, application_of, backups_of
+from fleet.apps.backups.tasks import WHOLE_CLUSTER
 from fleet.cluster.keyring import Keyring, SecretError
 from fleet.rebuild import catalog, envelope
 from fleet.rebuild.contents import SavedState
+from fleet.rebuild.settings import with_repositories
 from fleet.records import ACCESS, SECRETS, Access, key_of, name_in
+from fleet.settings.model import Settings
+from fleet.settings.spelling import masked
 from fleet.unitfile import secrets
 from fleet.volumes import backups
 from kernel.backups import Snapshot
@@ -24,7 +28,7 @@ from runners.restic import layout
 
 from ..commands.app_backups import REPOSITORY_S
 from ..output import show
-from ..session import FAILED, ClientSession, die
+from ..session import FAILED, USAGE, ClientSession, die
 
 #: Seconds by which the time of a backup in the repository may differ from the authenticated one.
 _TIME_ERROR_S = 1.0
@@ -38,11 +42,19 @@ class SavedApplication:
     repository: str
     backup: AppBackup | None
     problem: str = ""
+    #: whether it has backups, or may have some, although none could be chosen
+    may_have_backups: bool = False
 
-    def volume_sizes(self) -> list[int]:
+    @property
+    def is_expected(self) -> bool:
+        """Whether the rebuild is incomplete without it."""
+        return self.backup is not None or self.may_have_backups
+
+    def volume_sizes(self) -> dict[str, int]:
         """Return the bytes of each volume.  Backups of earlier versions have not recorded them, and count as empty."""
-        parts = self.backup.volumes.values() if self.backup is not None else ()
-        return [found.size if (found := layout.of_snapshot(part)) is not None else 0 for part in parts]
+        parts = self.backup.volumes if self.backup is not None else {}
+        layouts = {volume: layout.of_snapshot(part) for volume, part in parts.items()}
+        return {volume: found.size if found is not None else 0 for volume, found in layouts.items()}
 
 
 class LostCluster:
@@ -56,14 +68,26 @@ class LostCluster:
         self.keyring = keyring
         self._credentials = dict(credentials)
         self._listings = {repository: self._list(repository, self._credentials)}
+        self._unreadable: set[str] = set()
         try:
             self.backup = catalog.choose(self._listings[repository], keyring.keys, wanted)
         except ValueError as error:
             die(show.cell(str(error)), FAILED)
         self.header, self._store = self._read()
         self.state = SavedState(partial(_lasting, self._store))
-        self.settings = read_settings(self._store)
+        #: where the lost cluster knew this repository; it may have been moved or copied since
+        self.former_address = self.state.repository_of(WHOLE_CLUSTER) or repository
+        #: These have the passwords in the addresses of repositories, so they must not be shown.
+        self.settings = with_repositories(read_settings(self._store), self._present_address)
         self.applications = [self._find_application(name) for name in self.state.applications]
+
+    def _present_address(self, saved: str) -> str:
+        return self.repository if saved.rstrip("/") == self.former_address.rstrip("/") else saved
+
+    def with_passwords(self, settings: Settings) -> Settings:
+        """Put the saved passwords back into the addresses that ``--show-settings`` has masked."""
+        addresses = {masked(address): address for address in self._listings}
+        return with_repositories(settings, lambda address: addresses.get(address, address))
 
     def _list(self, repository: str, credentials: dict[str, bytes]) -> list[Snapshot]:
         return self._session.fetch(verbs.LIST.query(repository, credentials), REPOSITORY_S)
@@ -92,13 +116,16 @@ class LostCluster:
         return bytes(content)
 
     def _find_application(self, name: str) -> SavedApplication:
-        repository = self.state.repository_of(name) or self.repository
+        repository = self._present_address(self.state.repository_of(name)) or self.repository
         if repository not in self._listings:
             self._listings[repository] = self._list_other(repository)
+        if repository in self._unreadable:
+            return SavedApplication(name, repository, None, "its repository cannot be read", may_have_backups=True)
+        snapshots = self._listings[repository]
         try:
-            backup = catalog.choose_for_application(self._listings[repository], name, self.header.cluster)
+            backup = catalog.choose_for_application(snapshots, name, self.header.cluster)
         except ValueError as error:
-            return SavedApplication(name, repository, None, str(error))
+            return SavedApplication(name, repository, None, str(error), bool(backups_of(snapshots, name)))
         return SavedApplication(name, repository, backup)
 
     def _list_other(self, repository: str) -> list[Snapshot]:
@@ -106,8 +133,9 @@ class LostCluster:
         try:
             return self._list(repository, self._credentials_of(repository))
         except SystemExit as ended:
-            if ended.code != FAILED:
+            if ended.code not in (FAILED, USAGE):
                 raise
+            self._unreadable.add(repository)
             return []
 
     def _credentials_of(self, repository: str) -> dict[str, bytes]:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from msgspec import Struct
 
 from actors.operator.access import FOUNDER
 from actors.operator.verbs.rebuild import Target
 from fleet.apps.backups.parts import oldest_data
+from fleet.settings.model import AppSettings
 from fleet.sizes import format_size
 from fleet.troubles import losses
 from fleet.troubles.report import some
@@ -54,7 +55,7 @@ def found(lost: LostCluster) -> list[FoundPart]:
 def _found_application(app: SavedApplication) -> FoundPart:
     if app.backup is None:
         return FoundPart(app.name, "", None, app.problem)
-    details = [f"release {app.backup.release}, {format_size(sum(app.volume_sizes()))}"]
+    details = [f"release {app.backup.release}, {format_size(sum(app.volume_sizes().values()))}"]
     if app.backup.unsafe:
         details.append(f"unsafe: {app.backup.unsafe}")
     if app.backup.omits_data:
@@ -62,12 +63,11 @@ def _found_application(app: SavedApplication) -> FoundPart:
     return FoundPart(app.name, app.backup.id, oldest_data(app.backup), "; ".join(details))
 
 
-def missing(lost: LostCluster, target: Target) -> Iterator[MissingPart]:
+def missing(lost: LostCluster, target: Target, skipped: Collection[str]) -> Iterator[MissingPart]:
     """List what the backups do not hold, or this cluster cannot take."""
     for app in lost.applications:
-        if app.backup is None and app.name not in target.applications:
-            restore = argosy("app", "restore", app.name, without_password(app.repository))
-            yield MissingPart(f"the application {app.name} ({app.problem}); deploy it, or choose a backup", restore)
+        if app.name not in target.applications and (app.backup is None or app.name in skipped):
+            yield from _missing_application(lost, app, app.name in skipped)
     for name in lost.unknown_applications():
         if name not in target.applications:
             what = f"the application {name}, which was backed up after the cluster's state"
@@ -83,6 +83,18 @@ def missing(lost: LostCluster, target: Target) -> Iterator[MissingPart]:
         yield MissingPart(f"the credentials of {name}", problem.fix)
     if not target.is_key_saved:
         yield MissingPart("a copy of this cluster's new recovery key", "argosy secret recovery-key > recovery.key")
+
+
+def _missing_application(lost: LostCluster, app: SavedApplication, is_skipped: bool) -> Iterator[MissingPart]:
+    command = argosy("app", "deploy", "PATH", "--name", app.name)
+    if app.is_expected:
+        command = argosy("app", "restore", app.name, without_password(app.repository))
+    yield MissingPart(f"the application {app.name} ({app.problem or 'it was skipped'})", command)
+    is_resumed_later = app.is_expected and not is_skipped
+    saved = lost.settings.applications.get(app.name, AppSettings())
+    if not is_resumed_later and (saved.backup or saved.updates or saved.routes or saved.volumes):
+        what = f"the settings of {app.name}; apply its section of what --show-settings prints"
+        yield MissingPart(what, argosy("cluster", "apply", "FILE"))
 
 
 def _missing_settings(lost: LostCluster, target: Target) -> Iterator[MissingPart]:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+import re
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from functools import partial
 from typing import TypeVar
@@ -13,16 +14,27 @@ from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import app_backup, app_clone
 from actors.operator.verbs import rebuild as verbs
 from actors.operator.verbs import secret as secret_verbs
+from actors.operator.verbs import storage as storage_verbs
 from actors.operator.verbs.app_backup import Task
 from actors.pace import batches
 from fleet.rebuild import capacity
 from fleet.rebuild.records import Rebuild, RebuildStage
-from fleet.settings.model import AppSettings, NetworkSettings, Settings, StorageSettings, supplied_secrets
+from fleet.rebuild.settings import with_secret_names
+from fleet.settings.model import (
+    AppSettings,
+    IngressSettings,
+    NetworkSettings,
+    Settings,
+    StorageSettings,
+    exported_name,
+    supplied_secrets,
+)
 from fleet.storage.cluster import COPIES
 from fleet.volumes.backups import without_password
 
 from ..commands.app_backups import REPOSITORY_S, task_outcome
 from ..commands.app_clone import await_clone
+from ..output.show import cell
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from ..settings.applying import apply_steps, plan_settings, show_plan
 from .lost_cluster import LostCluster, SavedApplication
@@ -35,46 +47,108 @@ _COPY_COUNT_MAX = 100
 _COPY_BYTES_MAX = 512 * 1024
 #: Seconds after which the cluster removes a clone that an interrupted check has left.
 _CLONE_S = 12 * 3600.0
+_CLONE_NAME = re.compile(r"check[0-9a-f]{8}")
+#: The prefix of the secrets that hold a saved token or URL while it is being applied.
+_TEMPORARY = "argosy-rebuild-"
 
 
 class Rebuilder:
     """Turns a new cluster into a lost one."""
 
-    def __init__(self, session: ClientSession, target: verbs.Target, lost: LostCluster, settings: Settings) -> None:
+    def __init__(
+        self,
+        session: ClientSession,
+        target: verbs.Target,
+        lost: LostCluster,
+        own_settings: Settings | None,
+        skipped: Collection[str],
+    ) -> None:
+        """``own_settings`` take the place of the saved ones, and the applications in ``skipped`` are not restored."""
         self._session = session
         self._target = target
         self._lost = lost
-        self._settings = settings
+        self._has_own_settings = own_settings is not None
+        self._settings = lost.with_passwords(own_settings) if own_settings is not None else lost.settings
         self._stage = target.rebuild.stage if target.rebuild is not None else RebuildStage.HELD
-        self._waiting = [app for app in lost.applications if app.backup and app.name not in target.applications]
+        self._expected = [app for app in lost.applications if app.is_expected and app.name not in skipped]
+        self._waiting = [app for app in self._expected if app.backup and app.name not in target.applications]
         self._storage_size = 0
+        #: whether the lost cluster had replicated storage, and this one has too few voters for that
+        self._loses_replication = False
         #: what has failed, and can be tried again by repeating the command
         self.failures: list[str] = []
-        #: whether the lost cluster had replicated storage, and this one has too few voters for that
-        self.loses_replication = False
 
     def check(self) -> None:
-        """Exit, before anything is changed, if a program is missing or the data cannot fit."""
-        target, storage = self._target, self._settings.storage
-        volumes = [size for app in self._waiting for size in app.volume_sizes()]
-        lacks_storage = storage is not None and target.storage_room is None
+        """Exit before any change if a program is missing, the data cannot fit, or something is in its way."""
+        if self._target.is_storage_changing:
+            warn("waiting for the replicated storage")
+            self._session.call(storage_verbs.ENABLE(), REPOSITORY_S)
+        ingress = self._settings.ingress or IngressSettings()
+        is_vrrp = ingress.floating is not None and ingress.floating.provider in (None, "vrrp")
+        addresses = ingress.floating.addresses if ingress.floating is not None and is_vrrp else ()
+        self._target = target = self._session.fetch(verbs.EXAMINE.query(list(addresses or ())), REPOSITORY_S)
+        lacks_storage = self._settings.storage is not None and target.storage_room is None
         enables_storage = lacks_storage and sum(machine.is_voter for machine in target.machines) >= COPIES
-        self.loses_replication = lacks_storage and not enables_storage
-        needs = self._lost.state.has_containers(), self._settings.ingress is not None, enables_storage
-        problems = list(capacity.missing_programs(target.machines, *needs))
+        self._loses_replication = lacks_storage and not enables_storage
+        problems = list(self._obstacles())
+        problems += capacity.missing_programs(
+            target.machines,
+            needs_engine=self._lost.state.has_containers(),
+            needs_ingress=self._settings.ingress is not None,
+            needs_storage=enables_storage,
+            needs_lego=ingress.acme is not None and bool(ingress.acme.dns),
+        )
         try:
-            if storage is not None and enables_storage:
-                self._storage_size = capacity.storage_size(target.machines, volumes, storage.size or 0)
-            elif target.storage_room is not None:
-                capacity.check_room(target.storage_room, volumes)
-            else:
-                capacity.check_disks(target.machines, volumes)
+            self._check_space(enables_storage)
         except ValueError as error:
             problems.append(str(error))
         for problem in problems:
-            warn(problem)
+            warn(cell(problem))
         if problems:
             die("nothing was changed", FAILED)
+        for warning in self._warnings():
+            warn(cell(f"warning: {warning}"))
+
+    def _obstacles(self) -> Iterator[str]:
+        """Say what an administrator has set up in the new cluster that a rebuild must not build on."""
+        former = self._lost.state.storage()
+        if former is not None and self._target.external_pool == (former.fsid, former.pool):
+            yield (
+                f"this cluster is connected to the old cluster's pool {former.pool}; "
+                "run 'argosy storage disable', and connect a new pool"
+            )
+        if self._stage is not RebuildStage.HELD:
+            return
+        for name in (app.name for app in self._expected if app.name in self._target.applications):
+            yield (
+                f"{name} has been deployed in this cluster, so its backup would not be restored; "
+                f"run 'argosy app remove {name} --volumes', or keep it with --skip {name}"
+            )
+
+    def _check_space(self, enables_storage: bool) -> None:
+        """Choose the size of a new storage; raises ``ValueError`` if the volumes cannot fit."""
+        target = self._target
+        sizes = {volume: size for app in self._waiting for volume, size in app.volume_sizes().items()}
+        has_storage = enables_storage or target.storage_room is not None
+        were_replicated = self._lost.state.replicated_volumes() if has_storage else set()
+        replicated = [size for volume, size in sizes.items() if volume in were_replicated]
+        local = [size for volume, size in sizes.items() if volume not in were_replicated]
+        capacity.check_disks(target.machines, local)
+        if self._settings.storage is not None and enables_storage:
+            former = self._settings.storage.size or 0
+            self._storage_size = capacity.storage_size(target.machines, replicated, former, max(local, default=0))
+        elif target.storage_room is not None:
+            capacity.check_room(target.storage_room, replicated)
+
+    def _warnings(self) -> Iterator[str]:
+        lost = self._lost
+        if self._loses_replication:
+            yield "replicated storage needs three voters, so the volumes will be local to one machine"
+        if self._target.floating_problem:
+            yield f"these machines cannot take over the floating address: {self._target.floating_problem}"
+        former, present = without_password(lost.former_address), without_password(lost.repository)
+        if former.rstrip("/") != present.rstrip("/") and not self._has_own_settings:
+            yield f"the rebuilt cluster writes its backups to {present}, not to {former}; --settings can change that"
 
     def prepare(self) -> None:
         """Put the cluster on hold, and give it what reaches no other: metadata, a private network and storage."""
@@ -88,20 +162,33 @@ class Rebuilder:
         self._try_settings("the private network", Settings(network=settings.network))
         if settings.storage is not None and self._storage_size:
             warn("enabling the replicated storage")
-            storage = StorageSettings(size=self._storage_size, sync=settings.storage.sync)
-            self._apply(Settings(network=NetworkSettings(), storage=storage))
+            self._apply(Settings(network=NetworkSettings(), storage=StorageSettings(size=self._storage_size)))
+        if settings.storage is not None and not self._loses_replication:
+            self._try_settings("the storage's settings", Settings(storage=StorageSettings(sync=settings.storage.sync)))
 
     def verify(self) -> list[str]:
         """Start each application's backup in a sealed clone, one at a time; returns those that have come up."""
+        self._remove_earlier_clones()
+        self._note_unchosen(self._target.applications)
         return [
             app.name for app in self._waiting if self._attempt(f"the clone of {app.name}", partial(self._clone, app))
         ]
 
+    def _remove_earlier_clones(self) -> None:
+        """Remove the clones that a failed or interrupted rehearsal has left.  They would take the space."""
+        for row in self._session.call(app_verbs.LIST()):
+            if row.get("clone_of") and _CLONE_NAME.fullmatch(row["app"]):
+                self._remove_clone(row["app"])
+
+    def _note_unchosen(self, present: Collection[str]) -> None:
+        """Count it as a failure that an administrator must still choose the backup of an application."""
+        for app in self._expected:
+            if app.backup is None and app.name not in present:
+                self.failures.append(f"finding a backup of {app.name} (--skip {app.name} goes on without it)")
+
     def _clone(self, app: SavedApplication) -> bool:
         assert app.backup is not None
         name = f"check{app.backup.id[:8]}"
-        if any(row["app"] == name for row in self._session.call(app_verbs.LIST())):  # of an earlier attempt
-            self._remove_clone(name)
         query = app_clone.CREATE.query(app.name, name, _CLONE_S, app.backup.id, app.repository)
         await_clone(self._session, self._session.fetch(query, REPOSITORY_S), is_quiet=True)
         self._remove_clone(name)
@@ -113,6 +200,8 @@ class Rebuilder:
     def take_over(self) -> None:
         """End the hold, and restore everything.  Visitors are steered here only once the applications run."""
         settings = self._settings
+        if self._stage is RebuildStage.HELD:
+            self._remove_earlier_clones()
         self._session.call(verbs.ADVANCE(RebuildStage.CONFIRMED))
         if not self._stage.has_reached(RebuildStage.COPIED):
             self._copy_records()
@@ -122,6 +211,7 @@ class Rebuilder:
         for group in batches(self._waiting, lambda _: 0, _RESTORES_MAX, 1):
             self._restore(group)
         restored = self._examine().applications
+        self._note_unchosen(restored)
         self._try_settings("the floating address or the DNS records", Settings(ingress=settings.ingress))
         for name, app in settings.applications.items():
             if name in restored:
@@ -129,7 +219,7 @@ class Rebuilder:
         self._try_settings("the cluster's settings", Settings(cluster=settings.cluster))
         self._try_settings("the system updates", Settings(system_updates=settings.system_updates))
         self._try_settings("the notifications", Settings(notifications=settings.notifications))
-        if all(app.name in restored for app in self._waiting):  # a later rebuild must not start from half a cluster
+        if all(app.name in restored for app in self._expected):  # a later rebuild must not start from half a cluster
             self._try_settings("the cluster's backups", Settings(backup=settings.backup))
         elif settings.backup is not None:
             self.failures.append("the cluster's backups, which resume once all applications are restored")
@@ -138,7 +228,7 @@ class Rebuilder:
 
     def _resume(self, name: str, app: AppSettings) -> None:
         """Apply an application's settings.  Its backups resume even if a volume cannot be stored as it was."""
-        if app.volumes and not self.loses_replication:
+        if app.volumes and not self._loses_replication:
             volumes = AppSettings(volumes=app.volumes)
             self._try_settings(f"the volumes of {name}", Settings(applications={name: volumes}))
         self._try_settings(f"the settings of {name}", Settings(applications={name: replace(app, volumes={})}))
@@ -171,24 +261,32 @@ class Rebuilder:
             self._attempt(subject, partial(self._apply, settings))
 
     def _apply(self, settings: Settings) -> None:
-        with self._credentials_for(settings):
-            plan = plan_settings(self._session, settings)
+        with self._saved_credentials(settings) as names:
+            plan = plan_settings(self._session, with_secret_names(settings, names))
             apply_steps(self._session, plan.steps)
         if plan.pending:
             show_plan(replace(plan, steps=[]), err=True)
 
     @contextmanager
-    def _credentials_for(self, settings: Settings) -> Iterator[None]:
-        """Provide the tokens and URLs that settings name as ordinary secrets, while they are being applied."""
-        supplied = {name: self._lost.secret(stored) for stored, name in supplied_secrets(settings).items()}
-        temporary = {name: value for name, value in supplied.items() if value and self._lost.secret(name) is None}
-        for name, value in temporary.items():
-            self._session.call(secret_verbs.SET(name=name, value=value))
+    def _saved_credentials(self, settings: Settings) -> Iterator[dict[str, str]]:
+        """Store the saved tokens and URLs as ordinary secrets for a while; yields those by the names in the settings.
+
+        An administrator's own file may name a secret of this cluster instead, as it may for ``cluster apply``.
+        """
+        supplied = supplied_secrets(settings)
+        present: set[str] = set()
+        if supplied and self._has_own_settings:
+            present = {row["name"] for row in self._session.call(secret_verbs.LIST())}
+        names: dict[str, str] = {}
         try:
-            yield
+            for stored, name in supplied.items():
+                if name == exported_name(stored) and name not in present and (value := self._lost.secret(stored)):
+                    self._session.call(secret_verbs.SET(name=_TEMPORARY + name, value=value))
+                    names[name] = _TEMPORARY + name
+            yield names
         finally:
-            for name in temporary:
-                self._session.call(secret_verbs.DELETE(name=name))
+            for temporary in names.values():
+                self._session.call(secret_verbs.DELETE(name=temporary))
 
     def _attempt(self, subject: str, step: Callable[[], _Result]) -> _Result | None:
         """Take a step whose failure should not hold up the others.  It has printed its error by then."""

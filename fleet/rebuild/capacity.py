@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
-from ..programs import HAPROXY
+from ..programs import HAPROXY, LEGO
 from ..sizes import format_size
 from ..storage.cluster import OVERHEAD_BYTES, USABLE_SHARE
 from ..storage.membership import DEFAULT_SIZE_MAX, GIB, SIZE_MIN, SPARE_BYTES
@@ -28,16 +28,26 @@ class NewMachine(Struct, frozen=True):
 
 
 def missing_programs(
-    machines: Sequence[NewMachine], needs_engine: bool, needs_ingress: bool, needs_storage: bool
+    machines: Sequence[NewMachine],
+    needs_engine: bool,
+    needs_ingress: bool,
+    needs_storage: bool,
+    needs_lego: bool = False,
 ) -> Iterator[str]:
     """Say which programs must be installed first."""
     if needs_engine and not any(machine.has_engine for machine in machines):
         yield "no machine runs Docker; 'argosy machine add --docker' installs it"
-    if needs_ingress and all(m.programs is not None and HAPROXY.name not in m.programs for m in machines):
+    if needs_ingress and _all_lack(machines, HAPROXY.name):
         yield "no machine has HAProxy, which the ingress needs; install the package haproxy"
+    if needs_lego and _all_lack(machines, LEGO.name):
+        yield "no machine has lego, which orders the wildcard certificates; install the package lego"
     for machine in machines:
         if needs_storage and machine.is_voter and machine.cannot_mount:
             yield f"{machine.name}: {machine.cannot_mount}; 'argosy machine add --storage' installs Ceph"
+
+
+def _all_lack(machines: Sequence[NewMachine], program: str) -> bool:
+    return all(machine.programs is not None and program not in machine.programs for machine in machines)
 
 
 def room_for(volumes: Sequence[int]) -> int:
@@ -45,17 +55,18 @@ def room_for(volumes: Sequence[int]) -> int:
     return sum(max(size, DEFAULT_SIZE) for size in volumes)
 
 
-def storage_size(machines: Sequence[NewMachine], volumes: Sequence[int], former: int) -> int:
+def storage_size(machines: Sequence[NewMachine], volumes: Sequence[int], former: int, local: int = 0) -> int:
     """Return the size of each voter's storage file; raises ``ValueError`` if the volumes cannot fit.
 
     It is the ``former`` size if the machines have the space, and otherwise the default, or more if the volumes need it.
+    ``local`` is the size of the largest volume that is not replicated, for which each voter keeps room.
     """
     needed = max(SIZE_MIN, math.ceil((room_for(volumes) / USABLE_SHARE + OVERHEAD_BYTES) / GIB) * GIB)
     known = [(machine.free, machine.name) for machine in machines if machine.is_voter and machine.free is not None]
     if not known:  # enabling the storage checks the space again
         return max(needed, former)
     free, name = min(known)
-    available = free - SPARE_BYTES - max(volumes, default=0)  # a volume is staged on the local disk
+    available = free - SPARE_BYTES - local - max(volumes, default=0)  # a volume is staged on the local disk
     if needed > available:
         raise ValueError(
             f"the replicated storage needs {format_size(needed + free - available)} on each voter, and "

@@ -35,7 +35,9 @@ from ..records import (
     name_in,
     names_in,
 )
+from ..storage.cluster import CLUSTER, StorageCluster
 from ..storage.daemons import STORAGE_UNITS
+from ..storage.volumes import REPLICATED
 from ..unitfile import pins, secrets
 from .records import unit_digest
 
@@ -84,6 +86,14 @@ class SavedState:
         for key, value in self._scan(RELEASES):
             if (application := names_in(RELEASES, key)[0]) in applications:
                 yield application, Contents.load(value)
+
+    def storage(self) -> StorageCluster | None:
+        """Return the record of the replicated storage, if there was any."""
+        return next((StorageCluster.load(value) for key, value in self._scan(CLUSTER) if key == CLUSTER), None)
+
+    def replicated_volumes(self) -> set[str]:
+        """Return the names of the volumes that were replicated."""
+        return {name_in(REPLICATED, key) for key, _ in self._scan(REPLICATED)}
 
     def has_containers(self) -> bool:
         """Return whether a unit needs a container engine."""

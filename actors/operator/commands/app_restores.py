@@ -38,6 +38,7 @@ from ...secret_keys import Encrypt
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
+from ..hold import is_being_rebuilt
 from ..verbs import deploy as deploy_verbs
 from ..verbs.app import AppArguments
 from ..verbs.app_backup import (
@@ -165,6 +166,8 @@ async def check(call: Call, args: CheckArguments) -> Checked:
     kept = sorted(used - restored.keys() - storage.path_volumes(present))
     warnings = [f"the volume {volume} is not in the backup, and stays as it is" for volume in kept]
     chosen = _storage_choices(saved, specs or present) if app_settings.has_storage(fleet) else {}
+    if await is_being_rebuilt(call):  # a volume that was local may not fit into the storage, and stays local
+        chosen = {volume: choice for volume, choice in chosen.items() if volume in saved.sync}
     replicated = app_settings.replicated_among(fleet, volumes)
     for volume in sorted(volumes.intersection(saved.sync).difference(replicated)):
         if volume not in chosen or known.copies(volume):  # a volume that exists keeps its kind

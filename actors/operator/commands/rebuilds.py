@@ -13,6 +13,7 @@ from fleet.apps.records import APPS, AppRecord
 from fleet.cluster.keyring import Keyring
 from fleet.figures.values import SAMPLE_S
 from fleet.ingress.floating import INGRESS_UNITS
+from fleet.ingress.records import IngressConfig
 from fleet.network.records import CONFIG as NETWORK_CONFIG
 from fleet.rebuild import contents
 from fleet.rebuild.capacity import NewMachine
@@ -31,13 +32,21 @@ from ...repositories import open_repository
 from ...secret_keys import Decrypt, Encrypt
 from ...storage.access import cluster_of
 from ...volume_worker import Workers
-from ..arguments import Arguments
 from ..call import Call
 from ..verbs import backup as backup_verbs
 from ..verbs.backup import ReadDumpArguments
-from ..verbs.rebuild import AdvanceArguments, BeginArguments, CopyArguments, OpenArguments, SourceArguments, Target
+from ..verbs.ingress import EnableArguments
+from ..verbs.rebuild import (
+    AdvanceArguments,
+    BeginArguments,
+    CopyArguments,
+    ExamineArguments,
+    OpenArguments,
+    SourceArguments,
+    Target,
+)
 from ..verbs.secret import RecoverArguments
-from . import secrets
+from . import ingress_front, secrets
 from .app_backups import CHECKED_MAX
 from .cluster_backups import checked_address, key_problems
 
@@ -45,7 +54,7 @@ from .cluster_backups import checked_address, key_problems
 _FIGURES_S = 2 * SAMPLE_S
 
 
-async def examine(call: Call, _: Arguments) -> Target:
+async def examine(call: Call, args: ExamineArguments) -> Target:
     """Describe this cluster; raises :class:`Failed` if it is in use, and so cannot take the place of another."""
     fleet = call.fleet
     rebuild, _guard = await _stored_rebuild(call)
@@ -68,7 +77,19 @@ async def examine(call: Call, _: Arguments) -> Target:
         applications=sorted(applications),
         is_key_saved=not await call.read(key_problems),
         time=call.wall(),
+        is_storage_changing=storage is not None and not storage.is_ready,
+        external_pool=(storage.fsid, storage.pool) if storage is not None and storage.is_external else None,
+        floating_problem=await _floating_problem(call, args.floating_addresses),
     )
+
+
+async def _floating_problem(call: Call, addresses: list[str]) -> str:
+    """Make the checks of ``ingress enable``, and store nothing."""
+    try:
+        await ingress_front.floating_of(call, None, IngressConfig(), EnableArguments(floating_addresses=addresses))
+    except (BadRequest, Failed) as error:
+        return str(error).removeprefix("nothing was changed: ")
+    return ""
 
 
 def _require_unused(call: Call) -> None:
@@ -120,7 +141,10 @@ async def list_snapshots(call: Call, args: SourceArguments) -> list[Snapshot]:
         except Exception as error:
             if code_of(error) != VolumeError.code:
                 raise
-            raise Failed(f"on {record.name}: {error}; every machine needs restic, and the repository") from None
+            remedy = "every machine needs restic, and the repository"
+            if not snapshots:
+                remedy = "check the repository's address, and its credentials such as --password-file"
+            raise Failed(f"on {record.name}: {error}; {remedy}") from None
         if snapshots and {snapshot.id for snapshot in snapshots}.isdisjoint(snapshot.id for snapshot in seen):
             shown = backups.without_password(args.repository)
             raise Failed(f"{record.name} sees another repository at {shown}; a directory must be a network share")

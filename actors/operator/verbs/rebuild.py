@@ -55,6 +55,12 @@ class OpenArguments(SourceArguments, frozen=True):
     snapshot: str = ""
 
 
+class ExamineArguments(Arguments, frozen=True):
+    """``floating_addresses``: the machines are asked whether they could share these.  They send no packet for that."""
+
+    floating_addresses: list[str] = []
+
+
 class Target(Struct, frozen=True):
     """The cluster in which a lost one is to be rebuilt."""
 
@@ -66,6 +72,9 @@ class Target(Struct, frozen=True):
     applications: list[str]  # those with a live release
     is_key_saved: bool
     time: float  # by its own clock
+    is_storage_changing: bool = False  # it is still being created, or removed
+    external_pool: tuple[str, str] | None = None  # the fsid and the pool of an external Ceph
+    floating_problem: str = ""  # why the machines could not share the addresses
 
 
 class BeginArguments(Arguments, frozen=True):
@@ -95,7 +104,7 @@ BACKUPS = Verb("cluster.backups", RepositoryArguments).answering(list[Snapshot])
 BACKUP_KEY = Verb("cluster.backup-key", Arguments).answering(BackupKey)
 
 #: These three change nothing.  ``volume.read-dump`` reads the backup that was opened.
-EXAMINE = Verb("cluster.rebuild-examine", Arguments).answering(Target)
+EXAMINE = Verb("cluster.rebuild-examine", ExamineArguments).answering(Target)
 LIST = Verb("cluster.rebuild-list", SourceArguments).answering(list[Snapshot])
 OPEN = Verb("cluster.rebuild-open", OpenArguments).answering(ReadDumpArguments)
 BEGIN = Verb("cluster.rebuild", BeginArguments)

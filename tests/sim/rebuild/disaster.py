@@ -52,6 +52,7 @@ class Backups:
 
     folder: Path
     saved: list[tuple[Snapshot, bytes]] = field(default_factory=list)
+    address: str = REPOSITORY
 
     @property
     def key_file(self) -> Path:
@@ -81,7 +82,7 @@ class Site(Rented):
         self.acme = add_issuers(fleet, monkeypatch)
         super().prepare(fleet, monkeypatch)
         fleet.has_engines = True
-        fleet.repositories[REPOSITORY] = self.backups.saved
+        fleet.repositories[self.backups.address] = self.backups.saved
         newest = max((snapshot.time for snapshot, _ in self.backups.saved), default=_EPOCH)
         for machine in fleet.machines:
             machine.offset, machine.rate = newest - _EPOCH + 60, 1.0
@@ -145,7 +146,7 @@ class Site(Rented):
             if unit == CLUSTER_UNIT:
                 back_up_cluster(PatientSession(), BackupTask.of_unit(self.shell.ask("unit.cat", {"unit": unit})))
             else:
-                restore(PatientSession(), unit.split(".")[1], REPOSITORY)
+                restore(PatientSession(), unit.split(".")[1], self.backups.address)
         except Failed as error:
             print(error)
             return {"unit": unit, "state": "failed", "reason": str(error)}
@@ -176,7 +177,7 @@ class Site(Rented):
         add(catalog.MANIFEST, Manifest(FORMAT, "", inventory, {}, values).dump(), tags)
 
     def back_up_cluster(self, *options: str) -> Result:
-        done = self.shell.run("cluster", "backup", REPOSITORY, *options)
+        done = self.shell.run("cluster", "backup", self.backups.address, *options)
         assert done.exit_code == 0, done.output
         return done
 
@@ -186,7 +187,7 @@ class Site(Rented):
     def rebuild(self, *options: str, status: int = 0) -> str:
         (password := self.backups.folder / "password").write_bytes(PASSWORD)
         files = "--recovery-key", self.backups.key_file, "--password-file", password
-        done = self.shell.run("cluster", "rebuild", REPOSITORY, *files, *options)
+        done = self.shell.run("cluster", "rebuild", self.backups.address, *files, *options)
         assert done.exit_code == status, done.output
         return done.output
 

@@ -188,7 +188,7 @@ def test_a_copy_touches_nothing_until_it_is_confirmed_and_then_comes_back_whole(
         assert not [key for key in records if b"/a1" in key and b"/volumes/" not in key]
         assert not new.where("queue") and "volume restore /var/lib/queue" in new.shell.run("doctor").output
         assert "recovery-key" not in new.problems() and "rebuild" not in new.problems()
-        for command in ("app restore scratch", "volume restore /var/lib/queue", "access grant ci", "shop.test"):
+        for command in ("deploy PATH --name scratch", "volume restore /var/lib/queue", "access grant ci", "shop.test"):
             assert command in output.partition("still missing:")[2]
 
         new.ask("app.remove", name="monitor")
@@ -294,7 +294,7 @@ def test_records_of_the_old_machines_cannot_be_copied(small, production):
 
 
 def test_too_little_space_is_found_before_anything_changes(small, monkeypatch):
-    monkeypatch.setattr("cli.rebuild.lost_cluster.SavedApplication.volume_sizes", lambda _: [200 << 30])
+    monkeypatch.setattr("cli.rebuild.lost_cluster.SavedApplication.volume_sizes", lambda _: {"data": 200 << 30})
     disk = Disk("/", ("data", "engine"), 200 << 30, 100 << 30, 0.5)
     monkeypatch.setattr(Board, "machine", lambda *_: SimpleNamespace(disks=(disk,)))
     before = small.records()
@@ -314,4 +314,5 @@ def test_the_storage_keeps_its_size_if_it_can_and_fits_the_data_if_it_must():
         capacity.check_room(2 * gib, [1, 1, 1])
     bare = [msgspec.structs.replace(machines[0], has_engine=False, programs=(), cannot_mount="no Ceph")]
     assert len(list(capacity.missing_programs(bare, needs_engine=True, needs_ingress=True, needs_storage=True))) == 3
+    assert "lego" in next(capacity.missing_programs(bare, False, False, False, needs_lego=True))
     assert not list(capacity.missing_programs(machines, needs_engine=True, needs_ingress=True, needs_storage=True))
