@@ -39,6 +39,7 @@ def rebuild(lab: Lab) -> list[Row]:
         with new_machines(old) as new:
             lab.say("rebuilding the cluster")
             founding, ours = _rebuild(lab, old, new)
+            lab.say(f"every URL answered after {ours:.0f} s, of which creating the cluster took {founding:.0f} s")
             our_load = os.getloadavg()[0]
             _await_backups(new)
             theirs = sum(_restic_restore(old, new, name) for name in _APPLICATIONS)
@@ -77,7 +78,7 @@ def _rebuild(lab: Lab, old: Production, new: Site) -> tuple[float, float]:
 
 def _await_backups(new: Site) -> None:
     """The first backups of the new cluster would slow the peer down."""
-    while any(row["kind"] == "backup" for row in new.json("cluster", "operations")):
+    while any(row["kind"] == "backup" for row in new.json("cluster", "operations")["operations"]):
         time.sleep(2)
 
 
