@@ -17,7 +17,7 @@ from fleet.apps.backups.tasks import WHOLE_CLUSTER
 from fleet.cluster.keyring import Keyring, SecretError
 from fleet.rebuild import catalog, envelope
 from fleet.rebuild.contents import SavedState
-from fleet.rebuild.settings import with_repositories
+from fleet.rebuild.settings import with_repositories, without_public_addresses
 from fleet.records import ACCESS, SECRETS, Access, key_of, name_in
 from fleet.settings.model import Settings
 from fleet.settings.spelling import masked
@@ -77,8 +77,10 @@ class LostCluster:
         self.state = SavedState(partial(_lasting, self._store))
         #: where the lost cluster knew this repository; it may have been moved or copied since
         self.former_address = self.state.repository_of(WHOLE_CLUSTER) or repository
+        saved = with_repositories(read_settings(self._store), self._present_address)
         #: These have the passwords in the addresses of repositories, so they must not be shown.
-        self.settings = with_repositories(read_settings(self._store), self._present_address)
+        self.settings = without_public_addresses(saved)
+        self.had_public_addresses = self.settings != saved
         self.applications = [self._find_application(name) for name in self.state.applications]
 
     def _present_address(self, saved: str) -> str:

@@ -12,6 +12,7 @@ from actors.operator.verbs.rebuild import Target
 from fleet.apps.backups.parts import oldest_data
 from fleet.settings.model import AppSettings
 from fleet.sizes import format_size
+from fleet.steering import dns
 from fleet.troubles import losses
 from fleet.troubles.report import some
 from fleet.troubles.trouble import argosy
@@ -108,6 +109,10 @@ def _missing_settings(lost: LostCluster, target: Target) -> Iterator[MissingPart
             yield MissingPart(
                 f"the metadata of the old machine {name}", argosy("machine", "metadata", "MACHINE", *pairs)
             )
+    keys = set(dns.METADATA.values())
+    if lost.had_public_addresses and all(keys.isdisjoint(machine.metadata) for machine in target.machines):
+        command = argosy("machine", "metadata", "MACHINE", f"{dns.METADATA[4]}=ADDRESS")
+        yield MissingPart("the public addresses of the new machines, if they are behind NAT too", command)
     maintained = settings.ingress.dns.names if settings.ingress is not None and settings.ingress.dns else ()
     if hosts := lost.state.host_names().difference(maintained or ()):
         where = "the floating address" if settings.ingress and settings.ingress.floating else "the new machines"

@@ -17,12 +17,15 @@ from actors.operator.verbs import secret as secret_verbs
 from actors.operator.verbs import storage as storage_verbs
 from actors.operator.verbs.app_backup import Task
 from actors.pace import batches
+from fleet.ingress.records import IngressConfig
+from fleet.ingress.settings import is_selected
 from fleet.rebuild import capacity
 from fleet.rebuild.records import Rebuild, RebuildStage
 from fleet.rebuild.settings import with_secret_names
 from fleet.settings.model import (
     AppSettings,
     IngressSettings,
+    MachineSettings,
     NetworkSettings,
     Settings,
     StorageSettings,
@@ -30,6 +33,7 @@ from fleet.settings.model import (
     supplied_secrets,
 )
 from fleet.storage.cluster import COPIES
+from fleet.troubles.trouble import argosy
 from fleet.volumes.backups import without_password
 
 from ..commands.app_backups import REPOSITORY_S, task_outcome
@@ -117,6 +121,11 @@ class Rebuilder:
                 f"this cluster is connected to the old cluster's pool {former.pool}; "
                 "run 'argosy storage disable', and connect a new pool"
             )
+        selector = (self._settings.ingress or IngressSettings()).machine_metadata or ()
+        config = IngressConfig(machine_metadata=selector)
+        if not any(is_selected(config, self._metadata_of(machine)) for machine in self._target.machines):
+            remedy = argosy("machine", "metadata", "MACHINE", *selector)
+            yield f"the ingress was limited to machines with metadata that none has here; run '{remedy}'"
         if self._stage is not RebuildStage.HELD:
             return
         for name in (app.name for app in self._expected if app.name in self._target.applications):
@@ -124,6 +133,10 @@ class Rebuilder:
                 f"{name} has been deployed in this cluster, so its backup would not be restored; "
                 f"run 'argosy app remove {name} --volumes', or keep it with --skip {name}"
             )
+
+    def _metadata_of(self, machine: capacity.NewMachine) -> dict[str, str]:
+        """Return the metadata that a machine will have after :meth:`prepare`."""
+        return machine.metadata | self._settings.machines.get(machine.name, MachineSettings()).metadata
 
     def _check_space(self, enables_storage: bool) -> None:
         """Choose the size of a new storage; raises ``ValueError`` if the volumes cannot fit."""

@@ -25,6 +25,7 @@ class NewMachine(Struct, frozen=True):
     has_engine: bool
     programs: tuple[str, ...] | None  # None if it does not report them
     cannot_mount: str  # why it cannot use replicated volumes
+    metadata: dict[str, str] = {}
 
 
 def missing_programs(

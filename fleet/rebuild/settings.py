@@ -6,7 +6,8 @@ from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
-from ..settings.model import BackupSettings, Settings, TargetSettings
+from ..settings.model import BackupSettings, MachineSettings, Settings, TargetSettings
+from ..steering import dns
 
 
 def with_repositories(settings: Settings, change: Callable[[str], str]) -> Settings:
@@ -21,15 +22,22 @@ def with_repositories(settings: Settings, change: Callable[[str], str]) -> Setti
     return replace(settings, backup=changed(settings.backup), applications=applications)
 
 
+def without_public_addresses(settings: Settings) -> Settings:
+    """Leave out the public addresses in the machines' metadata.  A new machine may have an old name, but not those."""
+    machines = {}
+    for name, machine in settings.machines.items():
+        if metadata := {key: value for key, value in machine.metadata.items() if key not in dns.METADATA.values()}:
+            machines[name] = MachineSettings(metadata)
+    return replace(settings, machines=machines)
+
+
 def with_secret_names(settings: Settings, names: Mapping[str, str]) -> Settings:
     """Return the settings with other names for the secrets that supply tokens and the URLs of notifications."""
     ingress = settings.ingress
-    if ingress is not None and ingress.floating is not None and ingress.floating.token_secret in names:
-        floating = replace(ingress.floating, token_secret=names[ingress.floating.token_secret])
-        ingress = replace(ingress, floating=floating)
-    if ingress is not None and ingress.dns is not None and ingress.dns.credentials_secret in names:
-        records = replace(ingress.dns, credentials_secret=names[ingress.dns.credentials_secret])
-        ingress = replace(ingress, dns=records)
+    if ingress is not None and ingress.floating is not None and (token := ingress.floating.token_secret):
+        ingress = replace(ingress, floating=replace(ingress.floating, token_secret=names.get(token, token)))
+    if ingress is not None and ingress.dns is not None and (login := ingress.dns.credentials_secret):
+        ingress = replace(ingress, dns=replace(ingress.dns, credentials_secret=names.get(login, login)))
     targets = {
         name: TargetSettings(names.get(target.url_secret, target.url_secret))
         for name, target in settings.notifications.items()

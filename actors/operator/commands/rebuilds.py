@@ -123,6 +123,7 @@ def _describe(call: Call, machine: str, record: MachineRecord) -> NewMachine:
         has_engine=record.engine and record.engine_version != "",
         programs=tuple(record.distribution.programs) if record.distribution is not None else None,
         cannot_mount=record.cannot_mount or "",
+        metadata=call.fleet.orders(machine).merged(record.metadata),
     )
 
 

@@ -104,7 +104,7 @@ def test_an_application_that_was_deployed_during_the_hold_does_not_pass_for_rest
         _deploy(new, "shop")
         assert "argosy app remove shop" in new.rebuild(CONFIRM, status=1)
         assert "old machines are off" in new.problems()["rebuild"]["reason"]
-        new.shell.ok("app", "remove", "shop", "--volumes", "--yes")
+        new.shell.ok("app", "remove", "shop", "--volumes")
         new.rebuild(CONFIRM)
         assert new.fleet.data["m1"]["shop.data"] == b"rows"
 
@@ -218,6 +218,19 @@ def test_a_rehearsal_says_that_the_floating_address_would_not_work(backups):
         announcer.error = "keepalived is not installed"
         assert "cannot take over the floating address: m1: keepalived is not installed" in new.rebuild()
         assert announcer.share is None
+
+
+def test_new_machines_need_the_label_of_the_ingress_and_get_no_old_public_address(backups):
+    with _production(backups, size=3) as old:
+        old.shell.ok("machine", "metadata", "m1", "public-ipv4=203.0.113.1", "disk=ssd")
+        old.shell.ok("ingress", "enable", "--machine", "m3")
+    with open_site("new", backups) as new:
+        output = new.rebuild(CONFIRM, status=1)
+        assert "machine metadata MACHINE argosy-ingress=yes" in output and "nothing was changed" in output
+        new.shell.ok("machine", "metadata", "m1", "argosy-ingress=yes")
+        assert "public-ipv4=ADDRESS" in new.rebuild(CONFIRM)
+        settings = new.shell.ok("cluster", "export")
+        assert "disk: ssd" in settings and "203.0.113.1" not in settings
 
 
 def test_a_wrong_password_or_address_changes_nothing_and_names_the_option(backups):
