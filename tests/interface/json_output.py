@@ -18,6 +18,7 @@ from unittest import mock
 import pytest
 
 from cli.units.log_reader import Line
+from fleet.rebuild.catalog import CLUSTER_STATE
 from kernel.backups import Snapshot
 from transport import ca, tls
 from transport.identity import IdentityFolder
@@ -187,6 +188,8 @@ notify add json://127.0.0.1/hook
 notify test
 notify list
 notify remove json
+cluster backups /clusters
+cluster backup /clusters --no-block
 release keygen signing.key
 release trust --public {key} --key signing.key
 release build tree release --version 2 --sequence 2
@@ -205,6 +208,7 @@ NOT_RUN = {
     **dict.fromkeys(("app backup", "app backups", "app restore"), "needs restic, run by a real unit"),
     "app logs": "it prints what unit logs does",
     "cluster move-store": "needs etcd",
+    "cluster rebuild": "needs restic, run by a real unit",
     "cluster recover": "needs a stopped host",
     "cluster upgrade": "needs a machine with sshd",
     "ingress dns enable": "needs a DNS provider",
@@ -265,6 +269,7 @@ def _cluster() -> Iterator[tuple[Shell, Path]]:
         write_archive(folder / "image.tar", [b"layer"])
         _equip(shell, folder)
         shell.fleet.repositories["/backups"] = [(Snapshot("aaaa1111", "/var/lib/db", 1.0), b"rows")]
+        shell.fleet.repositories["/clusters"] = [(Snapshot("bbbb2222", CLUSTER_STATE, 1.0, cluster="old"), b"")]
         shell.fleet.data["m1"]["/var/lib/db"] = b"rows"
         shell.fleet.do("lock.acquire", group="busy", machine="m1")
         shell.fleet.command("lock.acquire", group="busy", machine="m2", wait=3600)
