@@ -14,13 +14,12 @@ from pathlib import Path
 
 import click
 
-from actors.agent.follows import FOLLOWS_MAX
-from actors.agent.streams import AGENT_WATCHES_MAX, VOTER_RANGES_MAX, VOTER_WATCHES_MAX
 from actors.network.service_names import FOLLOWED_MAX
 from actors.operator.commands.edits import DEPENDENCIES_MAX
 from actors.operator.commands.listings import LISTED_MAX
 from actors.operator.commands.secret_versions import VERSIONS_BYTES_MAX
 from actors.operator.troubles import limits as counted_limits
+from actors.operator.troubles import watches
 from cli.etcd_flags import table as etcd_flags
 from cli.main import SECTIONS, cli
 from fleet.apps.records import PARTS_MAX, UNITS_MAX
@@ -332,10 +331,15 @@ def limits() -> Iterator[str]:
         "the machines that accept containers. The others apply to the default ranges, which you can widen."
     )
     yield table(header, rows(counted_limits.OF_NETWORK))
+    yield (
+        "Agents follow the store through watches at a voter, about seven for each Compose container.\n"
+        "`doctor` also counts those that a voter would take over from a failed one.\n"
+        "An agent leaves a full voter if another has room."
+    )
+    yield table(header, rows(limit for limit, _ in watches.OF_VOTERS))
     yield "`doctor` also warns of [a nearly full store, disk or storage](../guides/doctor.md#kinds-of-problems)."
     yield "## Other limits"
     refused = "the command is refused"
-    unwatched = "further watches are refused"
     others = [
         Limit("services_max", "services of one application", PARTS_MAX, refused),
         Limit("app_units_max", "units of one application, with all replicas", UNITS_MAX, refused),
@@ -344,10 +348,6 @@ def limits() -> Iterator[str]:
         Limit("listed_max", "units that `unit list` shows", LISTED_MAX, "use the console, or name a unit"),
         Limit("members_max", "members of the replicated storage", MEMBERS_MAX, refused),
         Limit("followed_max", "services that one machine uses", FOLLOWED_MAX, "further names do not resolve there"),
-        Limit("watches_max", "watches of one agent", AGENT_WATCHES_MAX, unwatched),
-        Limit("watches_max", "watches of all agents at one voter", VOTER_WATCHES_MAX, unwatched),
-        Limit("watches_max", "different ranges that agents watch at one voter", VOTER_RANGES_MAX, unwatched),
-        Limit("follows_max", "watches at one voter, if it or the agents have version 0.5.0", FOLLOWS_MAX, unwatched),
     ]
     yield table(header, rows(others))
 

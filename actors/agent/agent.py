@@ -18,7 +18,6 @@ from msgspec.structs import replace
 
 from brain.store import Event, Item, StoreError
 from fleet.cluster.leases import LEASE_S, RENEW_SHARE
-from fleet.records import ORDERS, PLACES
 from kernel._aliases import keep_old_names
 from kernel.actor import Actor, handles
 from kernel.errors import CodedError
@@ -52,9 +51,20 @@ from ..replica.messages import (
 )
 from .errors import NotAllowed, UnknownAgent
 from .followers import FollowedRange, Followers, event_from_wire
-from .messages import AgentFollow, AgentPropose, AgentRange, AgentStatus, LeaseRests, QuietWatch, VoterStatus, unpacked
+from .messages import (
+    WATCHES_MAX,
+    AgentFollow,
+    AgentPropose,
+    AgentRange,
+    AgentStatus,
+    LeaseRests,
+    QuietWatch,
+    VoterStatus,
+    unpacked,
+)
 from .read_window import ReadWindow
 from .stream_client import StreamClient, VoterLink
+from .urgency import is_urgent_read
 
 logger = logging.getLogger("argosy.agent")
 
@@ -79,6 +89,10 @@ VOTERS_S, STATUS_S = 20.0, 4.0
 _READ_S, _READ_PAUSE_S, _READ_PAUSE_S_MAX = 6.0, 4.0, 32.0
 #: Seconds during which every voter must say that this machine is not an agent before it stops.
 REMOVED_S = 3.0
+#: Seconds between two searches for a voter with room for more watches.
+_SEARCH_S = 30.0
+#: The room that such a voter must have beyond this machine's watches, because other agents may be moving there too.
+_SPARE_WATCHES = 1_000
 #: Refusals after which another voter may do better; nothing has been done.
 _ELSEWHERE = frozenset({NO_LEADER, CORRUPT, OVERLOADED, UnknownAgent.code, "not_found", "dead", "asks_max"})
 #: Failures that are caused by slow voters, and not by what is read or watched.
@@ -121,10 +135,11 @@ class Agent(Actor):
         self._router = router
         self._voters = Voters(dict(seeds))
         self.show(self._voters)
-        self._follows = Followers(self)
+        self._follows = Followers(self, self._on_watch_refused)
         link = VoterLink(lambda: self._voters.asked, self._ask_voter, self._next_pause_s, self._begin_polling)
         self._stream = StreamClient(self, self._follows, link)
         self._is_polling = False  # because the voter has no streams
+        self._next_search_at = 0.0  # for a voter with room for more watches
         self._status_due = 0.0
         self._status_paused_until = 0.0  # by a failure; applies while the lease rests, even after a change of voters
         self._voter_s = VOTER_S
@@ -333,8 +348,8 @@ class Agent(Actor):
         return revision, found[: message.limit or None]
 
     async def _read_in_turn(self, request: AgentRange) -> Any:
-        """In a large fleet, only the reads of placements and orders do not wait for a place in the window."""
-        if not self._voters.is_large or request.key.startswith((PLACES, ORDERS)):
+        """In a large fleet, only urgent reads do not wait for a place in the window."""
+        if not self._voters.is_large or is_urgent_read(self.machine, request.key):
             return await self._read(request)
         await self._reads.enter(self.now() + _READ_S)
         try:
@@ -394,6 +409,31 @@ class Agent(Actor):
             self._end_poll(message.watch, follower)
         elif follower is not None:
             self._stream.drop(message.watch)
+
+    def _on_watch_refused(self, code: str) -> None:
+        """A voter before 0.6.0 has no code of its own for its limit."""
+        if (code == WATCHES_MAX or self._is_polling) and self.now() >= self._next_search_at:
+            self._next_search_at = self.now() + _SEARCH_S
+            self.start_task(self._leave_full_voter())
+
+    async def _leave_full_voter(self) -> None:
+        """Move to a voter that has room.  Another full one would also refuse the watches that are served now."""
+        full = self._voters.asked
+        others = sorted(set(self._voters.addresses) - {full})
+        while others:
+            voter = others.pop(self._ports.rng.below(len(others)))
+            try:
+                status = convert(await self.ask(self._router.ref(voter, "desk"), AgentStatus(), STATUS_S), VoterStatus)
+            except Exception as error:
+                logger.debug("no status from voter %s: %s", voter, error)
+                continue
+            if self._voters.asked != full:
+                return
+            if status.leader and status.watch_room >= len(self._follows) + _SPARE_WATCHES:
+                logger.info("voter %s serves no more watches; changing to %s", full, voter)
+                self._voters.asked = voter
+                self._move_watches()
+                return
 
     # -- watches at a voter before 0.6.0 -----------------------------------------------------------
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -35,8 +36,10 @@ class FollowedRange:
 class Followers(dict[int, FollowedRange]):
     """The open watches by their numbers.  An actor learns the number only when a voter has accepted its watch."""
 
-    def __init__(self, owner: Actor) -> None:
+    def __init__(self, owner: Actor, on_refusal: Callable[[str], None]) -> None:
+        """``on_refusal`` gets the code with which a voter has refused a watch."""
         super().__init__()
+        self._on_refusal = on_refusal
         self._owner = owner
         self._last_number = owner.actor_inbox.incarnation << 32
         self._problem_end: Timer | None = None
@@ -68,6 +71,8 @@ class Followers(dict[int, FollowedRange]):
         """End a watch that a voter cannot continue, or refuses.  Its actor reads the range again."""
         follower = self.pop(watch)
         is_refused = code != "compacted"
+        if is_refused:
+            self._on_refusal(code)
         answer = _take_opening(follower)
         if answer is None:
             follower.message.subscriber.offer(WatchEnded(watch, is_refused))

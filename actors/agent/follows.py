@@ -58,6 +58,11 @@ class Follows:
         self._numbers: dict[str, set[int]] = {}  # of each agent's watches
         self._groups: dict[float, dict[tuple[str, int], _Follow]] = {}  # those with room, by the end of their wait
 
+    @property
+    def count(self) -> int:
+        """The number of watches of all agents."""
+        return len(self._follows)
+
     def ask(self, agent: str, message: AgentFollow) -> Promise:
         """The next events of a range."""
         key, now = (agent, message.watch), self._owner.now()

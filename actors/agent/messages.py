@@ -19,6 +19,8 @@ from .rights import is_own
 STREAM_WAIT_S = 500.0
 #: Watches that one such request may add.
 STREAM_ADDED_MAX = 256
+#: The code with which a voter refuses a watch of a stream because of a limit.
+WATCHES_MAX = "watches_max"
 
 
 @wire(40)
@@ -135,6 +137,21 @@ class VoterStatus(ReplicaStatus, frozen=True):
     quiet: list[QuietWatch] | None = None
     is_large: bool = False  # the fleet; see ``LARGE_FLEET``
     stream: StreamProgress | None = None
+    watch_room: int = 0  # the watches that it could accept from a further agent
+
+
+@dataclass(frozen=True, slots=True)
+class CountWatches:
+    """Ask the agent server, on its own host.  Answer: :class:`WatchCounts`."""
+
+
+class WatchCounts(Struct, frozen=True):
+    """What a voter serves for its agents."""
+
+    watches: int  # in streams
+    ranges: int  # the different ones among those
+    of_one_agent: int  # the most in one stream
+    polled: int  # by agents before 0.6.0
 
 
 _ITEM_WIDTH = len(Item.__struct_fields__)

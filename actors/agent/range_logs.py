@@ -21,6 +21,11 @@ def _revision_of(event: Event) -> int:
     return event.revision
 
 
+def _range_of(key: bytes, end: bytes | None) -> tuple[bytes, bytes | None]:
+    """The hub finds single keys faster than ranges."""
+    return key, None if end == key + b"\0" else end
+
+
 class RangeLog:
     """All events of one range from the revision ``since`` on."""
 
@@ -66,10 +71,13 @@ class RangeLogs:
         """Return every log."""
         return list(self._by_number.values())
 
+    def has(self, key: bytes, end: bytes | None) -> bool:
+        """Return whether a range has a log."""
+        return _range_of(key, end) in self._by_range
+
     def open(self, key: bytes, end: bytes | None, start: int) -> RangeLog:
         """Return the log of a range, with its events from ``start`` on.  Raises ``StoreError`` if that is too old."""
-        if end == key + b"\0":  # the hub finds single keys faster than ranges
-            end = None
+        key, end = _range_of(key, end)
         log = self._by_range.get((key, end))
         since = self.revision + 1 if log is None else log.since
         past = self._history(key, end, start, since) if start < since else []

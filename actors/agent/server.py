@@ -19,7 +19,7 @@ from fleet.apps.records import AppRecord
 from fleet.apps.synced import for_agents
 from fleet.cluster.leases import LARGE_FLEET
 from fleet.files.records import version_in
-from fleet.records import AGENTS, ORDERS, PLACES, REMOVED, AgentRecord
+from fleet.records import AGENTS, REMOVED, AgentRecord
 from kernel.actor import handles
 from kernel.mailbox import Promise
 from metrics.sample import Sample
@@ -49,14 +49,16 @@ from .messages import (
     AgentRange,
     AgentStatus,
     AgentStream,
+    CountWatches,
     VoterStatus,
+    WatchCounts,
     packed,
     removal_request,
     unpacked,
 )
 from .renewals import Renewals
 from .streams import Streams
-from .urgency import serves_stop
+from .urgency import is_urgent_read, serves_stop
 from .writes import SharedWrites, can_share, too_many_writes
 
 #: Parts of a result that show keys as they were before, with the ids of their leases.
@@ -133,7 +135,7 @@ class AgentServer(StoreClient):
         """
         if isinstance(message, AgentPropose) and _can_be_put_off(agent, message.command):
             raise too_many_writes()
-        is_read = isinstance(message, AgentRange) and not message.key.startswith((PLACES, ORDERS))
+        is_read = isinstance(message, AgentRange) and not is_urgent_read(agent, message.key)
         if is_read or isinstance(message, AgentStatus):
             self._follows.keep(agent)
             self._streams.keep(agent)
@@ -144,6 +146,11 @@ class AgentServer(StoreClient):
         super()._on_replica_up(message)
         self._follows.end_all()
         self._streams.end_all()
+
+    @handles(CountWatches)
+    def _on_count_watches(self, _: CountWatches) -> WatchCounts:
+        streams = self._streams
+        return WatchCounts(streams.watches, streams.ranges, streams.largest, self._follows.count)
 
     @handles(FromAgent)
     def _from_agent(self, envelope: FromAgent) -> Awaitable[Any]:
@@ -282,7 +289,8 @@ class AgentServer(StoreClient):
         is_large = len(self._known.items) >= LARGE_FLEET
         quiet = await self._follows.quiet(agent)
         self._streams.keep(agent)
-        return VoterStatus(**asdict(status), quiet=quiet, is_large=is_large, stream=self._streams.progress(agent))
+        stream, room = self._streams.progress(agent), self._streams.room()
+        return VoterStatus(**asdict(status), quiet=quiet, is_large=is_large, stream=stream, watch_room=room)
 
     def _follow(self, agent: str, message: AgentFollow) -> Promise:
         rights.check_watch(agent, message.key, message.end)

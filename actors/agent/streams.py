@@ -22,7 +22,7 @@ from ..store_client import Feed, StoreClient
 from . import rights
 from .errors import NotAllowed
 from .follows import ANSWER_BYTES_MAX, UNUSED_S
-from .messages import STREAM_WAIT_S, AgentStream, StreamProgress, WantedWatch, packed
+from .messages import STREAM_WAIT_S, WATCHES_MAX, AgentStream, StreamProgress, WantedWatch, packed
 from .range_logs import RangeLog, RangeLogs
 from .urgency import awaited_by, is_vital
 
@@ -96,6 +96,20 @@ class Streams:
 
     def __len__(self) -> int:
         return len(self._streams)
+
+    @property
+    def ranges(self) -> int:
+        """The number of different ranges that are watched."""
+        return len(self._logs) if self._logs is not None else 0
+
+    @property
+    def largest(self) -> int:
+        """The most watches of one agent."""
+        return max([len(stream.readers) for stream in self._streams.values()], default=0)
+
+    def room(self) -> int:
+        """Return how many watches of a further agent would be accepted, whichever ranges they have."""
+        return max(0, min(AGENT_WATCHES_MAX, VOTER_WATCHES_MAX - self.watches, VOTER_RANGES_MAX - self.ranges))
 
     # -- requests ---------------------------------------------------------------------------------
 
@@ -198,7 +212,7 @@ class Streams:
         if not is_vital(wanted.key):
             if self.watches >= VOTER_WATCHES_MAX:
                 raise _limit_reached(f"{VOTER_WATCHES_MAX} watches for all its agents")
-            if len(logs) >= VOTER_RANGES_MAX:
+            if len(logs) >= VOTER_RANGES_MAX and not logs.has(wanted.key, wanted.end):
                 raise _limit_reached(f"{VOTER_RANGES_MAX} watched ranges for all its agents")
         log = logs.open(wanted.key, wanted.end, wanted.start)
         reader = _Reader(stream, wanted.watch, log, wanted.start)
@@ -411,4 +425,4 @@ def _no_stream() -> list[Any]:
 
 
 def _limit_reached(limit: str) -> StoreError:
-    return StoreError("watches_max", f"watches_max: the voter already serves its limit of {limit}")
+    return StoreError(WATCHES_MAX, f"{WATCHES_MAX}: the voter already serves its limit of {limit}")

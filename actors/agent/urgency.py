@@ -6,10 +6,12 @@ from brain import commands
 from brain.commands import Operation, PutView, TxnView
 from brain.store import Change, Event
 from fleet.cluster.stalls import STALLS
-from fleet.ingress.records import CONFIRMATIONS
+from fleet.ingress.records import CONFIRMATIONS, SERVING
 from fleet.network.attachments import names_in_member_key
 from fleet.network.records import MEMBERS
-from fleet.records import ALIVE, ENDPOINTS, ORDERS, PLACES, STATES
+from fleet.records import ALIVE, ENDPOINTS, ORDERS, PLACES, STATES, key_of
+
+from .rights import is_own_endpoint
 
 _VITAL = (PLACES, ORDERS, ALIVE, STALLS)
 #: What the stored form of an endpoint contains unless it is withdrawn.
@@ -19,6 +21,13 @@ _NOT_WITHDRAWN = b'"withdrawal":0'
 def is_vital(key: bytes) -> bool:
     """Return whether a range holds placements, an operator's orders, or the leases of machines."""
     return key.startswith(_VITAL)
+
+
+def is_urgent_read(agent: str, key: bytes) -> bool:
+    """Return whether an agent needs a range for its placements, its orders, its lease, or a withdrawal."""
+    if key in (key_of(ALIVE, agent), SERVING) or is_own_endpoint(agent, key):
+        return True
+    return key.startswith((PLACES, ORDERS, key_of(CONFIRMATIONS, agent, "")))
 
 
 def serves_stop(txn: TxnView) -> bool:

@@ -35,6 +35,7 @@ from ..commands.access import GRANTS_MAX
 from ..commands.edits import CLUSTER_UNITS_MAX
 from ..commands.secrets import counts_as_secret
 from ..commands.snapshots import take_part
+from . import watches
 
 _MIB = 1024**2
 _Page = list[tuple[bytes, Item]]
@@ -216,6 +217,7 @@ async def problems(call: Call) -> list[Problem]:
     """A warning for each limit that the cluster is close to, or has reached."""
     older = call.fleet.lacking(RAISES_LIMITS)
     usage = [(limit, await count(call)) for limit, count in COUNTED] + await _network_usage(call)
+    usage += await watches.usage(call)
     return [
         Problem(
             check=Check.UNITS,

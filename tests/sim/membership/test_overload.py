@@ -8,9 +8,9 @@ from actors.agent import read_window, server, writes
 from actors.agent.messages import AgentRange
 from actors.replica.messages import Propose, Range
 from brain import commands
-from fleet.ingress.records import confirmation_key
+from fleet.ingress.records import SERVING, confirmation_key, confirmations_prefix
 from fleet.network.records import MEMBERS
-from fleet.records import ALIVE, PLACES, STATES, key_of
+from fleet.records import ALIVE, ENDPOINTS, PLACES, STATES, key_of
 from kernel.sim import Faults, World
 from kernel.task import Wait
 
@@ -97,3 +97,23 @@ def test_an_agent_sends_its_reads_as_fast_as_the_voter_answers_them(site, monkey
     assert placements.get(timeout=0)[1]
     site.wait(lambda: all(answer.done and answer.error is None for answer in reads), 3)
     assert max(most) == read_window._READS_MAX + 1
+
+
+def test_the_reads_of_a_lease_or_a_withdrawal_are_neither_queued_nor_refused(site, monkeypatch):
+    read = server._SERVES[AgentRange]
+
+    async def slowly(desk, machine, message):
+        await desk.sleep(0.5)
+        return await read(desk, machine, message)
+
+    monkeypatch.setitem(server._SERVES, AgentRange, slowly)
+    backlog = [_ask(site, Range(key_of(ALIVE, str(number)))) for number in range(50)]
+    site.world.run(0.1)
+    monkeypatch.setattr(server, "_QUEUED_S_MAX", -1)
+    endpoint = key_of(ENDPOINTS, "web", "a1", "web@0.service")
+    keys = [key_of(ALIVE, "a1"), SERVING, confirmations_prefix("a1", "web@0.service"), endpoint]
+    urgent = [_ask(site, Range(key)) for key in keys]
+    assert site.world.run_until(lambda: all(answer.done for answer in urgent), 0.6)
+    assert [answer.error for answer in urgent] == [None] * len(keys)
+    site.wait(lambda: backlog[-1].done)
+    assert backlog[-1].error is not None

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
 from actors.agent import agent, follows, range_logs, server, streams
 from actors.agent.errors import NotAllowed
 from actors.agent.messages import AgentStream, StreamAnswer, WantedWatch
+from actors.operator.troubles import watches as watch_limits
 from actors.replica.messages import Propose, Watch, Watched, WatchEnded
 from actors.store_client import StoreClient
 from brain import commands
@@ -309,3 +311,63 @@ def test_a_voter_forgets_old_events_ended_watches_and_lost_agents(world):
     site.machine("a1").crash()
     site.wait(lambda: served._logs is None, 1.5 * follows.UNUSED_S)
     assert not served.watches and not served._readers
+
+
+def _limit_at(monkeypatch, full):
+    """Let the voters in the set ``full`` serve no watches but vital ones."""
+    ask, room = streams.Streams.ask, streams.Streams.room
+
+    def limited(method):
+        def call(served, *arguments):
+            with pytest.MonkeyPatch.context() as patch:
+                if served._owner.path.partition("/")[0] in full:
+                    patch.setattr(streams, "VOTER_WATCHES_MAX", 0)
+                return method(served, *arguments)
+
+        return call
+
+    monkeypatch.setattr(streams.Streams, "ask", limited(ask))
+    monkeypatch.setattr(streams.Streams, "room", limited(room))
+
+
+def test_an_agent_leaves_a_full_voter_only_for_one_that_has_room(world, monkeypatch):
+    site = Site(world, voters=3)
+    voters = site.machine("a1").host.raft.view
+    first, full = voters.asked, {"m1", "m2", "m3"}
+    start = site.store.revision + 1
+    earlier = site.watch(PLAIN)
+    world.run(0.5)
+    _limit_at(monkeypatch, full)
+    [mirror] = site.mirrors([PLAIN + b"a/"])
+    assert not world.run_until(lambda: mirror.ready or voters.asked != first, 12)
+    roomy = min(full - {first})
+    full.remove(roomy)
+    site.wait(lambda: mirror.ready, 60)
+    assert voters.asked == roomy
+    site.write(PLAIN + b"a/key")
+    site.wait(lambda: mirror.items and earlier.changes)
+    assert earlier.changes == history(site.store, PLAIN, start)
+
+
+def test_the_limit_of_ranges_refuses_no_range_that_is_watched_already(world, monkeypatch):
+    site = Site(world)
+    site.mirrors([PLAIN])
+    monkeypatch.setattr(streams, "VOTER_RANGES_MAX", 1)
+    known, new = site.mirrors([PLAIN, PLAIN + b"new/"])
+    assert known.ready
+    assert not new.ready
+
+
+def test_doctor_warns_if_the_voters_could_not_take_the_watches_of_a_failed_one(world, monkeypatch):
+    site = Site(world, voters=3, agents=4)
+    counts = [voter.host.desk.actor_inbox.actor._streams.watches for voter in site.voters]
+    after_failure = max(*counts, -(-sum(counts) // 2))
+    limit, count = watch_limits.OF_VOTERS[1]
+
+    def warnings(most):
+        monkeypatch.setattr(watch_limits, "OF_VOTERS", [(replace(limit, most=most), count)])
+        return [found for found in site.fleet.do("doctor")["problems"] if found["id"] == "limit/watches_max"]
+
+    assert not warnings(after_failure * 5 // 4 + 1)
+    [warning] = warnings(after_failure * 5 // 4)
+    assert warning["summary"].startswith(f"{after_failure} of ")
