@@ -82,6 +82,7 @@ class Upgrade:
         self._start_s = start_s
         self._accepts_problems = accepts_problems
         self._rows: dict[str, dict[str, Any]] = {}  # the machines by id, as they were when the upgrade was planned
+        self._singles: dict[str, bool] = {}  # by unit; see _is_single
 
     def inspect(self, trial: Trial, package_for: Callable[[str], Path]) -> Member:
         """Check a machine; ``package_for`` gives the package for an architecture."""
@@ -183,7 +184,7 @@ class Upgrade:
         chosen, notes = list[Member](), list[str]()
         for member in waiting[: _CANDIDATES * parallel]:
             name = self._rows[member.installed.machine]["name"]
-            if why := wave.add(Agent(self._group_of(member), self._units_at_risk(name))):
+            if why := wave.add(self._agent(member, name)):
                 notes.append(f"{name} waits: {why}")
                 continue
             chosen.append(member)
@@ -193,17 +194,28 @@ class Upgrade:
             self._report(notes[0])
         return chosen
 
-    def _units_at_risk(self, name: str) -> tuple[str, ...]:
-        """The units that run well on a machine, and the daemons of the storage in any state."""
-        rows = self._units_on(name)
-        return tuple(row["unit"] for row in rows if _runs_well(row) or row["unit"] in STORAGE_UNITS)
+    def _agent(self, member: Member, name: str) -> Agent:
+        """Describe a machine by the units that run well there, and by the daemons of the storage in any state."""
+        rows = [row for row in self._units_on(name) if _runs_well(row) or row["unit"] in STORAGE_UNITS]
+        applications = {row["app"] for row in rows if row["app"] and self._is_single(row["unit"])}
+        return Agent(self._group_of(member), tuple(row["unit"] for row in rows), frozenset(applications))
+
+    def _is_single(self, unit: str) -> bool:
+        """Whether a unit is neither an instance of a template nor a global unit with several copies."""
+        if unit_names.parse(unit).template:
+            return False
+        if unit not in self._singles:
+            rows = self._call(unit_verbs.PAGE(unit=unit, limit=1))["rows"]
+            self._singles[unit] = all(row["copies"] == 1 for row in rows)
+        return self._singles[unit]
 
     def _dispensable(self, unit: str) -> int:
-        """How many more instances of a unit's template may be down; of a global unit, half of its copies."""
+        """How many more instances of a unit's template may be down; of a global unit, up to half of its copies."""
         template = unit_names.parse(unit).template
         page = self._call(unit_verbs.PAGE(unit=template or unit, limit=1))
         if not template:
-            return int(page["rows"][0]["copies"]) // 2 if page["rows"] else 0
+            down = sum(not _runs_well(row) for row in page["rows"])  # these are the worst of its copies
+            return int(page["rows"][0]["copies"]) // 2 - down if down < len(page["rows"]) else 0
         if not page["total"]:  # it has been destroyed meanwhile
             return 0
         down = sum(count for state, count in page["counts"].items() if state not in ("active", "inactive", "completed"))

@@ -18,6 +18,7 @@ class Agent(NamedTuple):
 
     group: str  # of the reboot lock
     units: tuple[str, ...]  # those that a failed upgrade would take down
+    applications: frozenset[str] = frozenset()  # those that have a service without replicas among the units
 
 
 class Wave:
@@ -33,6 +34,7 @@ class Wave:
         self._known: dict[str, int] = {}
         self._groups = Counter[str]()
         self._instances = Counter[str]()
+        self._applications: set[str] = set()
         self._has_storage_member = False
 
     def add(self, agent: Agent) -> str:
@@ -42,11 +44,14 @@ class Wave:
             return f"the reboot lock of the group {agent.group} has no further slot"
         if is_storage_member and self._has_storage_member:
             return "another member of the storage goes first"
+        if shared := self._applications & agent.applications:  # such services may be the members of one database
+            return f"another service of {min(shared)} goes first"
         instances = Counter(map(_family, agent.units))
         if family := self._overdrawn(agent.units, instances):
             return f"too many instances of {family} would be at risk"
         self._groups[agent.group] += 1
         self._instances += instances
+        self._applications |= agent.applications
         self._has_storage_member |= is_storage_member
         return ""
 

@@ -20,6 +20,7 @@ class Extension(Struct):
     on_partition: str = ""
     lost_after: str | int = ""
     timeout: str | int = ""  # of a job's run
+    max_unavailable: int = 0
 
 
 class Grant(Struct):

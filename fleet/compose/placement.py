@@ -143,6 +143,7 @@ def _spread(unit: Unit) -> None:
     if unit.replicas is None:
         return
     unit.text.add(_ORIGIN, "X-Argosy.MaxPerMachine", placement.max_replicas_per_node)
+    unit.text.add(f"{EXTENSION}.max_unavailable", "X-Argosy.MaxUnavailable", unit.service.extension.max_unavailable)
     key = placement.preferences[0].spread.removeprefix("node.labels.") if placement.preferences else "machine"
     unit.text.add(_ORIGIN, "X-Argosy.Spread", key)  # also for one replica, so that scaling changes no file
     if len(placement.preferences) > 1:

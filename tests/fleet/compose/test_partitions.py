@@ -1,4 +1,4 @@
-"""``on_partition`` and ``lost_after`` in a service's ``x-argosy``."""
+"""``on_partition``, ``lost_after`` and ``max_unavailable`` in a service's ``x-argosy``."""
 
 from __future__ import annotations
 
@@ -32,3 +32,8 @@ def test_lost_after_is_a_duration(value: str | int) -> None:
 def test_a_wrong_value_is_refused_at_its_key(key: str, accepted: str) -> None:
     text = refusal({"web": {"x-argosy": {key: "soon"}}})
     assert f"x-argosy.{key}" in text and accepted in text
+
+
+def test_max_unavailable_is_a_number_of_replicas() -> None:
+    service = {"deploy": {"replicas": 6}, "x-argosy": {"max_unavailable": 3}}
+    assert spec(project({"web": service}), "web@1").max_unavailable == 3

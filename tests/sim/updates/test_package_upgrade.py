@@ -215,3 +215,27 @@ def test_a_wave_has_one_storage_member_and_only_dispensable_instances() -> None:
     assert "proxy.service" in wave.add(Agent("default", ("proxy.service",)))
     assert not wave.add(Agent("other", ()))
     assert "no further slot" in wave.add(Agent("other", ()))
+
+
+def test_the_single_services_of_an_application_go_in_different_waves(agents: Agents) -> None:
+    """A database cluster in a Compose file has one service for each member."""
+    content = f"{SERVICE}[X-Fleet]\nMachineID={{}}\n[X-Argosy]\nApplication=shop\nUpdate=monitor 0s\n"
+    files = [{"name": f"shop-db{number}.service", "content": content.format(f"a{number}")} for number in (1, 2)]
+    agents.shell.ask("app.deploy", {"name": "shop", "files": files})
+    agents.shell.ask("lock.set-max", {"max": 2})
+    agents.upgrade_all(2)
+    assert agents.waves == [["a1", "a3"], ["a2", "a4"]]
+
+
+def test_copies_of_a_global_unit_that_are_down_count_against_its_half(agents: Agents) -> None:
+    content = f"{SERVICE}[X-Fleet]\nGlobal=yes\n"
+    agents.shell.fleet.books.everywhere.add("proxy.service")
+    agents.shell.ask("unit.submit", {"files": [{"name": "proxy.service", "content": content}]})
+    agents.shell.ask("unit.start", {"units": ["proxy"]})
+    steps, members = agents.inspect()
+    steps.plan(members)
+    half = steps._dispensable("proxy.service")
+    assert half == len(agents.shell.fleet.machines) // 2
+    agents.shell.fleet.machines[-1].place.shims["proxy.service"].end(0)
+    agents.shell.world.run(1)
+    assert steps._dispensable("proxy.service") == half - 1
