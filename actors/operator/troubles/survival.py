@@ -1,12 +1,13 @@
 """Tells whether an application survives the loss of any one machine.
 
-It judges the voters, and what ties each unit to its machine.  Unless the cluster is large, it also checks whether
-other machines have the capacity, and could get and run the images.
+It judges the voters, and what ties each unit to its machine.  It also checks whether other machines have the
+capacity, and could get and run the images.  What is too large to check makes the answer unknown.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
+from contextlib import closing
 from typing import Literal
 
 from msgspec import Struct
@@ -15,9 +16,9 @@ from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord, Contents
 from fleet.cluster.stalls import STALLS
 from fleet.ingress.records import SERVING
-from fleet.records import UNITS, key_of, name_in
+from fleet.records import MACHINES, UNITS, key_of, name_in
 from fleet.scheduling.placement import Placements
-from fleet.scheduling.reserve import stranded
+from fleet.scheduling.reserve import Evacuation, has_ample_room, play_loss
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.status import STATUS
 from fleet.troubles.obstacles import Obstacle, ObstacleKind, of_container, of_devices
@@ -33,14 +34,15 @@ from ...storage.access import status_of
 from ..call import Call
 from ..commands.app_records import contents
 from ..commands.ingress import items_below
-from ..commands.snapshots import take_part
 from ..commands.volumes import is_replicated
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
 from . import image_obstacles
 
-#: With more units or machines, the loss of each machine is not played through.
-_UNITS_MAX, _MACHINES_MAX = 1000, 100
+#: With more units in the cluster, the machines are not examined: the first command would wait too long for the view.
+_UNITS_MAX = 250_000
+#: The most units that are moved on trial for one answer.
+_MOVED_MAX = 2_000
 #: The most obstacles and reasons in an answer.
 _OBSTACLES_MAX, _REASONS_MAX = 100, 10
 _ADD_MACHINE = argosy("machine", "add", "USER@HOST")
@@ -110,12 +112,12 @@ async def of_units(call: Call, units: Iterable[str], checks_capacity: bool = Tru
         return Survival("unknown", ("the cluster has no leader",))
     ties = await _ties(call, units)
     found = list(_of_cluster(call.fleet, ties, list((await call.status()).voters)))
-    is_examined = checks_capacity and _is_small(call.fleet)
-    machines = await _machines(call) if is_examined else Placements()
-    found += _of_machines(ties, machines)
-    is_capacity_checked = is_examined and not found
-    if is_capacity_checked:
+    machines = await _machines(call) if checks_capacity else Placements()
+    found += await _of_machines(call, ties, machines)
+    is_capacity_checked = False
+    if checks_capacity and not found:
         found += await _shortage(call, set(units))
+        is_capacity_checked = all(obstacle.is_certain for obstacle in found)
     return _verdict(ties, found + await _of_services(call, ties, machines), is_capacity_checked)
 
 
@@ -131,20 +133,23 @@ async def of_release(
             await pace.spend(len(part.content))
             if not spec.volumes:
                 break
-    machines = await _machines(call) if _is_small(call.fleet) else Placements()
+    machines = await _machines(call)
     machines.image_platforms[name] = platforms
     found = list(_of_cluster(call.fleet, ties, list((await call.status()).voters)))
-    found += _of_machines(ties, machines)
+    found += await _of_machines(call, ties, machines)
     return _verdict(ties, found + await _of_services(call, ties, machines), is_capacity_checked=False)
 
 
-def _is_small(fleet: FleetMirror) -> bool:
-    return len(fleet.items(UNITS)) <= _UNITS_MAX and len(fleet.machines()) <= _MACHINES_MAX
+def _is_too_large(fleet: FleetMirror) -> bool:
+    return len(fleet.items(UNITS)) > _UNITS_MAX
 
 
 async def _machines(call: Call) -> Placements:
-    """The live machines, without their units."""
-    return await take_part(call, call.fleet.machines(), ())
+    """The live machines, without their units; none if the cluster is too large."""
+    if _is_too_large(call.fleet):
+        return Placements()
+    async with view_of(call) as view:
+        return Placements(dict(view.state.machines), image_platforms=dict(view.state.image_platforms))
 
 
 def _verdict(ties: _Ties, found: list[Obstacle], is_capacity_checked: bool) -> Survival:
@@ -162,15 +167,50 @@ def _verdict(ties: _Ties, found: list[Obstacle], is_capacity_checked: bool) -> S
 
 async def _shortage(call: Call, units: set[str]) -> list[Obstacle]:
     """The first loss after which one of these units would run nowhere, if there is one."""
+    if _is_too_large(call.fleet):
+        return [_unchecked(f"the cluster has more than {_UNITS_MAX:,} units")]
     async with view_of(call) as view:
         state, pace = view.state, Pace(call.actor)
-        for machine in sorted({machine for unit in units for machine in state.where.get(unit, ())}):
-            await pace.count(len(state.on[machine]) * len(state.machines))
-            for unit, why in stranded(machine, units, state).items():
+        moved = 0
+        for machine in await _doubtful_machines(units, state, pace):
+            moved += len(state.on[machine])
+            if moved > _MOVED_MAX:
+                return [_unchecked(f"little room is left, and its machines run more than {_MOVED_MAX:,} units")]
+            stranded: dict[str, str] = {}
+            with closing(play_loss(machine, units, state, stranded)) as steps:
+                for _ in steps:
+                    await pace.count(len(state.machines))
+            for unit, why in stranded.items():
                 reason = f"without {state.machines[machine].name}, no machine can run {unit}: {why}"
                 remedy = "Make room on another machine, or add one"
                 return [Obstacle(ObstacleKind.CAPACITY, unit, reason, remedy, _ADD_MACHINE)]
     return []
+
+
+async def _doubtful_machines(units: set[str], state: Placements, pace: Pace) -> list[str]:
+    """Return the machines of these units, without those whose loss leaves ample room for them."""
+    machines = {machine for unit in units for machine in state.where.get(unit, ())}
+    if not machines:
+        return []
+    evacuation = Evacuation.of(machines, state)
+    is_safe: dict[int, bool] = {}  # by the identity of the rules, which the instances of a template share
+    doubtful: set[str] = set()
+    for unit in sorted(units.intersection(state.where)):
+        rules = state.rules(unit)
+        if rules is None or rules.is_global or rules.is_job:
+            continue
+        if id(rules) not in is_safe:
+            is_safe[id(rules)] = has_ample_room(state.units[unit], evacuation, state)
+            await pace.count(len(state.machines))
+        if not is_safe[id(rules)]:
+            doubtful.update(state.where[unit])
+    return sorted(doubtful)
+
+
+def _unchecked(why: str) -> Obstacle:
+    reason = f"spare capacity was not checked: {why}"
+    remedy = "Compare the load of the machines with their size"
+    return Obstacle(ObstacleKind.CAPACITY, "", reason, remedy, argosy("machine", "list"), is_certain=False)
 
 
 def _of_cluster(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[Obstacle]:
@@ -182,9 +222,8 @@ def _of_cluster(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[
             yield Obstacle(ObstacleKind.QUORUM, "", reason, "Bring the other voters back", argosy("doctor"))
         else:
             yield Obstacle(ObstacleKind.QUORUM, "", reason, "Add machines until there are three voters", _ADD_MACHINE)
-    alive = list(filter(fleet.is_alive, fleet.machines()))
-    drained = sorted(fleet.machine_name(machine) for machine in alive if fleet.orders(machine).drain)
-    if len(alive) - len(drained) < 2 <= len(alive):
+    accepting, drained = _first_machines(fleet)
+    if accepting < 2 <= accepting + len(drained):
         reason = "no second machine accepts units, because the others are drained"
         yield Obstacle(
             ObstacleKind.DRAINED, "", reason, "Let one take units again", argosy("machine", "undrain", drained[0])
@@ -205,10 +244,32 @@ def _of_cluster(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[
             yield Obstacle(ObstacleKind.STORAGE, "", reason, "See what the machines lack", argosy("doctor"))
 
 
-def _of_machines(ties: _Ties, state: Placements) -> list[Obstacle]:
-    """What all machines but one are known to lack."""
-    found = [obstacle for spec in ties.specs for obstacle in of_devices(spec, state.machines.values())]
-    return found + image_obstacles.of_platforms(ties.specs, state)
+def _first_machines(fleet: FleetMirror) -> tuple[int, list[str]]:
+    """Count the live machines that accept units, up to two, and name the drained ones that were passed over."""
+    accepting, drained = 0, list[str]()
+    for key in fleet.items(MACHINES):
+        if not fleet.is_alive(machine := name_in(MACHINES, key)):
+            continue
+        if fleet.orders(machine).drain:
+            drained.append(fleet.machine_name(machine))
+        elif (accepting := accepting + 1) == 2:
+            break
+    return accepting, sorted(drained)
+
+
+async def _of_machines(call: Call, ties: _Ties, state: Placements) -> list[Obstacle]:
+    """What all machines but one are known to lack.  One instance stands for those with the same image and devices."""
+    containers = {
+        (spec.name.prefix, container.image, repr((container.devices, container.device_requests))): spec
+        for spec in reversed(ties.specs)
+        if (container := spec.container) is not None
+    }
+    devices, platforms, pace = list[Obstacle](), list[Obstacle](), Pace(call.actor)
+    for spec in reversed(containers.values()):
+        devices += of_devices(spec, state.machines.values())
+        platforms += image_obstacles.of_platforms([spec], state)
+        await pace.count(len(state.machines))
+    return devices + platforms
 
 
 def _local_volume(volume: str, is_chosen: bool, has_storage: bool) -> Obstacle:
@@ -237,7 +298,7 @@ async def _of_services(call: Call, ties: _Ties, machines: Placements) -> list[Ob
 
 async def _of_ingress(call: Call) -> list[Obstacle]:
     serving = await call.read(lambda store: len(items_below(store, SERVING)), linearizable=False)
-    if serving != 1 or len(call.fleet.machines()) == 1:
+    if serving != 1 or len(call.fleet.items(MACHINES)) == 1:
         return []
     reason = "only one machine runs the ingress, which serves its routes"
     return [Obstacle(ObstacleKind.INGRESS, "", reason, "See why the others do not", argosy("ingress", "list"))]
