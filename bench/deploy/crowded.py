@@ -7,6 +7,7 @@ import tempfile
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
@@ -24,6 +25,8 @@ from ..waiting import until
 _APPLICATIONS = 50
 _SERVICES = ("web", "db")
 _REPETITIONS = 3
+#: The applications that are deployed or removed at a time, while the machine is filled or emptied.
+_AT_ONCE = 5
 #: The time on the full machine, relative to that on the empty one.
 _RATIO = 1.5
 _PATIENCE_S = 300.0
@@ -44,7 +47,8 @@ class _System(ABC):
         service = {
             "image": images.MUSL,
             "command": ["probe", "serve", "80", "v1"],
-            "deploy": {"endpoint_mode": "dnsrr"},
+            # The default monitoring time would make up most of a deployment, and so hide any growth.
+            "deploy": {"endpoint_mode": "dnsrr", "update_config": {"monitor": "0s"}},
         }
         self.file.write_text(json.dumps({"version": "3.8", "services": dict.fromkeys(_SERVICES, service)}))
 
@@ -63,13 +67,15 @@ class _System(ABC):
 
 class _Argosy(_System):
     def deploy(self, name: str) -> None:
-        self.site.ok("--timeout", f"{_PATIENCE_S:g}", "app", "deploy", "--name", name, str(self.file))
+        self.site.ok(
+            "--timeout", f"{_PATIENCE_S:g}", "app", "deploy", "--name", name, str(self.file), seconds=_PATIENCE_S
+        )
 
     def status(self, name: str) -> str:
         return self.site.ok("app", "status", name)
 
     def remove(self, name: str) -> None:
-        self.site.ok("--timeout", f"{_PATIENCE_S:g}", "app", "remove", name)
+        self.site.ok("--timeout", f"{_PATIENCE_S:g}", "app", "remove", name, seconds=_PATIENCE_S)
 
 
 class _Swarm(_System):
@@ -104,12 +110,12 @@ def _measure(lab: Lab, system: _System) -> tuple[_Seconds, _Seconds]:
     """Return the times on the empty and on the full machine, and leave it empty."""
     empty = _sample(system, "early")
     names = [f"app{number}" for number in range(_APPLICATIONS)]
-    for name in names:
-        lab.say(f"deploying {name}")
-        system.deploy(name)
-    full = _sample(system, "late")
-    for name in names:
-        system.remove(name)
+    lab.say(f"on the empty machine: {empty}")
+    with ThreadPoolExecutor(_AT_ONCE) as threads:
+        list(threads.map(system.deploy, names))
+        full = _sample(system, "late")
+        lab.say(f"on the full machine: {full}")
+        list(threads.map(system.remove, names))
     return empty, full
 
 
