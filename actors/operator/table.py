@@ -314,7 +314,7 @@ _ROWS = (
     # services
     _define(service.LIST, LOOK, services.list_services),
     # volumes
-    _define(volume.LIST, LOOK, volumes.list_volumes),
+    _define(volume.LIST, LOOK, volumes.list_volumes_in_turns),
     _define(volume.FORGET, ADMINISTER, volumes.forget),
     _define(volume.START_MOVE, ADMINISTER, volume_operations.move),
     _define(volume.RESTORE, ADMINISTER, volume_restores.restore),

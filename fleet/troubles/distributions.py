@@ -64,9 +64,12 @@ def of_distributions(machines: Sequence[MachineRecord]) -> Iterator[Problem]:
 def of_programs(machines: Sequence[MachineRecord], unused: Collection[Program]) -> Iterator[Problem]:
     """Machines with an unsupported version of an outside program that the cluster uses."""
     found = defaultdict[Program, dict[str, str]](dict)
+    judged: dict[tuple[tuple[str, str], ...], list[Program]] = {}  # most machines have the same versions
     for machine in machines:
         versions = machine.distribution.programs if machine.distribution is not None else {}
-        for program, _ in unsupported(versions):
+        if (installed := tuple(versions.items())) not in judged:
+            judged[installed] = [program for program, _ in unsupported(versions)]
+        for program in judged[installed]:
             if program not in unused:
                 found[program][machine.name] = versions[program.name]
     for program, versions in found.items():

@@ -6,6 +6,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from fleet.cluster.stalls import STALLS
 from fleet.updates import drift
 from fleet.updates.drift import Drift
 from kernel._aliases import keep_old_names
@@ -71,7 +72,13 @@ async def show_status(call: Call, _: Arguments) -> ClusterStatus:
             status = replace(status, leader="")
     members = {*status.voters, *status.learners}
     answering = members & {*status.active, status.id} if status.leader == status.id else members
-    return _status(call, status, await conditions(call, call.fleet.machines(), answering))
+    stalled = call.fleet.items(STALLS)
+    ailing = {
+        machine: record
+        for machine, record in call.fleet.machines().items()
+        if record.problems or record.cannot_write or (stalled and call.fleet.is_stalled(machine))
+    }
+    return _status(call, status, await conditions(call, ailing, answering))
 
 
 async def show_raft(call: Call, _: Arguments) -> ReplicaStatus:

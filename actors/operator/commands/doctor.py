@@ -18,11 +18,12 @@ from fleet.records import MachineRecord, name_in
 from fleet.storage.cluster import CLUSTER
 from fleet.troubles import advice, maintenance, rehearsals
 from fleet.troubles.distributions import of_distributions, of_programs
-from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, Report, as_problem, some
+from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, Problem, Report, as_problem, some
 from fleet.troubles.trouble import Kind, Troubles
 from fleet.version import TENDS_STORAGE
 from kernel.errors import ArgosyError
 
+from ...pace import Pace
 from ...storage.access import cluster_of
 from ..arguments import Arguments
 from ..call import Call
@@ -49,7 +50,9 @@ async def check(call: Call, _: Arguments) -> Report:
     """Make all checks that a host can make."""
     findings = Findings()
     troubles, status = await list_troubles(call, TroublesArguments()), await show_status(call, Arguments())
+    await call.actor.sleep(0)  # this and the following steps each look at all machines
     network = Network(call, status)
+    await call.actor.sleep(0)
     await network.probe()
     voters = voters_of(status, network.silent())
     if status.leader and Kind.MACHINE_LOST not in troubles.unchecked:  # a cause, so it is listed before its effects
@@ -102,6 +105,7 @@ async def _check_machines(
 ) -> None:
     fleet = call.fleet
     findings.made(Check.MACHINES)
+    await call.actor.sleep(0)
     findings.made(Check.VERSIONS, advice.of_versions(list(machines.values())))
     findings.add(list(of_distributions(list(machines.values()))))
     findings.add(list(of_programs(list(machines.values()), await _unused_programs(call))))
@@ -159,7 +163,11 @@ async def _check_units(call: Call, findings: Findings) -> None:
         return
     if services.unread:
         findings.skip(Check.HEALTH_CHECKS, f"the check timed out with {services.unread} unit files unread")
-    findings.made(Check.HEALTH_CHECKS, precautions.without_health_check(call.fleet, services))
+    unchecked, pace = list[Problem](), Pace(call.actor)
+    for problem in precautions.without_health_check(call.fleet, services):
+        unchecked.append(problem)
+        await pace.rows()
+    findings.made(Check.HEALTH_CHECKS, unchecked)
     problems, spread = await precautions.without_backup(call, services)
     unsafe, unknown = await precautions.with_unsafe_backup(call, services)
     findings.made(Check.BACKUPS, problems + unsafe)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import msgspec
 from msgspec import Struct
 
@@ -20,6 +22,7 @@ from ...ingress.messages import INGRESS, OUTDATED, CountInstances
 from ...ingress.route_keeper import stored_claims
 from ...ingress.sources import routed_endpoint
 from ...pace import Pace
+from ...replica.parts import in_parts
 from ...replica.window import PAGE_KEYS, scan_items
 from ..arguments import Arguments
 from ..call import Call
@@ -74,7 +77,7 @@ async def count_here(call: Call, _: Arguments) -> dict[str, int]:
 async def list_routes(call: Call, _: Arguments) -> Listing:
     """List the routes of the stored units, also while the ingress is disabled."""
     await call.fleet.wait_until_ready()
-    item, serving, published, endpoints = await call.read(_read)
+    item, serving, published = await call.read(_read)
     config = config_of(item)
     proxies = proxy_rows(call.fleet, config, serving) if config is not None else []
     reached = await _ask_proxies(call, serving, proxies)
@@ -82,10 +85,7 @@ async def list_routes(call: Call, _: Arguments) -> Listing:
     await note_holdings(call, proxies)
     claims, created = await _claims(call)
     covered = await _covered_by_operator(call)
-    offered: dict[str, list[EndpointRecord]] = {}
-    for endpoint in filter(None, map(routed_endpoint, endpoints.values())):
-        for route in endpoint.routes:
-            offered.setdefault(route, []).append(endpoint)
+    offered, pace = await _offered(call), Pace(call.actor)
     rows, older = [], [name for name in call.fleet.lacking(KNOWS_NEW_KEYS) if name in reached]
     for route in sorted(claims):
         current = published.get(key_of(ROUTES, route))
@@ -107,12 +107,25 @@ async def list_routes(call: Call, _: Arguments) -> Listing:
         refused = sorted({claim.unit for claim in claims[route] if not record.admits(claim.service)})
         row.problems += [f"{unit} does not get it: it belongs to {record.service}" for unit in refused]
         rows.append(row)
+        await pace.rows(1 + (len(row.endpoints) + len(claims[route])) // 4)
     return Listing(config is not None, proxies, rows)
 
 
-def _read(store: Store) -> tuple[Item | None, dict[bytes, Item], dict[bytes, Item], dict[bytes, Item]]:
-    serving, routes, endpoints = (items_below(store, prefix) for prefix in (SERVING, ROUTES, ENDPOINTS))
-    return store.live.get(CONFIG), serving, routes, endpoints
+def _read(store: Store) -> tuple[Item | None, dict[bytes, Item], dict[bytes, Item]]:
+    return store.live.get(CONFIG), items_below(store, SERVING), items_below(store, ROUTES)
+
+
+async def _offered(call: Call) -> dict[str, list[EndpointRecord]]:
+    """The endpoints that name each route."""
+    read = partial(call.read, linearizable=False)
+    items = await in_parts(call.actor, read, ENDPOINTS, lambda store, low, high: store.range(low, high))
+    pace, offered = Pace(call.actor), dict[str, list[EndpointRecord]]()
+    for _, item in items:
+        if (endpoint := routed_endpoint(item)) is not None:
+            for route in endpoint.routes:
+                offered.setdefault(route, []).append(endpoint)
+        await pace.count()
+    return offered
 
 
 async def _covered_by_operator(call: Call) -> set[str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
 from msgspec import Struct
@@ -34,6 +34,7 @@ from kernel.errors import BadRequest, Failed, Missing
 from kernel.ports import Volumes
 
 from ...leader import inventory
+from ...pace import Pace
 from ..arguments import Arguments
 from ..call import Call
 from ..fleet_mirror import FleetMirror
@@ -44,6 +45,10 @@ from .admission import admit
 T = TypeVar("T")
 #: Seconds for one step of a copy on one machine.
 STEP_S = 120.0
+
+
+#: Reading so many keys costs as much as making one row.
+_KEYS_PER_ROW = 10
 
 
 def all_copies(fleet: FleetMirror) -> dict[tuple[str, str], VolumeCopy]:
@@ -122,7 +127,30 @@ class VolumeRow(Struct):
 
 def list_volumes(call: Call, _: Arguments) -> list[VolumeRow]:
     """All volumes, with the units that exist, and those that are being restored without a machine that has them."""
-    fleet, copies, last, newest = call.fleet, all_copies(call.fleet), {}, {}
+    rows: list[VolumeRow] = []
+    for _step in _add_rows(call.fleet, rows):
+        pass
+    return rows
+
+
+async def list_volumes_in_turns(call: Call, _: Arguments) -> list[VolumeRow]:
+    """As :func:`list_volumes`, but the host does other work in between."""
+    rows, pace = list[VolumeRow](), Pace(call.actor)
+    for _step in _add_rows(call.fleet, rows):
+        await pace.rows()
+    return rows
+
+
+def _add_rows(fleet: FleetMirror, rows: list[VolumeRow]) -> Iterator[None]:
+    """Fill a listing, and yield after each step."""
+    copies = {}
+    for key, item in list(fleet.items(VOLUMES).items()):
+        machine, volume = names_in(VOLUMES, key)
+        if machine != STORAGE_ID:
+            copies[volume, machine] = item
+        if len(copies) % _KEYS_PER_ROW == 0:
+            yield
+    last, newest = {}, {}
     for operation in inventory.volume_operations(fleet.items):
         machine = operation.target if operation.phase is VolumePhase.DONE else operation.source or operation.target
         last.update({(volume, machine): operation for volume in operation.volumes})
@@ -134,13 +162,15 @@ def list_volumes(call: Call, _: Arguments) -> list[VolumeRow]:
         if one.volume not in known and one.phase is not VolumePhase.DONE
         if one.awaited or (one.kind == "import" and not one.phase.is_over)
     ]
-    rows = [_row(fleet, *key, copy, last.get(key)) for key, copy in sorted(copies.items())]
+    for pair in sorted(copies):
+        rows.append(_row(fleet, *pair, VolumeCopy.load(copies[pair].value), last.get(pair)))
+        yield
     for volume in sorted({name_in(REPLICATED, key) for key in fleet.items(REPLICATED)} - known):
         if is_replicated(fleet, volume):  # a shared one is on no machine
             busy = running_on(fleet, volume)
             state, text = _activity(busy[0]) if busy else "ready", "; ".join(map(volume_operations.summary, busy))
             rows.append(VolumeRow(volume, "", state, "", [], text))
-    _add_storage(fleet, rows)
+    yield from _add_storage(fleet, rows)
     for one in absent:
         state = "missing" if one.phase.is_over else _activity(one)
         rows.append(VolumeRow(one.volume, one.target_name, state, "", [], volume_operations.summary(one)))
@@ -149,7 +179,6 @@ def list_volumes(call: Call, _: Arguments) -> list[VolumeRow]:
         if (now := copying.get(row.volume)) is not None:
             done = min(now.done_bytes, now.total_bytes)
             row.copy = CopyProgress(done, now.total_bytes, now.rate, volume_operations.seconds_left(now))
-    return rows
 
 
 def _activity(operation: VolumeOperation) -> str:
@@ -160,10 +189,11 @@ def _activity(operation: VolumeOperation) -> str:
     )
 
 
-def _add_storage(fleet: FleetMirror, rows: list[VolumeRow]) -> None:
+def _add_storage(fleet: FleetMirror, rows: list[VolumeRow]) -> Iterator[None]:
     """Add the kind and room of replicated volumes, and the units on the machines that mount shared ones."""
     shared, machines = dict[str, VolumeRow](), set[str]()
-    for row in rows:
+    for row in rows if fleet.items(REPLICATED) else ():
+        yield
         if (record := fleet.find(ReplicatedVolume, REPLICATED, row.volume)) is None or not record.is_active:
             continue
         usage = fleet.find(VolumeUsage, USAGE, record.name)
@@ -173,9 +203,13 @@ def _add_storage(fleet: FleetMirror, rows: list[VolumeRow]) -> None:
         if not row.machine and (clients := fleet.find(Clients, CLIENTS, record.name)) is not None:
             shared[row.volume] = row
             machines.update(one.machine for one in clients.entries if one.machine)
-    stored = fleet.stored_units()
-    for unit in sorted({unit for machine in machines for unit in fleet.units_on(machine)}):
-        if (spec := stored.spec(unit)) is not None:
+    units: set[str] = set()
+    for machine in machines:
+        units |= fleet.units_on(machine)
+        yield
+    for unit in sorted(units):
+        yield
+        if (spec := fleet.stored_units().spec(unit)) is not None:
             for volume in shared.keys() & spec.volumes:
                 shared[volume].units.append(unit)
 

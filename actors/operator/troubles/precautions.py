@@ -14,20 +14,22 @@ from fleet.apps.records import APPS
 from fleet.container.database_ports import exposed_database
 from fleet.ingress.claims import family
 from fleet.ingress.floating import INGRESS_UNITS
-from fleet.records import UNITS, VOLUMES, Desired, UnitRecord, VolumeCopy, key_of, name_in, names_in
+from fleet.records import STORAGE_ID, UNITS, VOLUMES, Desired, UnitRecord, VolumeCopy, key_of, name_in, names_in
 from fleet.storage.daemons import STORAGE_UNITS
+from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.troubles import advice, firewalls, host_paths, unsafe_backups
 from fleet.troubles.report import Problem
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import BACKS_UP_APPLICATIONS
 from fleet.volumes import backups
+from fleet.volumes.usage import Volumes
 
 from ...pace import Pace
 from ...replica.window import scan_items
 from ...stored_units import unit_record
 from ..call import Call
-from ..commands.app_exports import known_volumes, stored_specs
+from ..commands.app_exports import stored_specs
 from ..commands.edits import is_timer
 from ..commands.storage_guards import own_storage
 from ..commands.volumes import is_replicated
@@ -178,11 +180,28 @@ def _app_using(fleet: FleetMirror, volume: str, copy: VolumeCopy) -> str:
 
 async def left_out(call: Call, services: Services) -> list[str]:
     """The data that the scheduled backups of applications cannot hold."""
-    fleet, known, found = call.fleet, known_volumes(call.fleet), list[str]()
+    fleet, found = call.fleet, list[str]()
+    known: Volumes | None = None
     for key in list(fleet.items(APPS)):
         if tasks.backup_unit(app := name_in(APPS, key)) in services.scheduled and key in fleet.items(APPS):
+            if known is None:
+                known = await _known_volumes(call)
             found += storage.coverage(await stored_specs(call, app), known).omitted
+            await call.actor.sleep(0)
     return found
+
+
+async def _known_volumes(call: Call) -> Volumes:
+    """Which machines have which volumes."""
+    known, pace = Volumes(), Pace(call.actor)
+    for key, item in list(call.fleet.items(VOLUMES).items()):
+        machine, volume = names_in(VOLUMES, key)
+        if machine != STORAGE_ID:
+            known.set(volume, machine, VolumeCopy.load(item.value))
+        await pace.count()
+    for key, item in list(call.fleet.items(REPLICATED).items()):
+        known.set_replicated(name_in(REPLICATED, key), ReplicatedVolume.load(item.value))
+    return known
 
 
 async def with_unsafe_backup(call: Call, services: Services) -> tuple[list[Problem], list[str]]:
