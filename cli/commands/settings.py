@@ -19,7 +19,7 @@ from .options import as_json_option, pass_session
 _CONSEQUENCES = {
     Risk.RETENTION: "shorten a retention",
     Risk.CONVERSION: "convert a volume",
-    Risk.TAKEOVER: "take over an address or a DNS name",
+    Risk.TAKEOVER: "take over or give up an address or a DNS name",
 }
 
 
@@ -42,8 +42,8 @@ def cluster_export(session: ClientSession) -> None:
     "--allow",
     multiple=True,
     type=click.Choice([risk.value for risk in Risk]),
-    help="Consent to steps that shorten a retention, convert a volume, or take over an address or a DNS name; "
-    "repeatable.",
+    help="Consent to steps that shorten a retention, convert a volume, or take over or give up an address or a DNS "
+    "name; repeatable.",
 )
 @as_json_option
 @pass_session

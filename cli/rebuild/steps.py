@@ -244,6 +244,9 @@ class Rebuilder:
         if app.volumes and not self._loses_replication:
             volumes = AppSettings(volumes=app.volumes)
             self._try_settings(f"the volumes of {name}", Settings(applications={name: volumes}))
+        backups = (saved.backup for saved in self._lost.applications if saved.name == name)
+        if any(backup is not None and backup.time > self._lost.header.time for backup in backups):
+            app = replace(app, routes=None)  # those of the restored release are newer
         self._try_settings(f"the settings of {name}", Settings(applications={name: replace(app, volumes={})}))
 
     def _examine(self) -> verbs.Target:

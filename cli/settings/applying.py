@@ -9,6 +9,7 @@ import click
 import msgspec
 
 from actors.operator.verb import Query
+from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import app_backup as backup_verbs
 from actors.operator.verbs import app_rehearsal as rehearsal_verbs
 from actors.operator.verbs import ingress as ingress_verbs
@@ -102,6 +103,8 @@ def _take(session: ClientSession, step: SettingsStep) -> None:
         problems = [f"{row['machine']}: {row['problem']}" for row in answer if row["problem"]]
     elif verb in (volume_verbs.REPLICATE.name, volume_verbs.LOCALIZE.name):
         problems = _follow_conversion(session, volume_progress.read(answer))
+    elif verb == app_verbs.DEPLOY.name:
+        problems = _follow_release(session, step.command.args["name"], answer["release"])
     elif verb == backup_verbs.BACKUP.name:
         warn(f"a backup has started; 'argosy unit logs {msgspec.convert(answer, backup_verbs.Task).unit}' shows it")
     elif verb == rebuild_verbs.BACKUP.name:
@@ -114,6 +117,16 @@ def _take(session: ClientSession, step: SettingsStep) -> None:
             rehearsals.warn_of_obstacles(session, _PURPOSES[verb], args)
     if problems:
         die(cell("; ".join(problems[:PROBLEMS_SHOWN])), FAILED)
+
+
+def _follow_release(session: ClientSession, name: str, number: int) -> list[str]:
+    """Wait until a release is live; return what went wrong."""
+    release = progress.follow(session, name, number, is_quiet=True)
+    if release["state"] == "failed":
+        return [f"release {number} of {name} has failed, and was rolled back: {release['reason']}"]
+    if not release["ended"]:
+        return [f"release {number} of {name} waits for the promotion of its canaries; see 'argosy app status {name}'"]
+    return []
 
 
 def _follow_conversion(session: ClientSession, row: volume_verbs.OperationRow) -> list[str]:

@@ -43,6 +43,12 @@ def load(text: str) -> Settings:
         return _Reader().section(_compose(text), Settings, "")
     except RecursionError:
         raise SettingsFileError("it is nested too deeply, or an alias refers to itself") from None
+    except SettingsFileError as error:
+        if (position := text.find("\N{NO-BREAK SPACE}")) < 0:
+            raise
+        line = text.count("\n", 0, position) + 1
+        hint = f"line {line} has a no-break space (U+00A0), which YAML does not take for a space"
+        raise SettingsFileError(f"{error}; {hint}") from None
 
 
 def _compose(text: str) -> yaml.Node:
@@ -51,11 +57,7 @@ def _compose(text: str) -> yaml.Node:
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark is not None else 1
         cause = ", ".join(filter(None, (error.context, error.problem)))
-        remedy = _SYNTAX
-        if (position := text.find("\N{NO-BREAK SPACE}")) >= 0:
-            place = text.count("\n", 0, position) + 1
-            remedy = f"line {place} has a no-break space (U+00A0), which YAML does not take for a space"
-        raise SettingsFileError(f"line {line}: invalid YAML: {cause}; {remedy}") from None
+        raise SettingsFileError(f"line {line}: invalid YAML: {cause}; {_SYNTAX}") from None
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, error.position) + 1
         raise SettingsFileError(f"line {line}: YAML does not allow the character U+{error.character:04X}") from None

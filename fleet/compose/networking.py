@@ -14,7 +14,7 @@ from .context import Context, Names, Unit
 from .model import EXTENSION, Port
 
 _DRIVERS = ("", "bridge", "overlay")
-_ENGINES_OWN = ("host", "none", "bridge")
+ENGINES_OWN = ("host", "none", "bridge")
 _PRIVATE = "all networks are part of the cluster's private network"
 _DEFAULT = "_default"
 _INGRESS_PORTS = ("80", "443")
@@ -43,7 +43,7 @@ class Networks:
                 unit.text.refuse("network_mode", "set ports and hostname on the service whose network this one shares")
         elif service.network_mode in ("", "default"):
             self._join(unit)
-        elif service.network_mode in _ENGINES_OWN:
+        elif service.network_mode in ENGINES_OWN:
             text.add("network_mode", "Network", service.network_mode)
             if service.links or unit.name in self._linked:
                 remedy = "remove it, so that the linked services are in one network"
@@ -63,7 +63,7 @@ class Networks:
         text.add("dns", "DNS", *service.dns)
         text.add("dns_opt", "DNSOption", *service.dns_opt)
         text.add("dns_search", "DNSSearch", *service.dns_search)
-        _ports(unit)
+        add_ports(unit)
         text = unit.text
         routes = service.extension.route
         for route in [routes] if isinstance(routes, str) else routes:
@@ -108,7 +108,7 @@ class Networks:
             text.refuse("driver", f"{network.driver} is not supported: {_PRIVATE}; remove it, and publish ports")
         if not network.enable_ipv4:
             text.refuse("enable_ipv4", "false is not supported: the private network has only IPv4; remove it")
-        if network.name in _ENGINES_OWN:
+        if network.name in ENGINES_OWN:
             text.refuse("name", f"{network.name} is a built-in Docker network; use network_mode")
         elif model.has_own_name(key, network):
             name = self.shared[key] = network.name or key
@@ -133,7 +133,8 @@ class Networks:
         return file
 
 
-def _ports(unit: Unit) -> None:
+def add_ports(unit: Unit) -> None:
+    """Add the keys for the ports that a service publishes and exposes."""
     service, text = unit.service, unit.text
     if service.network_mode in ("host", "none"):
         if service.ports:

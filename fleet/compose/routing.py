@@ -36,7 +36,7 @@ def translate(context: Context) -> None:
         if choice.kind == Kind.ROUTE and (unit := _unit_for(context, choice)):
             owner = pods.owner_of(context, unit)
             try:
-                router = _Router(context, unit, owner, choice)
+                router = _Router(unit, owner, choice, _live_port(context, choice))
                 replaced.setdefault(owner.name, []).extend(router.add())
                 written.setdefault(unit.name, []).extend(router.written)
             except ValueError as error:
@@ -46,6 +46,32 @@ def translate(context: Context) -> None:
         _warn_about_bypass(unit, written.get(unit.name, []))
         _unpublish(unit, replaced.get(unit.name, []))
         _offer(unit)
+
+
+def add_to_deployed(unit: Unit, added: list[Choice], kept: list[routes.Route], unpublished: list[Port]) -> None:
+    """As :func:`translate`, for a service that is read back from its unit file; raises ``ValueError``.
+
+    ``kept`` has the stored routes that stay, and ``unpublished`` the ports that its stored routes have replaced.
+    """
+    published, replaced, written = unit.service.ports, list[Port](), list(kept)
+    unit.service.ports = [*published, *unpublished]
+    for choice in added:
+        router = _Router(unit, unit, choice, live_port=0)
+        replaced += router.add()
+        written += router.written
+    unit.service.ports = published
+    _warn_about_bypass(unit, written)
+    _unpublish(unit, [port for port in replaced if port in published])
+
+
+def _live_port(context: Context, choice: Choice) -> int:
+    """The port to which a stored route leads in the live release; 0 for a new route."""
+    deployed = context.source.deployed
+    if deployed is None or choice not in deployed.choices:
+        return 0
+    live = stored_routes.listed(context.application, deployed.texts)
+    ports = {route.route: int(route.port) for route in live if route.port.isdigit()}
+    return ports.get(routes.TLS + choice.subject) or ports.get(choice.subject, 0)
 
 
 def _unit_for(context: Context, choice: Choice) -> Unit | None:
@@ -68,8 +94,8 @@ def _how_to_remove(context: Context, choice: Choice) -> str:
 class _Router:
     """Applies one choice.  ``owner``: the service whose network, and so whose ports, the unit has."""
 
-    def __init__(self, context: Context, unit: Unit, owner: Unit, choice: Choice) -> None:
-        self._context = context
+    def __init__(self, unit: Unit, owner: Unit, choice: Choice, live_port: int) -> None:
+        self._live_port = live_port
         self._unit = unit
         self._owner = owner
         self._choice = choice
@@ -187,7 +213,7 @@ class _Router:
 
         A TCP route never turns to another port by itself: it would open that port, whatever protects it.
         """
-        candidates, name, live = self._candidates(), self._route.name, self._live_port()
+        candidates, name, live = self._candidates(), self._route.name, self._live_port
         if live and (live in candidates or not candidates):
             return live
         is_tcp = name.startswith(routes.TCP)
@@ -200,14 +226,6 @@ class _Router:
             return port
         example = f"--route {self._unit.name}={name},port={suitable[0] if suitable else 'N'}"
         raise ValueError(f"choose the port for {name}, as in '{example}'; the file names {_listed(candidates)}")
-
-    def _live_port(self) -> int:
-        deployed = self._context.source.deployed
-        if deployed is None or self._choice not in deployed.choices:
-            return 0
-        live = stored_routes.listed(self._context.application, deployed.texts)
-        ports = {route.route: int(route.port) for route in live if route.port.isdigit()}
-        return ports.get(routes.TLS + self._choice.subject) or ports.get(self._choice.subject, 0)
 
 
 def _exposed(unit: Unit) -> set[int]:

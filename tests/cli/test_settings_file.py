@@ -51,6 +51,7 @@ def test_applications_can_share_settings_through_anchors():
         ("ingress: {acme: {url: null}}", "ingress.acme.url: the value is missing"),
         ("network:\n\tmtu: 0", "line 2: invalid YAML"),
         ("network:\n  mtu:\xa00\n  port: 1", "line 2 has a no-break space"),
+        ("network:\n  mtu:\xa00\n", "line 2 has a no-break space"),
         ("network: {}\n---\ningress: {}", "expected a single document"),
         ("network: {mode: ipsec}", "expected one of wireguard, vxlan, routes"),
         ("network: {mtu: 1.5}", "expected a whole number"),

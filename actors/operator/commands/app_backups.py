@@ -60,8 +60,20 @@ async def back_up(call: Call, args: BackupArguments) -> Task:
     leader = (await call.status()).leader
     listed = await read_snapshots(call, call.host.machine, address, True, leader if fleet.is_alive(leader) else "")
     texts = await files(_manifests(listed, name))
+    if args.spares_existing:
+        rules = _changed_task(call, args, address, before, _manifests(listed, name)).rules
+        refuse_deletions(catalog.takeover(listed, name, rules, call.wall()))
     await check_others(call, address, map(fleet.find_machine, inventory.volumes))
     return await app_tasks.launch(call, texts, request=Request(Kind.BACKUP, (name,)))
+
+
+def refuse_deletions(outcome: Takeover) -> None:
+    """Raise :class:`Failed` if a backup would delete others, to which nobody has consented."""
+    if outcome.deleted:
+        raise Failed(
+            f"these rules would delete {outcome.deleted} of the {outcome.existing} existing backups, which the plan "
+            "has not shown; no backup was made or deleted"
+        )
 
 
 async def plan_takeover(call: Call, args: BackupArguments) -> Takeover:

@@ -14,7 +14,7 @@ from fleet.unitfile import first_versions, names, parser
 from fleet.version import HAS_APPLICATIONS
 from fleet.volumes import host_paths
 from fleet.volumes.writes import second_writers
-from kernel.errors import BadRequest
+from kernel.errors import BadRequest, Failed
 
 from ...pace import Pace
 from ...stored_units import StoredUnits
@@ -22,7 +22,7 @@ from ..arguments import FilesArguments, UnitFile
 from ..call import Call
 from ..verbs.app import DeployArguments
 from . import path_volumes
-from .app_records import contents
+from .app_records import catch_up, contents, find_app
 from .clones import sealing, targets
 from .edits import (
     CheckedFiles,
@@ -38,13 +38,24 @@ async def read_deployed(call: Call, args: DeployArguments, is_plan: bool = False
     """Check the files of a release; those for a clone are sealed first."""
     await targets.check(call, args)
     if (clone := sealing.target_of(call, args)) is None:
-        return await read_files(call, args, is_plan)
+        checked = await read_files(call, args, is_plan)
+        await _refuse_outdated(call, args)
+        return checked
     _refuse_many_files(len(args.files), args.size)
     args, notes = await sealing.sealed(call, args, clone.source, args.name)
     files, new = await read_files(call, args, is_plan)
     files.warnings.append(f"{args.name} is a sealed clone: it has its own volumes and networks, also for external ones")
     files.warnings.extend(notes)
     return files, sealing.without_timers(files, new)
+
+
+async def _refuse_outdated(call: Call, args: DeployArguments) -> None:
+    """Files that were derived from an earlier release would undo the deployments since then."""
+    if not args.based_on:
+        return
+    await catch_up(call, args.name)
+    if (live := find_app(call.fleet, args.name).current) != args.based_on:
+        raise Failed(f"{args.name} was deployed meanwhile, as release {live}, and stays as it is; repeat the command")
 
 
 async def read_files(call: Call, args: DeployArguments, is_plan: bool) -> tuple[CheckedFiles, Contents]:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from fleet.apps import replicas
-from fleet.apps.records import Change
+from fleet.apps.records import Change, Contents
 from fleet.apps.rehearsals import updates
 from fleet.apps.rehearsals.records import Candidate, NewImage, Purpose, Rehearsals
 from fleet.apps.rehearsals.updates import Tag
@@ -20,6 +20,7 @@ from kernel.errors import Failed
 from ...leader import storage_ledger
 from ...pace import Pace
 from ..call import Call
+from ..fleet_mirror import FleetMirror
 from ..verbs import image as image_verbs
 from ..verbs.app import AppArguments
 from ..verbs.app_rehearsal import ImagesArguments, ScheduleArguments, UpdatePlan, deployment_of
@@ -99,16 +100,10 @@ async def plan_update(call: Call, args: ImagesArguments) -> UpdatePlan:
     live = contents(fleet, name, app.current)
     if any(unit not in live.parts for image in args.images for unit in image.units):
         raise Failed(f"{name} was deployed again meanwhile")
-    seen, counts = unit_states(fleet).seen(name, live.parts), {}
-    for unit, part in live.parts.items():
-        one = seen[unit]
-        is_stopped = bool(part.units) and not all(run.is_launched for run in one.runs.values())
-        if not one.hash or one.differs(part) or is_stopped:
-            raise Failed(f"{unit} was {'stopped' if is_stopped else 'changed'} by hand, and an update would undo that")
-        if one.replicas is not None:
-            counts[unit] = one.replicas
+    if why := changed_by_hand(fleet, name, live):
+        raise Failed(f"{why}, and an update would undo that")
     texts = updates.with_images({unit: as_submitted(part.content) for unit, part in live.parts.items()}, args.images)
-    candidate = Candidate(texts, counts, app.reading_of(app.current))
+    candidate = Candidate(texts, running_replicas(fleet, name, live), app.reading_of(app.current))
     for row in (await plan(call, deployment_of(name, candidate))).rows:
         if row.change == Change.DESTROY:
             raise Failed(f"an update would destroy {row.unit}; put its replicas into the project, and deploy that")
@@ -118,6 +113,23 @@ async def plan_update(call: Call, args: ImagesArguments) -> UpdatePlan:
     if data.replicated and (why := ledger.snapshot_shortage([ledger.volumes[one] for one in data.replicated])):
         raise Failed(f"there is no room for the snapshots that a rollback would need: {why}")
     return UpdatePlan(candidate, data.local)
+
+
+def changed_by_hand(fleet: FleetMirror, name: str, live: Contents) -> str:
+    """Name a unit that no longer is as the live release has left it; empty if there is none."""
+    for unit, seen in unit_states(fleet).seen(name, live.parts).items():
+        part = live.parts[unit]
+        if part.units and not all(run.is_launched for run in seen.runs.values()):
+            return f"{unit} was stopped by hand"
+        if not seen.hash or seen.differs(part):
+            return f"{unit} was changed by hand"
+    return ""
+
+
+def running_replicas(fleet: FleetMirror, name: str, live: Contents) -> dict[str, int]:
+    """Return the number of instances that each template has now, which ``app scale`` may have changed."""
+    parts = unit_states(fleet).seen(name, live.parts)
+    return {unit: seen.replicas for unit, seen in parts.items() if seen.replicas is not None}
 
 
 async def lost_images(call: Call, args: AppArguments) -> dict[str, str]:

@@ -48,6 +48,8 @@ async def back_up(call: Call, args: BackupArguments) -> BackupBegun:
     leader = (await call.status()).leader
     listed = await read_snapshots(call, call.host.machine, address, True, leader if fleet.is_alive(leader) else "")
     files = await _unit_files(call, args, address, listed)
+    if args.spares_existing:
+        app_backups.refuse_deletions(await plan_takeover(call, args))
     await app_backups.check_others(call, address, [])
     task = await app_tasks.launch(call, files)
     warnings = [f"{problem.summary}; run '{problem.fix}'" for problem in await call.read(key_problems)]

@@ -31,6 +31,8 @@ class _DeployKeywords(FilesArguments, frozen=True, kw_only=True):
     is_clone: bool = False
     #: The release opens a maintenance window, and stops the services that depend on its jobs.
     maintenance: bool = False
+    #: The release that the files were derived from.  The deployment fails unless that is still the live one.
+    based_on: int = 0
 
 
 class DeployArguments(_DeployKeywords, frozen=True):

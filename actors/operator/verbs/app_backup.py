@@ -32,6 +32,8 @@ class BackupArguments(RepositoryArguments, frozen=True):
     keep: int | None = None
     max_pause: float | None = None
     policy: PolicyChange = PolicyChange()  # ``keep`` replaces its own
+    #: The command fails if its backup would delete an existing one.
+    spares_existing: bool = False
 
 
 class RestoreArguments(RepositoryArguments, frozen=True):

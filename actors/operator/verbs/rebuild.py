@@ -26,6 +26,8 @@ class BackupArguments(RepositoryArguments, frozen=True):
 
     every: str = ""
     policy: PolicyChange = PolicyChange()
+    #: The command fails if its backup would delete an existing one.
+    spares_existing: bool = False
 
 
 class BackupBegun(Struct, frozen=True):

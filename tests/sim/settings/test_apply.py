@@ -8,8 +8,11 @@ import pytest
 
 from fleet.apps.backups.catalog import MANIFEST, series_of
 from fleet.apps.choices import Choice, Kind
+from fleet.rebuild.catalog import CLUSTER_STATE
 from kernel.backups import Snapshot
 from kernel.errors import ArgosyError
+from kernel.ports import VolumeError
+from runners.sim.volumes import SimVolumes
 
 from ..apps.shop import arguments, service
 from ..steering.cloud import ADDRESS, TOKEN
@@ -35,7 +38,7 @@ release policy --window Sat_03:00_for_4h --block-users --rate 1500K
 notify add {URL} --name ops
 volume replicate shop.data --size 1536M
 app releases shop --keep 12
-app maintenance set shop --retry-after 5min
+app maintenance set shop --retry-after 5min --page page.html
 app backup shop /backups --every daily --keep 7 --keep-daily 14 --max-pause 2.5 --check-days 0 --no-block
 cluster backup /backups --every hourly --keep 5 --keep-weekly 8 --no-block
 app backup shop --verify weekly --test web check_--all
@@ -46,6 +49,7 @@ app update shop --every 3:00 --min-age 72h --compare --maintenance --test web ["
 def test_a_new_cluster_gets_the_settings_that_were_typed_into_the_old_one(tmp_path):
     with open_estate(tmp_path, 3) as old:
         (tmp_path / "token").write_text(TOKEN)
+        (tmp_path / "page.html").write_text("<h1>Zurück um 3:00</h1>\n  <p>100% # sure</p>  \n")
         old.set_secrets(restic_password="s3cret")
         old.deploy()
         for line in COMMANDS.strip().splitlines():
@@ -80,6 +84,23 @@ def test_a_new_cluster_gets_the_settings_that_were_typed_into_the_old_one(tmp_pa
         assert new.cloud.holder and set(new.cloud.records) == {"shop.test", "www.shop.test"}
         new.argosy("notify", "test")
         assert new.hooks[URL].messages
+
+
+def test_acme_by_dns_and_a_floating_command_reach_a_new_cluster(tmp_path):
+    acme = "--acme https://acme.test/dir --acme-eab-id id --acme-eab-secret eab --acme-dns exec --acme-dns-secret lego"
+    floating = f"--floating-provider command --floating-address {ADDRESS} --floating-command /bin/move"
+    options = f"{acme} --acme-dns-resolver 10.0.0.53:53 {floating} --floating-secret api --floating-timeout 40"
+    secrets = {"eab": "binding", "lego": "TOKEN=right", "api": "KEY=value"}
+    with open_estate(tmp_path) as old:
+        old.set_secrets(**secrets)
+        old.argosy("ingress", "enable", "--machine", "m1", *options.split())
+        text, ingress = old.export(), old.exported()["ingress"]
+    assert (ingress["acme"]["dns-resolver"], ingress["floating"]["timeout"]) == ("10.0.0.53:53", "40s")
+    assert not any(value in text for value in secrets.values())
+    with open_estate(tmp_path) as new:
+        new.set_secrets(**secrets)
+        new.assert_converges(text, "--allow", "takeover")
+        assert new.export() == text
 
 
 def test_what_the_file_does_not_mention_stays_and_an_empty_value_clears(estate):
@@ -231,7 +252,7 @@ def test_a_stored_token_is_not_sent_to_another_endpoint_and_no_reserved_secret_c
     for name in ("steering/token", "shop.url"):
         with pytest.raises(ArgosyError, match="without a dot"):
             estate.ask("notify.add", url="", url_secret=name)
-    estate.assert_converges("ingress: {floating: {addresses: []}}")
+    estate.assert_converges("ingress: {floating: {addresses: []}}", *ALL_RISKS)
     assert "floating" not in estate.exported()["ingress"]
 
 
@@ -263,3 +284,56 @@ def test_volumes_and_host_paths_are_converted_in_an_external_storage(estate):
     assert "0 applied, 3 pending" in output
     estate.assert_converges(volumes % "/srv/shop: {storage: local}", "--allow", "conversion")
     assert estate.exported()["applications"]["shop"]["volumes"]["/srv/shop"] == {"storage": "local"}
+
+
+def test_more_frequent_backups_need_consent_if_the_kept_ones_then_cover_less_time(estate):
+    estate.deploy()
+    estate.set_secrets(restic_password="x")
+    estate.assert_converges(BACKUP % "every: daily, keep: 30")
+    estate.assert_refused(BACKUP % "every: hourly", "cover about 30 hours instead of 30 days")
+    estate.assert_refused(BACKUP % "every: hourly, keep-monthly: 12", "add --allow retention")
+    estate.assert_converges(BACKUP % "every: '03:00'")
+    estate.assert_converges(BACKUP % "every: hourly, keep-daily: 30")
+    estate.assert_converges(BACKUP % "every: weekly")
+
+
+@pytest.mark.parametrize("text", [BACKUP % "keep: 2", "backup: {repository: /backups, keep: 2}"])
+def test_no_backup_is_deleted_without_consent_if_the_plan_could_not_read_the_repository(estate, monkeypatch, text):
+    estate.deploy()
+    estate.set_secrets(restic_password="x")
+    volume, series = (MANIFEST, series_of("shop")) if "shop" in text else (CLUSTER_STATE, "")
+    estate.fleet.repositories["/backups"] = [
+        (Snapshot(f"{number:064x}", volume, float(number), series=series, is_own=True, run=f"{number}"), b"")
+        for number in range(1, 6)
+    ]
+    snapshots, failures = SimVolumes.snapshots, [VolumeError("restic: connection reset")]
+
+    def fail_once(volumes, *arguments):
+        if failures:
+            raise failures.pop()
+        return snapshots(volumes, *arguments)
+
+    monkeypatch.setattr(SimVolumes, "snapshots", fail_once)
+    assert "would delete 4 of the 5 existing backups" in estate.apply(text, status=1)
+    assert "backup:" not in estate.export()
+    estate.assert_refused(text, "add --allow retention")
+    estate.assert_converges(text, "--allow", "retention")
+
+
+def test_giving_up_a_floating_address_needs_consent(estate):
+    estate.enable()
+    estate.assert_refused("ingress: {floating: {addresses: []}}", f"gives up {ADDRESS}")
+
+
+def test_the_ingress_moves_to_named_machines_and_is_never_left_without_one(tmp_path):
+    with open_estate(tmp_path, 3) as estate:
+        estate.argosy("ingress", "enable", "--machine", "m1")
+        text = estate.export()
+        assert "nothing to change" in estate.apply(text)
+        leaves, joins = "m1: {metadata: {argosy-ingress: ''}}", "m2: {metadata: {argosy-ingress: yes}}"
+        nowhere = "no machine would have the metadata"
+        estate.assert_refused(f"machines: {{{leaves}}}", nowhere)
+        estate.assert_refused("ingress: {machine-metadata: [a=b]}\nmachines: {m9: {metadata: {a: b}}}", nowhere)
+        output = estate.assert_converges(f"machines: {{{leaves}, {joins}}}")
+        assert output.index("machines.m2: applied") < output.index("machines.m1: applied")
+        assert estate.exported()["machines"] == {"m2": {"metadata": {"argosy-ingress": "yes"}}}

@@ -6,6 +6,9 @@ If one of these tests fails for something new, add it to ``fleet/settings/model.
 
 from __future__ import annotations
 
+import importlib
+import inspect
+import pkgutil
 import re
 from pathlib import Path
 
@@ -13,6 +16,9 @@ import click
 import pytest
 
 import fleet
+from actors.operator.commands import settings as steps
+from actors.operator.rights import Right
+from actors.operator.table import COMMANDS
 from cli.main import cli
 from fleet.apps.choices import Kind
 from fleet.apps.records import AppRecord
@@ -91,12 +97,90 @@ OPTIONS = {
     "app update": (model.UpdateSettings, "name compares", "check"),
     "app backup": (model.BackupSettings, "name daily weekly monthly dump_s verify tests", "take_over"),
     "cluster backup": (model.BackupSettings, "daily weekly monthly", "take_over"),
+    "cluster voters": (model.ClusterSettings, "size", ""),
+    "cluster stall-grace": (model.ClusterSettings, "duration", ""),
+    "cluster history": (model.ClusterSettings, "revisions age", ""),
+    "lock set-max": (model.ClusterSettings, "count group", ""),
+    "machine metadata": (model.MachineSettings, "name changes", ""),
+    "machine updates": (model.SystemUpdateSettings, "choice", ""),
+    # --machine gives machines a label, and selects that label.
+    "ingress enable": (
+        model.IngressSettings,
+        "machines all_machines trusted_proxy floating_address floating_token_file",
+        "floating_take_over",
+    ),
+    "app releases": (model.AppSettings, "name keep", "again"),
+    "app maintenance set": (model.AppSettings, "name page default_page", ""),
+    "volume replicate": (model.VolumeSettings, "name shared", ""),
+    "volume resize": (model.VolumeSettings, "name", ""),
+    "volume localize": (model.VolumeSettings, "name", "machine"),
+    "app deploy": (
+        model.AppSettings,
+        "name removed_routes omitted included adopt_path",
+        """
+        path files env_files adopt_routes profiles clone adopt_from adopt_project no_adopt pull no_snapshot rehearse
+        maintenance tests allow_incompatible_data verbose
+        """,
+    ),
 }
+#: The verbs that need the right to operate or to administer, except ``host.*``, which machines send each other.
+VERBS = {
+    "applied": """
+        app.backup app.deploy app.keep app.maintenance app.update app.verify cluster.backup cluster.history
+        cluster.stall-grace cluster.voters ingress.dns.disable ingress.dns.enable ingress.enable-with-provider
+        lock.set-max machine.metadata network.enable notify.add release.policy storage.configure storage.connect
+        storage.enable unit.destroy volume.localize volume.replicate volume.resize
+    """,
+    "the same setting, by another verb": "ingress.enable",
+    "removes a feature or a machine, which a file never does": """
+        app.remove ingress.disable machine.remove notify.remove storage.disable
+    """,
+    "credentials and certificates, and who has them": """
+        access.grant access.revoke authority.keys certificate.add certificate.authority certificate.reissue
+        certificate.remove certificate.server cluster.token join release.trust secret.delete secret.keep-version
+        secret.recover secret.recovery-key secret.rotate secret.set
+    """,
+    "the store's location and format, and its data": "cluster.format cluster.move-store kv.del kv.put",
+    "deployed from files, by commands of their own": """
+        app.data-rollback app.rollback app.scale file.offer file.put image.begin image.copy image.push image.write
+        release.forget release.publish release.put unit.apply unit.load unit.rollback unit.rollout unit.scale
+        unit.submit unit.unload unit.update
+    """,
+    "an operation, or a temporary state": """
+        actor.ask actor.kill actor.tell app.cancel-rehearsal app.clone app.clone-deploy app.end-run app.rehearse
+        app.restart app.restart-services app.restore app.run app.start app.stop cluster.promote cluster.rebalance
+        cluster.rebuild cluster.transfer image.prune ingress.confirm ingress.test ingress.test.step lock.acquire
+        lock.release machine.cancel-reboots machine.drain machine.end-grace machine.reboot machine.undrain notify.test
+        release.halt release.pause release.resume release.rollout unit.reload unit.restart unit.restart-rolling
+        unit.start unit.stop volume.begin volume.cancel volume.copy volume.delete volume.delete-snapshot volume.finish
+        volume.forget volume.import volume.import-piece volume.init-repository volume.move volume.repair
+        volume.restore volume.start-move
+    """,
+    "a step of a backup, a restore, a clone or a rebuild": """
+        app.backup-drop-moment app.backup-file app.backup-inventory app.backup-layer app.backup-moment
+        app.backup-secret app.backup-task app.clone-fail app.clone-fill app.clone-secret app.clone-tend
+        app.restore-check app.restore-end app.restore-fetch app.restore-release app.restore-renew app.restore-secret
+        app.restore-stop app.restore-switch app.restore-tag cluster.backup-key cluster.rebuild-advance
+        cluster.rebuild-copy cluster.rebuild-examine cluster.rebuild-list cluster.rebuild-open
+    """,
+    "only reads": """
+        access.list access.log app.await-run app.backups app.check-data app.check-updates app.lost-images app.observe
+        app.plan-data-rollback app.plan-restore app.plan-takeover app.plan-update app.rehearsal-obstacles
+        app.rehearsal-subjects cluster.backups cluster.plan-settings cluster.plan-takeover cluster.settings
+        cluster.snapshot file.compare file.written image.resolve image.show image.unused image.volumes
+        ingress.test.plan kv.browse kv.get kv.ls kv.watch release.missing secret.list secret.plan-version
+        volume.backups volume.open-dump volume.path volume.plan-restore volume.read-dump
+    """,
+}
+#: The sections whose keys are options of their parent's command, with the prefix of those options.
+_PREFIXED = {model.IngressSettings: {"acme": model.AcmeSettings, "floating": model.FloatingSettings}}
 _OF_ONE_CALL = {"as_json", "no_block", "yes"}
 
 
 def unaccounted(names, section, renamed: str, left_out: str) -> set[str]:
     spellings = {spelling for name in section.__struct_fields__ for spelling in (name, f"{name}_s", f"acme_{name}")}
+    for prefix, inner in _PREFIXED.get(section, {}).items():
+        spellings.update(f"{prefix}_{name}" for name in inner.__struct_fields__)
     return set(names) - spellings - {*renamed.split(), *left_out.split()}
 
 
@@ -119,6 +203,25 @@ def test_every_option_of_a_command_with_settings_is_exported_or_left_out(words):
     for word in words.split():
         command = command.get_command(click.Context(command), word)
     assert unaccounted((option.name for option in command.params), *OPTIONS[words]) <= _OF_ONE_CALL
+
+
+def test_every_verb_that_can_change_something_is_applied_or_left_out():
+    changing = {verb for verb, row in COMMANDS.items() if row.right in (Right.OPERATE, Right.ADMINISTER)}
+    listed = {verb for verbs in VERBS.values() for verb in verbs.split()}
+    assert {verb for verb in changing - listed if not verb.startswith("host.")} == set()
+    assert listed <= COMMANDS.keys()
+
+
+def test_the_planner_uses_every_verb_that_is_listed_as_applied():
+    modules = (
+        importlib.import_module(found.name) for found in pkgutil.iter_modules(steps.__path__, f"{steps.__name__}.")
+    )
+    used = {
+        getattr(getattr(module, alias), name)
+        for module in modules
+        for alias, name in re.findall(r"\b(\w+_verbs)\.([A-Z_]+)\b", inspect.getsource(module))
+    }
+    assert {verb.name for verb in used} == set(VERBS["applied"].split())
 
 
 def test_every_kind_of_stored_choice_is_exported_or_left_out():

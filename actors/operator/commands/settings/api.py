@@ -20,6 +20,7 @@ from . import cluster_steps, ingress_steps
 from .app_steps import AppPlanner
 from .backup_steps import plan_backup
 from .planner import Planner
+from .route_steps import refuse_shared_routes
 from .stored import StoredSettings
 
 #: What one application costs, in the characters that :class:`Pace` counts.
@@ -54,9 +55,11 @@ async def plan(call: Call, args: PlanArguments) -> SettingsPlan:
     await _plan_cluster(planner, current, wanted)
     has_storage = current.storage is not None or wanted.storage is not None
     volumes, known, pace = {name for name, _ in all_copies(call.fleet)}, {*stored.application_names()}, Pace(call.actor)
+    enables_ingress = current.ingress is None and wanted.ingress is not None
+    await planner.section("applications", refuse_shared_routes(wanted.applications))
     for name, app in wanted.applications.items():
         live = stored.application(name) if name in known else None
-        await AppPlanner(planner, name, live).plan(app, has_storage, volumes)
+        await AppPlanner(planner, name, live).plan(app, has_storage, volumes, enables_ingress)
         await pace.spend(_APPLICATION_CHARS)
     if wanted.backup is not None:  # last, so that its first backup has all other settings
         await planner.section("backup", plan_backup(planner, WHOLE_CLUSTER, current.backup, wanted.backup))
@@ -65,14 +68,13 @@ async def plan(call: Call, args: PlanArguments) -> SettingsPlan:
 
 async def _plan_cluster(planner: Planner, current: model.Settings, wanted: model.Settings) -> None:
     """Plan all but the applications.  Each section comes after those that it may depend on."""
-    section, pace = planner.section, Pace(planner.call.actor)
+    section = planner.section
     if wanted.cluster is not None:
         before = current.cluster or model.ClusterSettings()
         await section("cluster", cluster_steps.plan_cluster(planner, before, wanted.cluster))
-    ids = {record.name: machine for machine, record in planner.call.fleet.machines().items()}
-    for name, machine in wanted.machines.items():
-        await section(f"machines.{name}", cluster_steps.plan_machine(planner, name, ids.get(name), machine))
-        await pace.count()
+    # Machines lose their ingress only after others have got one.
+    leaving = await section("ingress", ingress_steps.machines_leaving(planner, current, wanted)) or set()
+    await _plan_machines(planner, {name: machine for name, machine in wanted.machines.items() if name not in leaving})
     if wanted.network is not None:
         await section("network", cluster_steps.plan_network(planner, current.network, wanted.network))
     if wanted.storage is not None:
@@ -83,7 +85,16 @@ async def _plan_cluster(planner: Planner, current: model.Settings, wanted: model
         if wanted.ingress.dns is not None:
             records = current.ingress.dns if current.ingress is not None else None
             await section("ingress.dns", ingress_steps.plan_records(planner, records, wanted.ingress.dns))
+    await _plan_machines(planner, {name: machine for name, machine in wanted.machines.items() if name in leaving})
     if (rules := wanted.system_updates) is not None:
         await section("system-updates", cluster_steps.plan_system_updates(planner, current.system_updates, rules))
     for name in wanted.notifications:
         await section(f"notifications.{name}", cluster_steps.plan_target(planner, name, current, wanted))
+
+
+async def _plan_machines(planner: Planner, wanted: dict[str, model.MachineSettings]) -> None:
+    ids = {record.name: machine for machine, record in planner.call.fleet.machines().items()}
+    pace = Pace(planner.call.actor)
+    for name, machine in wanted.items():
+        await planner.section(f"machines.{name}", cluster_steps.plan_machine(planner, name, ids.get(name), machine))
+        await pace.count()

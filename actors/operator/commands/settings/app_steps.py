@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from fleet.apps import path_volumes, stored_routes
+from fleet.apps import path_volumes
 from fleet.apps.project import check_name, scoped
 from fleet.apps.rehearsals.records import Probe
+from fleet.compose.rerouting import ComposeFileNeeded
 from fleet.ingress.maintenance_page import MaintenancePage, problem_of
 from fleet.settings import model
 from fleet.sizes import format_size
@@ -24,6 +25,7 @@ from .. import app_rehearsals
 from ..app_records import contents, find_app
 from .backup_steps import plan_backup
 from .planner import Planner, check_calendar, differences
+from .route_steps import plan_routes, routes_of
 from .stored import SHELL, tests_of
 
 
@@ -37,12 +39,18 @@ class AppPlanner:
         self._current = current or model.AppSettings()
         self._is_live = current is not None
 
-    async def plan(self, wanted: model.AppSettings, has_storage: bool, local_volumes: set[str]) -> None:
-        """Plan all settings.  Volumes come first, because a conversion would disturb a backup."""
+    async def plan(
+        self, wanted: model.AppSettings, has_storage: bool, local_volumes: set[str], enables_ingress: bool
+    ) -> None:
+        """Plan all settings.
+
+        Routes come before a conversion makes another release.  Conversions come before they could disturb a backup.
+        """
         section, subject = self._planner.section, f"applications.{self._name}"
         await section(subject, self._plan_own(wanted))
         if not self._is_live:
             return
+        await section(f"{subject}.routes", self._plan_routes(wanted, enables_ingress))
         for name, volume in wanted.volumes.items():
             await section(f"{subject}.volumes.{name}", self._plan_volume(name, volume, has_storage, local_volumes))
         if wanted.backup is not None:
@@ -64,13 +72,11 @@ class AppPlanner:
                 check_calendar(schedule.every, planner.call.wall())
         if wanted.backup is not None and wanted.backup.repository is not None:
             backups.check_repository(wanted.backup.repository)
-        options = self._deploy_options(wanted)
-        deployment = argosy("app", "deploy", "PATH", "--name", name, *options)
         if not self._is_live:
-            planner.postpone("it is not deployed; deploy it, and apply the file again", deployment)
+            planner.postpone("it is not deployed; deploy it, and apply the file again", self._deployment(wanted))
             return
-        if options:
-            planner.postpone("routes and omitted services change only with a deployment", deployment)
+        if self._changes_omissions(wanted):
+            planner.postpone("omitted services change only with a deployment", self._deployment(wanted))
         if wanted.keep_releases is not None and (changes := differences(current, wanted, "keep_releases")):
             command = app_verbs.KEEP(name, wanted.keep_releases)
             if wanted.keep_releases < (current.keep_releases or 0):
@@ -81,20 +87,32 @@ class AppPlanner:
             command = app_verbs.MAINTENANCE(name, html=wanted.maintenance_page, retry_after_s=wanted.retry_after)
             planner.step(changes.values(), command)
 
-    def _deploy_options(self, wanted: model.AppSettings) -> list[str]:
-        """Return the options of the deployment that would store the wanted routes and omissions."""
+    async def _plan_routes(self, wanted: model.AppSettings, enables_ingress: bool) -> None:
+        current, new = routes_of(self._current.routes or ()), routes_of(wanted.routes or ())
+        # A route often replaces a proxy that is omitted, so the deployment for the omissions also gets the routes.
+        if wanted.routes is None or new == current or self._changes_omissions(wanted):
+            return
+        try:
+            await plan_routes(self._planner, self._name, current, new, enables_ingress)
+        except ComposeFileNeeded as reason:
+            self._planner.postpone(str(reason), self._deployment(wanted))
+
+    def _changes_omissions(self, wanted: model.AppSettings) -> bool:
+        return wanted.omit is not None and set(wanted.omit) != set(self._current.omit or ())
+
+    def _deployment(self, wanted: model.AppSettings) -> str:
+        """Return the command that would store the wanted routes and omissions."""
         options = []
         if wanted.routes is not None:
-            old = {stored_routes.choice_of(text) for text in self._current.routes or ()}
-            new = {stored_routes.choice_of(text): text for text in wanted.routes}
-            options += [("--route", text) for choice, text in new.items() if choice not in old]
-            dropped = {choice.subject for choice in old} - {choice.subject for choice in new}
-            options += [("--no-route", route) for route in sorted(dropped)]
+            old, new = routes_of(self._current.routes or ()), routes_of(wanted.routes)
+            added = (choice for subject, choice in new.items() if old.get(subject) != choice)
+            options += [("--route", f"{choice.service}={choice.value}") for choice in added]
+            options += [("--no-route", subject) for subject in sorted(old.keys() - new.keys())]
         if wanted.omit is not None:
             omitted = set(self._current.omit or ())
             options += [("--omit", service) for service in wanted.omit if service not in omitted]
             options += [("--no-omit", service) for service in sorted(omitted.difference(wanted.omit))]
-        return [word for option in options for word in option]
+        return argosy("app", "deploy", "PATH", "--name", self._name, *(word for option in options for word in option))
 
     async def _plan_volume(self, name: str, wanted: model.VolumeSettings, has_storage: bool, local: set[str]) -> None:
         planner, path = self._planner, host_paths.normalized(name) if name.startswith("/") else ""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import UTC
+
 from msgspec.structs import replace
 
 from fleet.apps.backups import tasks
@@ -9,6 +11,7 @@ from fleet.apps.backups.tasks import WHOLE_CLUSTER
 from fleet.settings.model import BackupSettings
 from fleet.settings.spelling import MASK, masked
 from fleet.troubles.trouble import argosy
+from fleet.unitfile import calendar
 from fleet.volumes import backups
 from fleet.volumes.backup_policy import KEEP, KEEP_ALL, Policy, PolicyChange
 from fleet.volumes.repository_addresses import password_in
@@ -25,6 +28,13 @@ from .planner import Planner, check_calendar, differences, merged
 
 _RULES = ("keep", "keep_daily", "keep_weekly", "keep_monthly")
 _STARTS = "a backup starts at once"
+_DAY_S = 86400
+#: The seconds that one backup of each rule by age stands for.
+_PERIODS = {"keep_daily": _DAY_S, "keep_weekly": 7 * _DAY_S, "keep_monthly": 30 * _DAY_S}
+#: The number of times from which the interval of a calendar is estimated.
+_SAMPLES = 25
+#: Intervals count as equal down to this ratio, because calendars such as ``Mon..Fri`` are uneven.
+_TOLERANCE = 0.9
 
 
 async def plan_backup(planner: Planner, name: str, current: BackupSettings | None, wanted: BackupSettings) -> None:
@@ -51,15 +61,21 @@ async def plan_backup(planner: Planner, name: str, current: BackupSettings | Non
     Policy(new.keep or KEEP_ALL).changed(policy, 0.0)  # it refuses rules that contradict each other
     every = "" if new.every == NEVER else new.every or ""
     args = app_verbs.BackupArguments(name, repository, every, None, wanted.max_pause, policy)
-    command = cluster_verbs.BACKUP(repository, every, policy) if name == WHOLE_CLUSTER else app_verbs.BACKUP.of(args)
+    risk, warning = None, _STARTS
     if current is not None and _keeps_less(current, new):
-        warning = f"{_STARTS}, and deletes those that the new rules do not keep"
-        planner.step(changes.values(), command, Risk.RETENTION, warning)
+        risk, warning = Risk.RETENTION, f"{_STARTS}, and deletes those that the new rules do not keep"
+    elif current is not None and (loss := _lost_history(current, new, planner.call.wall())):
+        risk, warning = Risk.RETENTION, f"{_STARTS}, and {loss}"
     elif "repository" in changes and (deleted := await _deleted_by(planner.call, args)):
+        risk = Risk.RETENTION
         warning = f"{_STARTS}, and deletes {deleted} of those that this cluster has made there before"
-        planner.step(changes.values(), command, Risk.RETENTION, warning)
+    elif "repository" in changes:
+        args = replace(args, spares_existing=True)
+    if name == WHOLE_CLUSTER:
+        command = cluster_verbs.BACKUP(repository, every, policy, spares_existing=args.spares_existing)
     else:
-        planner.step(changes.values(), command, warning=_STARTS)
+        command = app_verbs.BACKUP.of(args)
+    planner.step(changes.values(), command, risk, warning)
 
 
 def _checked_repository(name: str, settings: BackupSettings) -> str:
@@ -80,6 +96,35 @@ def _keeps_less(old: BackupSettings, new: BackupSettings) -> bool:
     return any(getattr(new, rule) < getattr(old, rule) for rule in _RULES)
 
 
+def _lost_history(old: BackupSettings, new: BackupSettings, now: float) -> str:
+    """Say so if a denser schedule displaces older backups sooner, and no rule by age keeps them instead."""
+    if not old.keep or not new.keep or old.every == new.every:
+        return ""
+    before, after = _interval(old.every, now), _interval(new.every, now)
+    if not before or not after:
+        return ""
+    by_age = ((getattr(new, rule) or 0) * period for rule, period in _PERIODS.items() if period * _TOLERANCE <= before)
+    covered = max([new.keep * after, *by_age])
+    if covered >= old.keep * before * _TOLERANCE:
+        return ""
+    spans = f"{_in_words(new.keep * after)} instead of {_in_words(old.keep * before)}"
+    return f"the last {new.keep} will cover about {spans}"
+
+
+def _interval(every: str | None, now: float) -> float:
+    """Return the mean seconds between the next backups of a schedule; 0 if it does not repeat."""
+    if not every or every == NEVER:
+        return 0.0
+    schedule, times = calendar.parse(every), [now]
+    while len(times) <= _SAMPLES and (due := schedule.next_after(times[-1], UTC)) is not None:
+        times.append(due)
+    return (times[-1] - times[1]) / (len(times) - 2) if len(times) > 2 else 0.0
+
+
+def _in_words(seconds: float) -> str:
+    return f"{seconds / _DAY_S:.0f} days" if seconds >= 2 * _DAY_S else f"{seconds / 3600:.2g} hours"
+
+
 async def _deleted_by(call: Call, args: app_verbs.BackupArguments) -> int:
     """Count the backups that an earlier schedule has left in a repository, and that these rules would delete."""
     try:
@@ -87,5 +132,5 @@ async def _deleted_by(call: Call, args: app_verbs.BackupArguments) -> int:
             return (await app_backups.plan_takeover(call, args)).deleted
         of_cluster = cluster_verbs.BackupArguments(args.repository, args.every, args.policy)
         return (await cluster_backups.plan_takeover(call, of_cluster)).deleted
-    except Failed:  # there is no repository yet, or the step will fail to open it too
+    except Failed:  # there may be no repository yet; if there is one, the step counts again
         return 0

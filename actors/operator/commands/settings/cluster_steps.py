@@ -76,7 +76,7 @@ async def plan_network(planner: Planner, current: model.NetworkSettings | None, 
     before = convert(mentioned(current), NetworkConfig) if current is not None else None
     await network.checked_config(planner.call, args, before)
     if current is None:
-        planner.step(["enable", *changes.values()], network_verbs.ENABLE.of(args))
+        planner.step(["enable the private network", *changes.values()], network_verbs.ENABLE.of(args))
     else:
         warning = (
             "restart the units afterwards: their resolver's address changes" if "container_range" in changes else ""

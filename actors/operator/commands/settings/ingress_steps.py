@@ -6,11 +6,12 @@ from msgspec import convert
 from msgspec.structs import replace
 
 from fleet.ingress import floating, front
-from fleet.ingress.settings import DIRECTORIES
+from fleet.ingress.records import IngressConfig
+from fleet.ingress.settings import DIRECTORIES, is_selected
 from fleet.settings import model
 from fleet.steering import dns
 from fleet.steering.records import COMMAND_S, DNS_SECRET, TOKEN_SECRET, Provider
-from kernel.errors import BadRequest
+from kernel.errors import BadRequest, Failed
 
 from ...verbs import ingress as ingress_verbs
 from ...verbs import steering as steering_verbs
@@ -28,7 +29,7 @@ async def plan_ingress(planner: Planner, current: model.IngressSettings | None, 
     """Plan one ``ingress enable`` with everything but the DNS records."""
     wanted = _canonical(wanted)
     own = differences(current, wanted, *_OWN)
-    changes = [*own.values()] if current is not None else ["enable", *own.values()]
+    changes = [*own.values()] if current is not None else ["enable the ingress", *own.values()]
     options: dict[str, object] = {name: getattr(wanted, name) for name in own}
     current = current or model.IngressSettings()
     risk, warnings = None, []
@@ -55,6 +56,9 @@ async def plan_ingress(planner: Planner, current: model.IngressSettings | None, 
             warnings.append(f"this cluster takes over {what}, even if another server has it")
             if after.provider in _CLOUDS:
                 options["floating_take_over"] = True
+        if released := [address for address in before.addresses or () if address not in (after.addresses or ())]:
+            risk = Risk.TAKEOVER
+            warnings.append(f"this cluster gives up {', '.join(released)}")
 
     if changes:
         given = {_ARGUMENTS.get(name, name): value for name, value in options.items()}
@@ -63,6 +67,28 @@ async def plan_ingress(planner: Planner, current: model.IngressSettings | None, 
             args = replace(args, within=args.within + (after.timeout or COMMAND_S))
         await ingress.check_options(planner.call, args, after.provider or "", after.command or "")
         planner.step(changes, ingress_verbs.ENABLE_WITH_PROVIDER.of(args), risk, "; ".join(warnings))
+
+
+async def machines_leaving(planner: Planner, current: model.Settings, wanted: model.Settings) -> set[str]:
+    """Name the machines whose ingress the settings stop; raises :class:`Failed` if none would be left."""
+    if current.ingress is None and wanted.ingress is None:
+        return set()
+    old = current.ingress or model.IngressSettings()
+    before = IngressConfig(machine_metadata=old.machine_metadata or ())
+    after = IngressConfig(machine_metadata=merged(old, wanted.ingress or old).machine_metadata or ())
+    fleet, selected, staying = planner.call.fleet, set(), set()
+    for machine, record in fleet.machines().items():
+        metadata = fleet.orders(machine).merged(record.metadata)
+        if current.ingress is not None and is_selected(before, metadata):
+            selected.add(record.name)
+        if is_selected(after, metadata | wanted.machines.get(record.name, model.MachineSettings()).metadata):
+            staying.add(record.name)
+    if not staying and (selected or current.ingress is None or before != after):
+        raise Failed(
+            f"no machine would have the metadata {' and '.join(after.machine_metadata)}, so the ingress would run "
+            "nowhere; give it to one under 'machines', or change machine-metadata"
+        )
+    return selected - staying
 
 
 def _canonical(wanted: model.IngressSettings) -> model.IngressSettings:

@@ -23,6 +23,7 @@ from ...verbs.settings import PendingSetting, Risk, SettingsPlan, SettingsStep
 from ..supplied_secrets import read_credential, read_supplied
 
 _S = TypeVar("_S", bound=Struct)
+_Result = TypeVar("_Result")
 #: The settings that name a secret from which a credential is copied.  They are compared by the secret's value.
 _SUPPLIED = ("token_secret", "credentials_secret", "key_secret")
 #: The most characters of a page or a certificate that a plan shows.  It shows commands in full.
@@ -37,13 +38,14 @@ class Planner:
         self.plan = SettingsPlan([], [], [])
         self._subject = ""
 
-    async def section(self, subject: str, planning: Awaitable[None]) -> None:
+    async def section(self, subject: str, planning: Awaitable[_Result]) -> _Result | None:
         """Plan one part of the file.  A refusal becomes a problem, so that the user learns of all at once."""
         self._subject = subject
         try:
-            await planning
+            return await planning
         except (ValueError, BadRequest, Failed, Missing) as error:
             self.plan.problems.append(f"{subject}: {error}")
+            return None
 
     def step(self, changes: Iterable[str], command: Command, risk: Risk | None = None, warning: str = "") -> None:
         """Add a step to the present section."""

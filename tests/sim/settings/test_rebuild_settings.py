@@ -1,0 +1,34 @@
+"""``cluster rebuild --settings`` applies an edited file instead of the saved settings."""
+
+from __future__ import annotations
+
+import pytest
+import yaml
+
+from ..rebuild.disaster import PASSWORD, REPOSITORY, Backups, open_site
+
+SHOP = "[Container]\nImage=r.example/app:1\nNetwork=none\nVolume=shop.data:/data\n[X-Argosy]\nApplication=shop\n"
+
+
+@pytest.mark.thorough
+def test_a_rebuild_applies_the_edited_settings(tmp_path):
+    backups, file = Backups(tmp_path), tmp_path / "cluster.yaml"
+    with open_site("old", backups) as old:
+        old.ask("secret.set", name="restic-password", value=PASSWORD)
+        old.ask("notify.add", url="json://127.0.0.1/hook", name="ops")
+        old.deploy("shop", **{"db.container": SHOP})
+        old.shell.ok("app", "backup", "shop", REPOSITORY, "--every", "daily", "--keep-daily", "14", "--no-block")
+        old.shell.ok("unit", "stop", "backup.shop.service")
+        old.back_up_application("shop")
+        old.back_up_cluster()
+        old.save_recovery_key()
+        exported = old.shell.ok("cluster", "export")
+    with open_site("new", backups) as new:
+        assert new.rebuild("--show-settings") == exported
+        file.write_text(exported.replace("keep-daily:", "keep-dayly:"))
+        assert "unknown key keep-dayly" in new.rebuild("--settings", file, status=2)
+        file.write_text(exported.replace("keep-daily: 14", "keep-daily: 21"))
+        new.rebuild("--settings", file, "--old-machines-are-off")
+        settings = yaml.safe_load(new.shell.ok("cluster", "export"))
+        assert settings == yaml.safe_load(file.read_text())
+        assert settings["applications"]["shop"]["backup"]["keep-daily"] == 21 and "ops" in settings["notifications"]
