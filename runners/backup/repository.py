@@ -16,6 +16,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from uuid import uuid4
 
+from fleet.apps.backups.catalog import MANIFEST
 from fleet.volumes.backup_jobs import CLUSTER_TAG, DUMP_FILE, RUN_TAG
 from fleet.volumes.backup_notes import NOTE, Fact, fact_tags
 from fleet.volumes.backups import INCOMPLETE_TAG, STAGING_PREFIX
@@ -118,7 +119,10 @@ def forget(expired: Sequence[Snapshot]) -> None:
         result = restic().run(["forget", "--quiet", "--prune", *(one.id for one in expired)], gives_up=NOT_REMOVED)
         if NOT_REMOVED.search(result.errors):
             raise VolumeError(result.message)
-        logger.info("deleted the old backups %s", " ".join(one.id[:8] for one in expired if one.volume != NOTE))
+        # 'argosy app backups' lists an application's backup by the id of its manifest, and not by those of its parts.
+        whole = {snapshot.series for snapshot in expired if snapshot.volume == MANIFEST}
+        listed = (snapshot for snapshot in expired if snapshot.volume == MANIFEST or snapshot.series not in whole)
+        logger.info("deleted the old backups %s", " ".join(found.id[:8] for found in listed if found.volume != NOTE))
 
 
 def _save(

@@ -13,10 +13,12 @@ from tempfile import TemporaryDirectory
 
 import pytest
 import uvloop
+import yaml
 
 from gateway.http.server import HttpServer
 
 from ...answers import Answer
+from ...recipients import TOKEN, webhook
 from ...waiting import wait_until
 from ..cluster import Cluster, request, run_argosy, running
 
@@ -233,3 +235,32 @@ def test_locksmiths_record_is_read_only_unless_configured(cluster: Cluster) -> N
         assert answer.status == 403 and "locksmith-clients" in answer.text, path
     assert cluster.administer(1, "PUT", f"/v2/keys{SEMAPHORE}?value={{}}").status == 201
     assert request(cluster.client_port(1), "GET", f"/v2/keys{SEMAPHORE}").status == 200
+
+
+def test_settings_are_exported_edited_and_applied(cluster: Cluster, tmp_path: Path) -> None:
+    """A shorter retention needs consent in a pipe, and the URL of a notification never appears."""
+    file, project = tmp_path / "cluster.yaml", tmp_path / "notes"
+    project.mkdir()
+    (project / "web.service").write_text("[Service]\nExecStart=/bin/sleep 9999\n[X-Argosy]\nUpdate=monitor 1s\n")
+    cluster.ok("app", "deploy", str(project))
+    settings = yaml.safe_load(cluster.ok("cluster", "export"))
+    settings["applications"]["notes"]["keep-releases"] = 3
+    settings["machines"] = {"m2": {"metadata": {"rack": "b"}}}
+    settings["notifications"] = {"ops": {"url-secret": "notify-ops"}}
+    file.write_text(yaml.safe_dump(settings))
+    with webhook() as hook:
+        refused = cluster.argosy("cluster", "apply", str(file), "--allow", "retention")
+        assert refused.returncode == 2 and "argosy secret set notify-ops" in refused.stderr
+        cluster.ask("secret.set", name="notify-ops", value=hook.url.encode())
+        refused = cluster.argosy("cluster", "apply", str(file))
+        assert refused.returncode == 2 and "add --allow retention" in refused.stderr
+        assert "3 applied, 0 pending" in cluster.ok("cluster", "apply", str(file), "--allow", "retention")
+        assert "nothing to change" in cluster.ok("cluster", "apply", str(file), "--dry-run")
+        exported = cluster.ok("cluster", "export")
+        assert yaml.safe_load(exported) == settings
+        cluster.ok("notify", "test")
+        assert hook.posts and TOKEN not in exported + refused.stdout + cluster.ok("access", "log")
+        cluster.ask("notify.remove", name="ops")
+    cluster.ask("machine.metadata", machine="m2", metadata={"rack": ""})
+    cluster.ask("secret.delete", name="notify-ops")
+    cluster.ok("app", "remove", "notes")

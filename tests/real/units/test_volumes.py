@@ -216,6 +216,41 @@ def test_the_volume_of_a_lost_machine_is_restored_from_s3(shop: Shop) -> None:
     assert SECRET not in "".join(path.read_text() for path in shop.folder.glob("h?.log"))
 
 
+def test_a_file_of_settings_schedules_backups_to_s3_and_deletes_none_without_consent(bare: Shop) -> None:
+    def apply(keep: int, *options: str) -> subprocess.CompletedProcess[str]:
+        backup = {"repository": repository, "every": "daily", "keep": keep}
+        file.write_text(json.dumps({"applications": {"shop": {"backup": backup}}}))
+        return bare.argosy("cluster", "apply", str(file), *options)
+
+    def await_backup() -> None:
+        wait_until("the backup", lambda: " backups are kept" in bare.ok("unit", "logs", "backup.shop", "-n", "1"))
+
+    bare.found(voters=1)
+    file, project = bare.folder / "cluster.yaml", bare.folder / "shop"
+    project.mkdir()
+    (project / "db.service").write_text(f"{UNIT}Update=monitor 1s\n")
+    bare.ok("app", "deploy", str(project))
+    with s3_server(bare.folder / "s3") as address:
+        repository = f"s3:{address}/backups"
+        assert "'argosy secret set s3-access-key-id'" in apply(5).stderr
+        for name, value in (("restic-password", "x"), ("s3-access-key-id", KEY), ("s3-secret-access-key", SECRET)):
+            (bare.folder / "value").write_text(value)
+            bare.ok("secret", "set", name, "--file", str(bare.folder / "value"))
+        assert "1 applied" in apply(5).stdout, "the bucket does not exist yet"
+        await_backup()
+        exported = bare.ok("cluster", "export")
+        assert repository in exported and SECRET not in exported
+        (first,) = bare.json("app", "backups", "shop")
+        bare.ok("unit", "destroy", "backup.shop.timer", "backup.shop.service")
+        assert "deletes 1 of those that this cluster has made" in apply(1).stdout
+        assert bare.json("app", "backups", "shop", repository) == [first]
+        assert "1 applied" in apply(1, "--allow", "retention").stdout
+        deleted = f"deleted the old backups {first['snapshot']}\n"
+        wait_until("the id that was listed", lambda: deleted in bare.ok("unit", "logs", "backup.shop"))
+        (second,) = bare.json("app", "backups", "shop")
+        assert second != first
+
+
 @pytest.mark.skipif(bool(engine.missing()), reason=engine.missing())
 def test_a_volume_of_the_engine_moves_with_its_backups(bare: Shop) -> None:
     """The old engine forgets it, and backups go on although the engines keep their data at different paths."""
