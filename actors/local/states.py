@@ -1,10 +1,15 @@
-"""Writes the states, endpoint records and announcements of this machine's units to the store.
+"""Publishes the states of this machine's units in the store, with their endpoint records and announcements.
 
-All are bound to the machine's lease.  Each write of a state requires that the state is still the one written last, so a
-delayed write, from an earlier incarnation or through a voter that stopped answering, has no effect.  A state and its
+An endpoint record tells the ingress and DNS where a unit can be reached. An announcement is a key that a unit file asks
+to have published while the unit runs. All three are bound to the machine's lease, so they disappear if the machine is
+lost.
+
+Every write of a state is conditional on the state being the one that was written last. A delayed write, from an earlier
+incarnation of the actor or through a voter that stopped answering, therefore has no effect. A state and its
 announcements change in one transaction, so the stored states always show which announcements exist.
 
-The stored state of a unit follows its supervisor's last report or claim.
+The stored state of a unit follows the last report or *claim* of its supervisor. A claim is the state that is written
+before a unit starts, on the condition that the unit is still placed on this machine.
 """
 
 from __future__ import annotations
@@ -31,44 +36,51 @@ from .store import BatchWriter, StoreAccess, put
 
 logger = logging.getLogger("argosy.machine")
 
-#: Seconds for which changes are collected into one write.
+#: The seconds for which changes are collected into one write.
 WRITE_DELAY_S = 0.01
-#: Seconds until a failed read or write is repeated.
+#: The seconds before a failed read or write is retried.
 RETRY_S = 0.2
-#: Longest pause of a claim or a withdrawal that waits for the store: hundreds of them must not keep the host busy.
+#: The longest pause between two polls of a waiting claim or withdrawal. Hundreds of them must not keep the host busy.
 CLAIM_PAUSE_S_MAX = 0.5
-#: Units in one write.
+#: The maximum number of units in one write.
 UNITS_PER_WRITE = 40
-#: Keys that change for one unit: its state, and its old and its new endpoint record and announcement.
+#: The most keys that can change for one unit: its state, and its old and new endpoint record and announcement.
 KEYS_PER_UNIT_MAX = 5
 
 
-def _steps(changes: dict[bytes, bytes | None], lease: int) -> list[Operation]:
-    """The operations of a transaction; None deletes a key."""
+def _operations(changes: dict[bytes, bytes | None], lease: int) -> list[Operation]:
+    """Turn changes into the operations of a transaction: None deletes a key, and a value is put under the lease."""
     return [commands.delete(key) if value is None else put(key, value, lease) for key, value in changes.items()]
 
 
 def _is_busy(error: Exception | None) -> bool:
-    """Whether a voter had no time for a write.  Nothing has changed, and a read would only add to its load."""
+    """Return whether a voter has rejected a write because it is overloaded.
+
+    Nothing was written then, so the caller need not read the outcome, which would only add to the load.
+    """
     return error is not None and code_of(error) == BUSY
 
 
 def _has_withdrawal(state: StateRecord, endpoint: EndpointRecord) -> bool:
+    """Return whether a state contains the same withdrawal from service as ``endpoint``."""
     return state.endpoint is not None and state.endpoint.withdrawal == endpoint.withdrawal
 
 
 @dataclass(slots=True)
 class _Write:
-    """One transaction for several units; a value of None deletes its key."""
+    """The changes of several units that are written in one transaction. A value of None deletes its key."""
 
     units: list[str] = field(default_factory=list)
-    changes: dict[bytes, bytes | None] = field(default_factory=dict)  # of states and announcements
+    #: The changes of states and announcements.
+    changes: dict[bytes, bytes | None] = field(default_factory=dict)
+    #: The changes of endpoint records.
     endpoints: dict[bytes, bytes | None] = field(default_factory=dict)
-    announced: dict[str, dict[bytes, bytes]] = field(default_factory=dict)  # by unit: its announcements afterwards
+    #: The announcements that each unit has once the transaction is committed.
+    announced: dict[str, dict[bytes, bytes]] = field(default_factory=dict)
 
 
 class UnitStates:
-    """Turns the reports and claims of supervisors into batched, conditional writes."""
+    """Turns the reports and claims of this machine's unit supervisors into batched, conditional writes."""
 
     def __init__(
         self,
@@ -79,7 +91,7 @@ class UnitStates:
         placements: Mapping[str, Placement],
         supervised: Collection[str],
     ) -> None:
-        """``placements`` and ``supervised``: units of this machine, as its actor knows them at any moment."""
+        """``placements`` and ``supervised`` are live views of this machine's units, which the machine actor updates."""
         self._turns = turns
         self._store = store
         self._claims = BatchWriter(turns, store, UNITS_PER_WRITE)
@@ -88,24 +100,33 @@ class UnitStates:
         self._places = key_of(PLACES, machine) + b"/"
         self._placements = placements
         self._supervised = supervised
+        # The last report of each unit.
         self._states: dict[str, StateRecord] = {}
-        self._announced: dict[str, set[bytes]] = {}  # keys that were written for a unit
+        # The keys of the announcements that are stored for each unit.
+        self._announced: dict[str, set[bytes]] = {}
         self._endpoints = StoredEndpoints(turns, machine, self._rewrite_endpoint)
-        self._written: dict[bytes, bytes] = {}  # values under the current lease; empty: under an earlier one
-        self._written_under = 0  # the lease that these values are bound to
-        self._revisions: dict[bytes, int] = {}  # in which each state was written last
+        # The stored value of each key. It is empty if the key is bound to an earlier lease and must be written again.
+        self._written: dict[bytes, bytes] = {}
+        # The id of the lease that those values are bound to.
+        self._written_under = 0
+        # The revision at which each state was last written. Nothing is written while these are unknown.
+        self._revisions: dict[bytes, int] = {}
         self._revisions_known = False
         self._reading = False
         self._awaiting_read: list[Promise] = []
-        self._changed: dict[str, None] = {}  # units whose state is to be written, in order
+        # The queue of units whose records must be written, as an ordered set.
+        self._changed: dict[str, None] = {}
         self._write_due = False
+        # The units in the batch that is being written.
         self._in_write: frozenset[str] = frozenset()
-        self._claiming: set[str] = set()  # units whose claim is being written
-        self._last_claims: dict[str, StateRecord] = {}  # of units whose supervisor has not reported since
-        self._batch = UNITS_PER_WRITE
+        # The units whose claim is being written.
+        self._claiming: set[str] = set()
+        # The last claim of each unit whose supervisor has not reported since.
+        self._last_claims: dict[str, StateRecord] = {}
+        self._batch_size = UNITS_PER_WRITE
         self._stopped = False
 
-    # -- what the machine says ------------------------------------------------------------------
+    # -- calls from the machine actor -----------------------------------------------------------
 
     def report(self, state: StateRecord) -> None:
         """Record a supervisor's report, and schedule its write."""
@@ -114,7 +135,7 @@ class UnitStates:
         self.touch(state.unit)
 
     def of(self, unit: str) -> StateRecord | None:
-        """The last report of a unit's supervisor."""
+        """Return the last state that a unit's supervisor has reported, or None if there is none."""
         return self._states.get(unit)
 
     def remove(self, unit: str) -> None:
@@ -123,28 +144,31 @@ class UnitStates:
         self._last_claims.pop(unit, None)
 
     def touch(self, unit: str) -> None:
-        """Schedule the write or deletion of a unit's records."""
+        """Queue a unit, so that the next write brings its stored records up to date or deletes them."""
         self._changed[unit] = None
         self._schedule_write()
 
     def _rewrite_endpoint(self, unit: str) -> None:
-        if unit not in self._last_claims:  # the last report must not replace a newer claim; another report follows
+        """Queue a unit whose stored endpoint record is out of date."""
+        # The last report must not overwrite a newer claim. A new report will follow that claim anyway.
+        if unit not in self._last_claims:
             self.touch(unit)
 
     def lease_held(self) -> None:
-        """The lease is held, for the first time or again."""
+        """Queue all units for writing, because the machine has acquired or regained its lease."""
         if self._written_under != self._lease.id:
             self._written_under = self._lease.id
-            self._written.clear()  # deleted with the previous lease
-            self._read_revisions()  # not after a late renewal, which would add to the load that has delayed it
+            self._written.clear()  # The store has deleted these keys together with the previous lease.
+            # Only a new lease needs this read. After a late renewal, it would add to the load that caused the delay.
+            self._read_revisions()
         for unit in self._supervised:
             self.touch(unit)
-        self._schedule_write()  # the last unit may have left meanwhile
+        self._schedule_write()  # Deletions may be queued even if no unit is left.
 
     def delete_stale(self, stored: dict[bytes, Item]) -> None:
         """Delete the states and endpoint records that an earlier incarnation wrote for units that are gone.
 
-        Every unit that has processes here must have a supervisor by now: one without loses its state.
+        Call this only when every unit that has processes here has a supervisor, because any other unit loses its state.
         """
         for key in stored:
             unit = name_in(self._prefix, key)
@@ -156,13 +180,17 @@ class UnitStates:
     # -- permission to start --------------------------------------------------------------------
 
     async def claim(self, placement: Placement, token_hash: str, now: float) -> bool:
-        """Store that a unit is about to run here, if it is still placed here; only then it may.
+        """Record in the store that a unit is about to start here, and return whether it may start.
 
-        ``now``: seconds since 1970.  A claim may wait for the store longer than its supervisor waits for the
-        answer.  It is refused as soon as the supervisor claims or reports again: it would replace a newer state.
+        The write succeeds only if the unit is still placed on this machine, which keeps it from running in two places.
+        ``now`` is in seconds since 1970.
+
+        A claim may still be waiting for the store after its supervisor has stopped waiting for the answer. It is
+        abandoned as soon as the supervisor claims or reports again, because it would then overwrite a newer state.
         """
-        unit, key = placement.unit, self._key(placement.unit)
-        last = self.of(unit)
+        unit = placement.unit
+        key = self._key(unit)
+        last_report = self.of(unit)
         state = StateRecord(
             unit=unit,
             load_state="loaded",
@@ -179,21 +207,27 @@ class UnitStates:
             since=round(now, 3),
             token_hash=token_hash,
             writes=placement.writes,
-            has_unnamed_volumes=last is not None and last.has_unnamed_volumes,
+            has_unnamed_volumes=last_report is not None and last_report.has_unnamed_volumes,
         )
         self._last_claims[unit] = state
-        value, pause, place = state.dump(), WRITE_DELAY_S, self._places + unit.encode()
+        value = state.dump()
+        pause_s = WRITE_DELAY_S
+        place_key = self._places + unit.encode()
         is_placed = (
-            commands.modified_at(place, placement.revision)
+            commands.modified_at(place_key, placement.revision)
             if placement.revision
-            else commands.created_at(place, placement.fence)
+            else commands.created_at(place_key, placement.fence)
         )
-        for writer in (self._claims, self._store):  # the second time alone, with the revision that the state really has
+        # The first attempt is batched with other claims. The second is made alone, after the revisions were read again.
+        for writer in (self._claims, self._store):
             while self._may_claim(placement, state) and (
                 not self._revisions_known or unit in self._claiming or unit in self._in_write
             ):
-                await (self._end_of_read() if self._reading else self._turns.sleep(pause))
-                pause = min(2 * pause, CLAIM_PAUSE_S_MAX)
+                if self._reading:
+                    await self._end_of_read()
+                else:
+                    await self._turns.sleep(pause_s)
+                pause_s = min(2 * pause_s, CLAIM_PAUSE_S_MAX)
             if not self._may_claim(placement, state):
                 return False
             lease = self._lease.id
@@ -201,9 +235,11 @@ class UnitStates:
             endpoints = self._endpoints.changes(unit, None, lease)
             self._claiming.add(unit)
             try:
-                revision = await writer.write(_steps(changes | endpoints, lease), [is_placed, self._unmodified(key)])
+                revision = await writer.write(
+                    _operations(changes | endpoints, lease), [is_placed, self._unmodified(key)]
+                )
             except Exception as error:
-                if is_not_allowed(error) and writer is self._claims:  # perhaps for another claim of the batch
+                if is_not_allowed(error) and writer is self._claims:  # Another claim in the batch may be the cause.
                     self._endpoints.defer()
                     continue
                 if not _is_busy(error):
@@ -221,20 +257,28 @@ class UnitStates:
         return False
 
     def _may_claim(self, placement: Placement, claim: StateRecord) -> bool:
+        """Return whether a claim may still be written: it and its placement are current, and the lease is held."""
         is_current = self._placements.get(placement.unit) == placement and self._last_claims.get(claim.unit) is claim
         return is_current and self._lease.held and not self._stopped
 
     # -- permission to stop ---------------------------------------------------------------------
 
     async def await_withdrawn(self, endpoint: EndpointRecord, seconds: float) -> bool:
-        """Wait until a state with this withdrawal is stored; False if the time is up before."""
-        key, deadline, pause = self._key(endpoint.unit), self._turns.now() + seconds, WRITE_DELAY_S
-        while not (value := self._written.get(key)) or not _has_withdrawal(StateRecord.load(value), endpoint):
+        """Wait until the stored state shows that a unit's endpoint is withdrawn, so that it gets no new requests.
+
+        Return False if that takes longer than ``seconds``.
+        """
+        key = self._key(endpoint.unit)
+        deadline = self._turns.now() + seconds
+        pause_s = WRITE_DELAY_S
+        while True:
+            value = self._written.get(key)
+            if value and _has_withdrawal(StateRecord.load(value), endpoint):
+                return True
             if self._turns.now() >= deadline:
                 return False
-            await self._turns.sleep(pause)
-            pause = min(1.5 * pause, CLAIM_PAUSE_S_MAX)
-        return True
+            await self._turns.sleep(pause_s)
+            pause_s = min(1.5 * pause_s, CLAIM_PAUSE_S_MAX)
 
     # -- revisions ------------------------------------------------------------------------------
 
@@ -242,56 +286,65 @@ class UnitStates:
         return self._prefix + unit.encode()
 
     def _unmodified(self, key: bytes) -> Compare:
-        """The condition that a state is still the one written last, or does not exist."""
+        """Return the guard that a state is still the one written last, or does not exist if none was written."""
         return commands.modified_at(key, self._revisions.get(key, 0))
 
     def _read_revisions(self) -> None:
-        """Suspend writing until the outcome of earlier writes has been read."""
+        """Suspend writing, and start reading back the stored states, because the outcome of a write is not known."""
         self._revisions_known = False
         if not self._reading:
             self._reading = True
             self._turns.start_task(self._read())
 
     async def _read(self) -> None:
+        """Read the stored states until that succeeds, rebuild the bookkeeping from them, and resume writing."""
         while True:
             lease = self._lease.id
             try:
-                found = await self._store.list(self._prefix)
+                stored = await self._store.list(self._prefix)
             except Exception:
-                found = None
-            if found is not None and lease == self._lease.id:
+                stored = None
+            if stored is not None and lease == self._lease.id:
                 break
-            self._wake_claims()  # those that have become obsolete give up
+            self._wake_claims()  # This lets claims give up that have become obsolete.
             await self._turns.sleep(RETRY_S)
         self._reading = False
-        self._revisions = {key: item.mod for key, item in found.items()}
-        self._written, self._announced = {}, {}
-        for key, item in sorted(found.items()):
+        self._revisions = {key: item.mod for key, item in stored.items()}
+        self._written = {}
+        self._announced = {}
+        for key, item in sorted(stored.items()):
             self._note_stored(key, item, item.lease == lease)
         self._revisions_known = True
         self._wake_claims()
         self._schedule_write()
 
     def _end_of_read(self) -> Promise:
-        """Claims that wait for this cost nothing meanwhile, and continue together, so that they share a write."""
-        self._awaiting_read.append(promise := Promise())
+        """Return a promise that is fulfilled when the current attempt to read the states has ended.
+
+        Claims that wait for it need not poll, and continue at the same time, so that they share one write.
+        """
+        promise = Promise()
+        self._awaiting_read.append(promise)
         return promise
 
     def _wake_claims(self) -> None:
-        waiting, self._awaiting_read = self._awaiting_read, []
+        waiting = self._awaiting_read
+        self._awaiting_read = []
         for promise in waiting:
             promise.reply()
 
     def _note_stored(self, key: bytes, item: Item, is_current: bool) -> None:
-        """Note a stored state and its announcements; ``is_current``: they are bound to the current lease.
+        """Update the bookkeeping with a state that was read from the store, and with its announcements.
 
-        A state that the previous host process wrote is kept until the unit's supervisor reports.
+        ``is_current`` says whether they are bound to the current lease. After a planned restart, a state that the
+        previous host process wrote is adopted, so that it stays in the store until the unit's supervisor reports.
         """
-        unit, state = name_in(self._prefix, key), StateRecord.load(item.value)
+        unit = name_in(self._prefix, key)
+        state = StateRecord.load(item.value)
         self._written[key] = item.value if is_current else b""
         self._endpoints.note_state(state)
         for name, value in state.announce.items():
-            if name.encode() not in self._written:  # of two units, the first by name has the key
+            if name.encode() not in self._written:  # If two units announce a key, the first by name owns it.
                 self._announced.setdefault(unit, set()).add(name.encode())
                 self._written[name.encode()] = value.encode() if is_current else b""
         if not is_current and self._lease.resumes and unit in self._supervised and unit not in self._states:
@@ -301,11 +354,13 @@ class UnitStates:
     # -- writing --------------------------------------------------------------------------------
 
     def _schedule_write(self) -> None:
+        """Set the timer for the next write if units are queued, unless it is set already."""
         if self._changed and not self._write_due:
             self._write_due = True
             self._turns.after(WRITE_DELAY_S, self._write)
 
     async def _write(self) -> None:
+        """Write the next batch of queued units in one transaction, and queue them again if that fails."""
         self._write_due = False
         if self._in_write or self._stopped or not self._lease.held or not self._revisions_known:
             return
@@ -316,15 +371,16 @@ class UnitStates:
                 self._schedule_write()
             return
         self._in_write = frozenset(write.units)
-        steps = _steps(write.changes | write.endpoints, lease)
+        steps = _operations(write.changes | write.endpoints, lease)
         error: Exception | None = None
         try:
             revision = await self._store.write(steps, [self._unmodified(self._key(unit)) for unit in write.units])
         except Exception as failure:
-            revision, error = 0, failure
+            revision = 0
+            error = failure
         self._in_write = frozenset()
         if revision:
-            self._batch = UNITS_PER_WRITE
+            self._batch_size = UNITS_PER_WRITE
             for unit, values in write.announced.items():
                 self._announced[unit] = set(values)
                 if not values:
@@ -344,19 +400,20 @@ class UnitStates:
     def _next_write(self, lease: int) -> _Write:
         """Take as many changed units from the queue as fit into a transaction."""
         write = _Write()
-        for unit in [unit for unit in self._changed if unit not in self._claiming][: self._batch]:
+        for unit in [unit for unit in self._changed if unit not in self._claiming][: self._batch_size]:
             if len(write.changes) + len(write.endpoints) + KEYS_PER_UNIT_MAX > TXN_OPERATIONS_MAX:
                 break
             del self._changed[unit]
             write.units.append(unit)
             state = self._states.get(unit)
-            if state is not None or unit not in self._supervised:  # otherwise its supervisor is about to report
+            if state is not None or unit not in self._supervised:  # Otherwise, its supervisor is about to report.
                 write.announced[unit] = self._announcements(unit)
                 write.changes |= self._changes_of(unit, write.announced[unit])
                 write.endpoints |= self._endpoints.changes(unit, state.endpoint if state is not None else None, lease)
         return write
 
     def _note_written(self, changes: dict[bytes, bytes | None], revision: int) -> None:
+        """Update the bookkeeping with changes that the store has committed at ``revision``."""
         for key, value in changes.items():
             if value is None:
                 self._written.pop(key, None)
@@ -367,10 +424,10 @@ class UnitStates:
                     self._revisions[key] = revision
 
     async def _recover(self, units: list[str], error: Exception | None) -> None:
-        """Handle a write that was refused, or whose outcome is unknown."""
+        """Handle a write that was refused or whose outcome is unknown: read the states back, and requeue the units."""
         why = error or "they were changed by another write"
         logger.info("states of %s were not written: %s", ", ".join(units), why)
-        self._batch = 1  # one that is refused must not hold up the others
+        self._batch_size = 1  # A unit whose write is refused must not hold up the others.
         self._read_revisions()
         if is_refusal(error, "lease_not_found"):
             self._lease.lose("the store has ended it")
@@ -378,22 +435,24 @@ class UnitStates:
         await self._turns.sleep(RETRY_S)
 
     def _announcements(self, unit: str) -> dict[bytes, bytes]:
-        """Keys that a unit is announced with, and their values; of two units, the first by name has a key."""
+        """Return the keys and values that a unit announces, except those that a unit with an earlier name announces."""
         state = self._states.get(unit)
-        found: dict[bytes, bytes] = {}
-        for name, value in state.announce.items() if state is not None else ():
-            if any(other < unit and name in known.announce for other, known in self._states.items()):
+        if state is None:
+            return {}
+        announcements: dict[bytes, bytes] = {}
+        for name, value in state.announce.items():
+            if any(other < unit and name in other_state.announce for other, other_state in self._states.items()):
                 logger.warning("%s: %s is announced by another unit here already", unit, name)
             else:
-                found[name.encode()] = value.encode()
-        return found
+                announcements[name.encode()] = value.encode()
+        return announcements
 
     def _withdrawals(self, unit: str, kept: Collection[bytes]) -> dict[bytes, bytes | None]:
-        """Changes that delete the stored announcements of a unit, except those in ``kept``."""
+        """Return the changes that delete the stored announcements of a unit, except those in ``kept``."""
         return {key: None for key in sorted(self._announced.get(unit, ())) if key not in kept and key in self._written}
 
     def _changes_of(self, unit: str, announcements: dict[bytes, bytes]) -> dict[bytes, bytes | None]:
-        """The changes that bring a unit's state and announcements up to date; None deletes the key."""
+        """Return the changes that bring a unit's stored state and announcements up to date. None deletes a key."""
         state = self._states.get(unit)
         changes = self._withdrawals(unit, announcements)
         if state is None:
@@ -404,9 +463,10 @@ class UnitStates:
     # -- planned restarts -----------------------------------------------------------------------
 
     async def stop(self) -> bool:
-        """Before the host process ends: write nothing more, and keep what is written until the next one has started.
+        """Stop writing before a planned restart of the host process, and keep the stored records alive until it is
+        back.
 
-        Returns whether the lease is kept that long.
+        The units keep running during the restart, so they should stay visible. Return whether the records are kept.
         """
         self._stopped = True
         while self._lease.held and (self._in_write or self._claiming or not self._revisions_known):
@@ -418,9 +478,9 @@ class UnitStates:
             key: (value, self._revisions.get(key, 0)) for key, value in written.items() if key.startswith(self._prefix)
         }
         others = {key: value for key, value in written.items() if key not in states}
-        endpoints = {
-            record.key: record.dump()
-            for value, _ in states.values()
-            if (record := StateRecord.load(value).endpoint) is not None
-        }
+        endpoints = {}
+        for value, _ in states.values():
+            endpoint = StateRecord.load(value).endpoint
+            if endpoint is not None:
+                endpoints[endpoint.key] = endpoint.dump()
         return await self._lease.outlast_restart(states, others, endpoints)

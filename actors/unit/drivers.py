@@ -1,7 +1,7 @@
-"""What differs between a unit that runs processes and one that runs a container.
+"""Drivers hide the differences between a unit that runs processes and one that runs a container.
 
-A driver only translates between the unit and its runner; it keeps no state.  The other parts of the unit manager call
-:func:`driver_of` instead of testing which kind of unit they have.
+A driver keeps no state: it only translates between the unit and the runner that executes it. The other components of
+the unit manager call :func:`driver_of` instead of testing which kind of unit they have.
 """
 
 from __future__ import annotations
@@ -34,27 +34,29 @@ from .workload import Workload, as_step
 
 #: systemd's exit status for a command that could not be executed (systemd.exec(5)).
 EXIT_EXEC = 203
-#: The step of the first ExecStart=, at which warnings are logged, so that each run has them once.
+#: The name of the step for the first ``ExecStart=``. Warnings are logged there, so that each run logs them only once.
 FIRST_START = "start.0"
 
 
 @dataclass(frozen=True, slots=True)
 class CommandContext:
-    """What a driver needs, besides the unit file, to build a command."""
+    """Everything besides the unit file that a driver needs to build a command."""
 
     unit: str
-    control_group: str  # used only if the unit needs one
+    #: The unit's cgroup. It is used only if the unit needs one.
+    control_group: str
     notes: Notes
     environment: dict[str, str]
     container_secrets: dict[str, bytes]
-    #: reads (path, optional) pairs of environment files; raises ``OSError`` or ``ValueError``
+    #: Reads environment files, given as pairs of a path and whether the file is optional. It raises ``OSError`` or
+    #: ``ValueError``.
     read_files: Callable[[list[tuple[str, bool]], Reader], Mapping[str, str]]
-    #: about the environment files that have been read
+    #: The warnings about the environment files that have been read.
     warnings: Sequence[str] = ()
 
 
 class Driver(ABC):
-    """One kind of unit."""
+    """The interface through which the unit manager runs one kind of unit."""
 
     #: Whether the runner creates the workload in the background, so that a stop must wait for it from the request on.
     creates_in_background: ClassVar[bool] = False
@@ -64,43 +66,46 @@ class Driver(ABC):
 
     @abstractmethod
     def runner(self, ports: Ports) -> Runner | None:
-        """The port that runs the unit; None if this machine lacks it."""
+        """Return the port that runs the unit, or None if this machine lacks it, as without a container engine."""
 
     @abstractmethod
     def endpoint(self, here: Here) -> str:
-        """The URL at which the unit reaches the machine's HTTP API."""
+        """Return the URL at which the unit can reach the machine's HTTP API."""
 
     @abstractmethod
     def command(self, service: Service, action: Run, context: CommandContext) -> Process | Inside | ContainerRun:
-        """Build a command of the service; raises ``OSError`` or ``ValueError`` if it cannot be run."""
+        """Build the command for a ``Run`` action. Raise ``OSError`` or ``ValueError`` if it cannot be run."""
 
     @abstractmethod
     def session_command(self, name: str, argv: tuple[str, ...], context: CommandContext) -> Process | Inside:
-        """Build an operator's command, with the unit's user, directory, limits and environment."""
+        """Build the command of an operator's exec session, with the unit's user, directory, limits and environment."""
 
     @abstractmethod
     def instance(self, unit: str, workload: Workload) -> Instance:
-        """The processes or the container that must answer the unit's health check."""
+        """Describe the processes or the container that must answer the unit's health check."""
 
     @abstractmethod
     def refuse(self, service: Service, action: Run) -> list[Action]:
-        """Tell the service that a command could not be run."""
+        """Tell the state machine that a command could not be run, and return its actions."""
 
     def translate(self, event: Event) -> Event:
-        """Convert an event of the runner into the one that the service must see."""
+        """Convert an event of the runner into the event that the state machine should see."""
         return event
 
     def reload(self, service: Service, workload: Workload) -> list[Action]:
-        """Reload the unit; returns the actions that remain to be taken."""
+        """Make the unit reload its configuration, and return the actions that the caller must still carry out."""
         return service.reload()
 
     def on_health(self, service: Service, status: str, workload: Workload) -> list[Action]:
-        """React to the runner's own health check, which only a container engine has."""
+        """Return the actions that follow from a health check of the runner itself.
+
+        Only container engines have those.
+        """
         return []
 
 
 class ProcessDriver(Driver):
-    """A unit whose commands are processes of this machine."""
+    """The driver of a unit whose commands run as ordinary processes on this machine."""
 
     def runner(self, ports: Ports) -> Runner:
         return ports.processes
@@ -127,7 +132,11 @@ class ProcessDriver(Driver):
 
 
 class ContainerDriver(Driver):
-    """A unit whose main process is a container.  ReloadCmd= and hooks run inside it, other commands on the machine."""
+    """The driver of a unit whose main process is a container.
+
+    ``ReloadCmd=`` and the container's lifecycle hooks run inside the container. Other commands, such as
+    ``ExecStartPre=``, run on the machine.
+    """
 
     creates_in_background: ClassVar[bool] = True
 
@@ -142,36 +151,45 @@ class ContainerDriver(Driver):
         return here.container_endpoint or here.endpoint
 
     def command(self, service: Service, action: Run, context: CommandContext) -> Process | Inside | ContainerRun:
+        """Build the request that creates the container for the start step, or else a command inside or outside it."""
         if action.command.hook:
             return Inside((), {}, Execute(is_privileged=self._container.has_privileged_hook), hook=action.command.hook)
-        is_inside = action.step.startswith("reload.") and bool(self._container.reload_cmd)
-        if not is_inside and not action.step.startswith("start."):
+        is_start = action.step.startswith("start.")
+        is_reload_inside = action.step.startswith("reload.") and bool(self._container.reload_cmd)
+        if not is_reload_inside and not is_start:
             return self._on_machine(service, action, context)
-        of_service, ports = context.environment, context.notes.ports
-        if not action.step.startswith("start.") and self._container.has_own_environment:
-            return Inside(action.command.expand(of_service), variables.of_argosy(of_service, ports))
-        container = assembly.at_start(self._container, self.spec, of_service)
+        service_environment = context.environment
+        ports = context.notes.ports
+        if not is_start and self._container.has_own_environment:
+            return Inside(action.command.expand(service_environment), variables.of_argosy(service_environment, ports))
+        container = assembly.at_start(self._container, self.spec, service_environment)
         if container.has_own_environment:
-            files = context.read_files(container.environment_files, partial(variables.read_file, of_service))
-            environment = variables.of_container(container, of_service, files, ports)
+            files = context.read_files(container.environment_files, partial(variables.read_file, service_environment))
+            environment = variables.of_container(container, service_environment, files, ports)
         else:
-            environment = {**of_service, **context.read_files(container.environment_files, read_legacy)}
-        if not action.step.startswith("start."):
+            environment = {**service_environment, **context.read_files(container.environment_files, read_legacy)}
+        if not is_start:
             return Inside(action.command.expand(environment), environment)
         labels = {"argosy.generation": str(context.notes.fence)}
         run = arguments.run_arguments(
-            container, context.unit, environment, labels, ports, context.container_secrets, of_service
+            container, context.unit, environment, labels, ports, context.container_secrets, service_environment
         )
         return dataclasses.replace(run, movable_volumes=tuple(self.spec.movable_volumes), one_off=self.spec.one_off)
 
     def _on_machine(self, service: Service, action: Run, context: CommandContext) -> Process:
-        """A command of [Service]; the control group's limits are the container's."""
+        """Build a command of ``[Service]`` that runs on the machine.
+
+        It gets no cgroup: the limits are the container's.
+        """
         environment = {**context.environment, **_step_variables(service, action.step)}
         setup = replace(execution.arguments(self.spec, action.command, False, ""), cgroup=None, access="none")
         return Process(action.command.expand(environment), environment, False, setup)
 
     def session_command(self, name: str, argv: tuple[str, ...], context: CommandContext) -> Inside:
-        """The engine gives it the container's environment, which nothing must override."""
+        """Build a command that runs inside the container, with the environment that the engine gives it.
+
+        Only ``TERM`` is added, and only if the container does not set it.
+        """
         added = {"TERM"}.intersection(context.environment).difference(self._container.environment)
         return Inside(argv, {name: context.environment[name] for name in added})
 
@@ -184,19 +202,22 @@ class ContainerDriver(Driver):
         return service.ended(action.step, action.main, Exit(code=NOT_CREATED))
 
     def translate(self, event: Event) -> Event:
+        """Report the container of a oneshot job as a step of the start, not as the main process, as systemd would."""
         return as_step(event) if self.spec.type == "oneshot" else event
 
     def reload(self, service: Service, workload: Workload) -> list[Action]:
+        """Send the container its reload signal if it has one, and otherwise run the reload commands."""
         if not self._container.reload_signal:
             return service.reload()
-        workload.handle.kill(self._container.reload_signal, False)  # a ``Kill`` action would end the sessions
+        workload.handle.kill(self._container.reload_signal, False)  # A `Kill` action would end the exec sessions.
         return []
 
     def on_health(self, service: Service, status: str, workload: Workload) -> list[Action]:
+        """Mark the service as ready if it waits to be healthy, or apply ``HealthOnFailure=`` if it is unhealthy."""
         if status == "healthy" and self._container.notify_healthy:
             return service.notified({"READY": "1"})
         if status == "unhealthy" and service.is_up:
-            if self._container.health_on_failure in ("kill", "restart"):  # Restart= decides what follows
+            if self._container.health_on_failure in ("kill", "restart"):  # `Restart=` decides what follows.
                 workload.kill_all()
             elif self._container.health_on_failure == "stop":
                 return service.end()
@@ -204,12 +225,15 @@ class ContainerDriver(Driver):
 
 
 def driver_of(spec: UnitSpec) -> Driver:
-    """The driver for a unit file."""
+    """Return the driver for a unit: the one for containers if its file describes one, else the one for processes."""
     return ProcessDriver(spec) if spec.container is None else ContainerDriver(spec, spec.container)
 
 
 def _step_variables(service: Service, step: str) -> dict[str, str]:
-    """The variables that only some commands get (systemd.exec(5))."""
+    """Return the environment variables that systemd gives only to certain commands (systemd.exec(5)).
+
+    Stop commands learn how the service has ended, and start commands learn the watchdog's interval.
+    """
     if step.startswith(("stop.", "stop-post.")):
         last_exit = service.last_exit
         return {"SERVICE_RESULT": service.result, **(last_exit.variables if last_exit is not None else {})}

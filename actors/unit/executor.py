@@ -1,7 +1,7 @@
-"""Connects the state machine of a service (``fleet/service.py``) to its shim or container.
+"""Connects the pure state machine of a service (``fleet/service.py``) to the real processes or container of a unit.
 
-Events of the workload go into the state machine, and its actions come out as commands, signals and timers.  Whether the
-unit may run on this machine is never decided here, but by the unit manager.
+Those are called the unit's *workload*. Its events are fed into the state machine, whose actions are carried out as
+commands, signals and timers. Whether the unit may run on this machine is decided by the unit manager, never here.
 """
 
 from __future__ import annotations
@@ -31,36 +31,38 @@ from .status import Status
 from .timers import ServiceTimers
 from .workload import Link
 
-#: The values of HealthOnFailure= with which a failed check ends the container.
+#: The values of ``HealthOnFailure=`` with which a failed health check ends the container.
 _ENDS_A_RUN = ("kill", "restart", "stop")
-#: Seconds in which the engine reports the result of a health check.
+#: The seconds that the container engine may take to report the result of a health check.
 _REPORT_S = 3.0
 
 
 @dataclass(frozen=True, slots=True)
 class Callbacks:
-    """What an executor needs from the unit manager."""
+    """The functions through which an executor calls back into its unit manager."""
 
-    #: the service may have become idle: take the next step towards the placement
+    #: Called when the service may have become idle, so that the manager can take its next step towards the placement.
     settle: Callable[[], None]
-    #: an automatic restart is due; returns whether it may begin
+    #: Called when an automatic restart is due. It returns whether the restart may begin.
     begin_restart: Callable[[Service], bool]
-    #: the fence has stopped the unit
+    #: Called when the fence has stopped the unit, because the machine's lease was about to expire.
     on_fenced: Callable[[], None]
 
 
-#: The causes that no longer apply once the main process has started.
+#: The causes of problems that no longer apply once the main process has started.
 _SOLVED_BY_A_START = (Cause.REGISTRY, Cause.IMAGE_DELETED, Cause.MACHINE)
 
 
 class Executor:
-    """Runs the service of one unit."""
+    """Runs the service of one unit, and owns its hooks, health checks, timers and exec sessions."""
 
     def __init__(self, context: UnitContext, callbacks: Callbacks) -> None:
-        turns, ports, workload = context.turns, context.ports, context.workload
-        #: None if the unit file is not known yet, or invalid
+        turns = context.turns
+        ports = context.ports
+        workload = context.workload
+        #: The state machine, or None if the unit file is not known yet or is invalid.
         self.service: Service | None = None
-        #: the fence has stopped the unit, which starts again once the lease is held
+        #: Whether the fence has stopped the unit. It starts again once the machine holds its lease.
         self.was_fenced = False
         self.hooks = HookRunner(turns, [hook(context) for hook in HOOKS], self._on_hook_problem)
         self.commands = Commands(
@@ -71,16 +73,22 @@ class Executor:
         self.status = Status(context, self._health)
         self._main_search = MainProcessSearch(turns, workload, self.status, lambda: self.service)
         self._timers = ServiceTimers(turns, self._on_timer, ports.paused_within)
-        self._doubted: Timer | None = None  # applies a failed check that a backup's pause may have caused
-        self._doubted_since = math.inf
-        self._grace: tuple[str, float, float] | None = None  # for this invocation, until this time: so many seconds
+        # The timer that reconsiders a failed health check that a backup's pause may have caused.
+        self._deferred_check: Timer | None = None
+        # Since when that failure has been deferred.
+        self._deferred_since = math.inf
+        # A special stop timeout: the invocation that it is for, the time until which it applies, and its seconds.
+        self._grace: tuple[str, float, float] | None = None
         self._ports = ports
         self._turns = turns
         self._workload = workload
         self._callbacks = callbacks
 
     def dismantle(self) -> None:
-        """Drop the parts, which refer back to this executor; it cannot be used afterwards."""
+        """Drop all attributes, to break the reference cycles with the components.
+
+        The executor is unusable afterwards.
+        """
         self.__dict__ = {}
 
     def report(self) -> None:
@@ -88,14 +96,19 @@ class Executor:
         self.status.report(self.service, self.hooks.is_blocked, self.was_fenced)
 
     def reset(self, service: Service) -> None:
-        """Replace an idle service by one that has not been started; the count of restarts is kept."""
+        """Replace an idle service with a fresh one that has not been started, keeping the count of restarts."""
         self.service = Service(service.spec, restarts=service.restarts)
 
     # -- connecting ---------------------------------------------------------------------------------------
 
     def on_hello(self, event: workloads.Hello, placement: Placement | None) -> None:
-        """Adopt what runs, or kill it if it is not of this placement.  Called for reconnections too."""
-        workload, service = self._workload, self.service
+        """Handle the workload's greeting, which lists what is running, after a connection or a reconnection.
+
+        Processes that belong to the current placement are adopted, so that they survive a restart of the host. A stop
+        that was in progress is continued. Any other processes are killed.
+        """
+        workload = self._workload
+        service = self.service
         is_reconnection = workload.link is not Link.OPENING
         found = workload.on_hello(event)
         self.hooks.adopt(workload.notes)
@@ -104,16 +117,18 @@ class Executor:
         if is_reconnection:
             self.status.problem = ""
             if service is None or service.is_idle or service.sub in (Sub.EXITED, Sub.AUTO_RESTART):
-                return  # nothing ran, so no event was missed
+                return  # Nothing was running, so no event was missed.
             stopping = service if service.active == "deactivating" else None
             self._timers.clear()
             workload.main_pid = 0
-            service = self.service = Service(service.spec)
+            service = Service(service.spec)
+            self.service = service
         is_current = placement is not None and workload.notes.start == placement.start
         if service is not None and service.sub is Sub.DEAD and is_current:
             self._recover(service, found)
         elif service is not None and stopping is not None and not workload.empty:
-            workload.main_pid = found.main  # a run that is replaced or removed keeps its time to stop
+            # A run that is being replaced or removed still gets its time to stop gracefully.
+            workload.main_pid = found.main
             self.act(service.resume_stop(False, stopping.result, bool(found.main)))
         elif not workload.empty:
             workload.kill_all()
@@ -121,7 +136,7 @@ class Executor:
             self.status.restore(service.sub)
 
     def _recover(self, service: Service, found: Found) -> None:
-        """Continue what the previous incarnation, or the previous host process, began."""
+        """Bring a fresh state machine to the point that the run had reached under the previous supervisor or host."""
         self._workload.main_pid = found.main
         actions = recover(service, self._workload.notes, found)
         self.status.restore(service.sub)
@@ -131,7 +146,7 @@ class Executor:
     # -- events of the workload ---------------------------------------------------------------------------
 
     def on_event(self, event: workloads.Event) -> None:
-        """Handle an event about the unit's processes."""
+        """Pass an event of the unit's processes or container to the state machine, and carry out its actions."""
         match event:
             case workloads.Started():
                 if event.main and self.status.cause in _SOLVED_BY_A_START:
@@ -149,6 +164,7 @@ class Executor:
                 self._on_service_event(self.service, event)
 
     def _on_service_event(self, service: Service, event: workloads.Event) -> None:
+        """Handle the events that matter only while there is a service: notifications, image pulls and health."""
         match event:
             case workloads.MainFound():
                 self.act(self._main_search.on_result(service, event))
@@ -158,7 +174,7 @@ class Executor:
                 return
             case workloads.EngineSilent():
                 self.status.set_problem(event.error, Cause.MACHINE)
-            case workloads.Pulling():  # TimeoutStartSec= does not include this time
+            case workloads.Pulling():  # `TimeoutStartSec=` does not include the time of a pull.
                 self._timers.apply(Disarm())
                 service.status = f"fetching the image {event.image}"
                 self.status.cause = Cause.REGISTRY
@@ -173,28 +189,37 @@ class Executor:
         self.report()
 
     def _on_engine_check(self, service: Service, event: workloads.HealthChanged) -> None:
-        """The engine goes on checking during a backup's pause: such a failure counts only if no success follows."""
-        inner, container = service.spec.container, self._workload.container
-        if self._doubted is not None:
-            self._doubted.cancel()
-            self._doubted = None
-        is_turning = event.status == "unhealthy" and (self._health.status != "failing" or self._health.starting)
-        window = inner.health_interval + inner.health_timeout + _REPORT_S if inner is not None else 0.0
+        """Apply the result of a health check that the container engine has run.
 
-        def again() -> None:
+        The engine keeps checking while a backup has paused units, and those checks may fail. A failure during or just
+        after such a pause is therefore deferred, and counts only if no success follows within one more check interval.
+        """
+        container_spec = service.spec.container
+        container = self._workload.container
+        if self._deferred_check is not None:
+            self._deferred_check.cancel()
+            self._deferred_check = None
+        turns_unhealthy = event.status == "unhealthy" and (self._health.status != "failing" or self._health.starting)
+        window_s = (
+            container_spec.health_interval + container_spec.health_timeout + _REPORT_S
+            if container_spec is not None
+            else 0.0
+        )
+
+        def reconsider() -> None:
             if self.service is service and self._workload.container == container and not self._workload.empty:
                 self.on_event(event)
 
         now = self._turns.now()
-        self._doubted_since = min(self._doubted_since, now) if is_turning else math.inf
-        paused = self._ports.paused_within(window + now - self._doubted_since) if is_turning else 0.0
-        if paused and now - self._doubted_since < paused + window:
-            self._doubted = self._turns.after(_REPORT_S, again)
+        self._deferred_since = min(self._deferred_since, now) if turns_unhealthy else math.inf
+        paused_s = self._ports.paused_within(window_s + now - self._deferred_since) if turns_unhealthy else 0.0
+        if paused_s and now - self._deferred_since < paused_s + window_s:
+            self._deferred_check = self._turns.after(_REPORT_S, reconsider)
             return
-        self._doubted_since = math.inf
+        self._deferred_since = math.inf
         self._health.on_engine_check(event.status, event.detail)
-        ends = service.spec.container is not None and service.spec.container.health_on_failure in _ENDS_A_RUN
-        if ends and event.status == "unhealthy" and service.is_up:
+        ends_run = service.spec.container is not None and service.spec.container.health_on_failure in _ENDS_A_RUN
+        if ends_run and event.status == "unhealthy" and service.is_up:
             self._health.fatal = self._health.detail
         self.act(driver_of(service.spec).on_health(service, event.status, self._workload))
 
@@ -207,19 +232,21 @@ class Executor:
         self.report()
 
     def _on_exit(self, is_main: bool, notify: Callable[[Service], list[Action]]) -> None:
-        """A command has ended or could not be run; ``notify`` tells the service how."""
+        """Handle a command that has ended or could not be run. ``notify`` passes the details to the state machine."""
         if is_main:
             self._workload.main_pid = 0
         if self.service is None:
             return
         if self.was_fenced:
-            self.service.wanted = False  # without a lease, this machine may not restart it
+            self.service.wanted = False  # Without a lease, this machine must not restart the unit.
             self._callbacks.on_fenced()
         self.act(notify(self.service))
         self._callbacks.settle()
 
     def _on_empty(self, event: workloads.Empty) -> None:
-        self._workload.empty, self._workload.main_pid = True, 0
+        """Handle the end of the unit's last process. If the fence caused it, keep the service from restarting."""
+        self._workload.empty = True
+        self._workload.main_pid = 0
         self.was_fenced = self.was_fenced or event.fenced
         if self.service is not None:
             if self.was_fenced:
@@ -254,18 +281,19 @@ class Executor:
                     self._on_changed()
 
     def set_grace(self, seconds: float, within: float) -> None:
-        """Replace the timeout of a stop that is under way, or that begins ``within`` seconds."""
+        """Use ``seconds`` as the timeout of a stop that is in progress, or begins in the next ``within`` seconds."""
         self._grace = self._workload.notes.invocation, self._turns.now() + within, seconds
         self._apply_grace()
 
     def _apply_grace(self) -> None:
+        """Re-arm the stop timer with the timeout from :meth:`set_grace`, if that applies to the current stop."""
         if self._grace is not None and self.service is not None and self.service.sub is Sub.STOP_SIGTERM:
             invocation, until, seconds = self._grace
             if invocation == self._workload.notes.invocation and self._turns.now() <= until:
                 self._timers.apply(Arm(seconds))
 
     async def _run(self, action: Run) -> None:
-        """Run a command of the service; a command of the start waits for the hooks."""
+        """Run a command of the service. A command of the start sequence first waits until the hooks are prepared."""
         service = self.service
         assert service is not None
         try:
@@ -273,11 +301,16 @@ class Executor:
                 self.commands.run(service, action)
         except (OSError, ValueError) as error:
             self.status.problem = str(error)
-            self._turns.in_turn(self._on_refused)(action)  # after the other actions
+            self._turns.in_turn(self._on_refused)(action)  # This runs after the remaining actions of the list.
 
     async def _prepare(self, service: Service) -> bool:
-        """Prepare the hooks; returns False if the start has ended meanwhile."""
-        invocation, sub = self._workload.notes.invocation, service.sub
+        """Prepare the hooks for a start. Return False if the start was stopped or has timed out in the meantime.
+
+        For a unit with replicated volumes, the start timeout begins afresh, since mounting them does not count towards
+        it.
+        """
+        invocation = self._workload.notes.invocation
+        sub = service.sub
 
         def is_current() -> bool:
             return self.service is service and service.sub is sub and self._workload.notes.invocation == invocation
@@ -288,21 +321,29 @@ class Executor:
         return is_prepared
 
     def _on_hook_problem(self, problem: str) -> None:
+        """Show why a hook is holding up the start in the unit's status. An empty string clears the problem."""
         self.status.set_problem(problem, self.hooks.waits_for)
         if problem:
             self.report()
 
     def _on_refused(self, action: Run) -> None:
+        """Tell the state machine, and the client of a one-off container, that a command could not be run."""
         if self.service is not None and self.service.spec.one_off:
             self.sessions.fail(workloads.NOT_CREATED, self.status.problem)
         self._on_exit(action.main, lambda service: driver_of(service.spec).refuse(service, action))
 
     def _on_already_empty(self) -> None:
+        """Tell the state machine that a signal found no processes, since no event will report their end."""
         if self.service is not None and self._workload.empty:
             self.act(self.service.group_empty())
             self._callbacks.settle()
 
     def _on_timer(self, kind: str) -> None:
+        """Pass an expired timer to the state machine, unless it must be postponed.
+
+        An automatic restart is postponed until the unit manager permits it. The start timeout is postponed while a hook
+        is waiting whose time does not count, such as one that mounts a volume.
+        """
         service = self.service
         assert service is not None
         if kind == "state" and service.sub is Sub.AUTO_RESTART and not self._callbacks.begin_restart(service):
@@ -316,7 +357,9 @@ class Executor:
         self._callbacks.settle()
 
     def _on_changed(self) -> None:
-        service, workload = self.service, self._workload
+        """React to a change of the service's state: record it, clean up after a finished run, and report it."""
+        service = self.service
+        workload = self._workload
         assert service is not None
         self.status.enter(service.sub)
         workload.note(workload.notes.followed(service, self.status.since))
@@ -325,6 +368,6 @@ class Executor:
             self._health.fatal = ""
         if (service.is_idle or is_restarting) and workload.link is Link.UP:
             self.hooks.clean_up(service.spec, is_restarting)
-        if service.sub is not Sub.START_POST:  # the engine may have reported the health of this run already
+        if service.sub is not Sub.START_POST:  # The engine may already have reported the health of this run.
             self._health.follow(service.spec, service.is_up, self.status.since)
         self.report()

@@ -1,4 +1,7 @@
-"""Translates a Compose project into unit files, and checks them as the cluster will.  Pure."""
+"""The pure translation of a Compose project into unit files, which are then checked as the cluster will check them.
+
+This module sets the order of the work. Each subject, such as images, networks or storage, has a module of its own.
+"""
 
 from __future__ import annotations
 
@@ -29,14 +32,17 @@ from .storage import Storage
 from .text import UnitText
 from .traefik import adoption
 
+#: The accepted values of ``deploy.mode``. The empty string means that it is not set.
 _MODES = ("", "replicated", "global", "replicated-job", "global-job")
 
 
 def translate(given: Source, name: str = "", origin: str = "") -> Project:
-    """The project of a Compose file; raises ``ProjectError`` with everything that cannot work.
+    """Translate a Compose file into a project of unit files.
 
-    ``name``: of the application, by default that of the Compose project.  ``origin``: the absolute path of the folder
-    that the files are meant for, by default that of the Compose file.
+    Problems are collected rather than raised one by one, so that a ``ProjectError`` lists everything that cannot work.
+
+    ``name`` is the name of the application, by default that of the Compose project. ``origin`` is the absolute path of
+    the folder that the files are meant for, by default that of the Compose file.
     """
     report = Report(given.file, given.warnings)
     model = source.read(given, report)
@@ -52,11 +58,15 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
     omissions.record(context)
     reading = swarm.apply(context)
     granted = contents.load(context)
-    texts = (context.secrets.get(secret, b"") for (section, _), secret in granted.items() if section == "secrets")
-    passwords = Passwords(context.model, [text.decode(errors="replace") for text in texts])
-    offered = adoption.translate(context)
+    secret_values = (
+        context.secrets.get(secret, b"") for (section, _), secret in granted.items() if section == "secrets"
+    )
+    passwords = Passwords(context.model, [value.decode(errors="replace") for value in secret_values])
+    offered_routes = adoption.translate(context)
     routing.translate(context)
-    networks, storage, awaited = Networks(context), Storage(context, passwords), _depended_on(context, HEALTHY)
+    networks = Networks(context)
+    storage = Storage(context, passwords)
+    awaited = _depended_on(context, HEALTHY)
     for unit in context.units.values():
         hider = process.Hider(context, unit, passwords)
         images.translate(context, unit, passwords)
@@ -74,7 +84,8 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         images.tag_bases(context)
     swarm.check_secrets(context)
     placement.translate(context, storage.needs)
-    if len(context.units) + sum(file.endswith((".pod", ".timer")) for file in context.companions) > source.SERVICES_MAX:
+    extra_units = sum(file.endswith((".pod", ".timer")) for file in context.companions)
+    if len(context.units) + extra_units > source.SERVICES_MAX:
         counted = "schedules and shared networks count too"
         report.refuse(("services",), f"services_max: a project has at most {source.SERVICES_MAX} services; {counted}")
     if len(context.secrets) > secrets.SECRETS_MAX:
@@ -96,7 +107,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         context.imports,
         report.notes(),
         storage.search(),
-        offered_routes=offered,
+        offered_routes=offered_routes,
         reading=reading,
         build_variables=context.build_variables,
         dropped_choices=tuple(context.dropped_choices),
@@ -105,7 +116,10 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
 
 
 def _warn_of_forgotten_profiles(context: Context) -> None:
-    """Unlike ``docker compose up``, a release removes the services that it does not have."""
+    """Warn of each deployed service whose profile is not enabled this time.
+
+    Unlike ``docker compose up``, a release removes the services that it does not contain.
+    """
     deployed = context.source.deployed.texts if context.source.deployed is not None else {}
     for name, profiles in sorted(context.source.inactive_services.items()):
         unit = f"{context.application}-{slug(name)}"
@@ -115,15 +129,24 @@ def _warn_of_forgotten_profiles(context: Context) -> None:
 
 
 def _depended_on(context: Context, condition: str) -> set[str]:
+    """Return the services that another service depends on with this ``depends_on`` condition."""
     dependencies = (pair for service in context.model.services.values() for pair in service.depends_on.items())
     return {name for name, dependency in dependencies if dependency.condition == condition}
 
 
 def _add_units(context: Context) -> None:
-    names, jobs = Names(), _depended_on(context, COMPLETED)
+    """Add an empty unit for each service to the context, and decide its name, its replicas and whether it is a job.
+
+    A unit whose replicas are None is a plain unit; any other is a template with that many instances.
+    """
+    names = Names()
+    jobs = _depended_on(context, COMPLETED)
+    # Services whose names are already valid unit names come first, so that they keep them.
     for name in sorted(context.model.services, key=lambda name: (slug(name) != name, name)):
-        service, stem = context.model.services[name], names.of(name, name)
-        deploy, text = service.deploy, UnitText("Container", ("services", name), context.report)
+        service = context.model.services[name]
+        stem = names.of(name, name)
+        deploy = service.deploy
+        text = UnitText("Container", ("services", name), context.report)
         is_job = name in jobs or deploy.mode.endswith("-job") or bool(service.extension.schedule)
         replicas = service.scale if deploy.replicas is None else deploy.replicas
         if deploy.mode not in _MODES:
@@ -134,23 +157,28 @@ def _add_units(context: Context) -> None:
         if deploy.mode.startswith("global") or (is_job and replicas == 1):
             replicas = None
         elif replicas is None and deploy.update_config.order == "start-first" and not is_job:
-            replicas = 1  # only templates have a second instance during an update
+            replicas = 1  # Only a template can have a second instance during an update.
         if stem != name:
             text.note("", f"its unit is named {stem}")
         context.units[name] = Unit(name, stem, service, text, is_job, replicas)
 
 
-def _verify(context: Context, name: str, own: UnitText) -> None:
-    """Refuse what the parser of unit files refuses, by the key of the Compose file that it comes from."""
-    origins = [(own, origin) for _, origin in own.lines()]
-    whole = str(own)
-    named = {line.partition("=")[2].partition(":")[0] for line, _ in own.lines()}
-    for file in sorted(named & context.companions.keys()):
+def _verify(context: Context, name: str, unit_text: UnitText) -> None:
+    """Parse a generated unit file, and report each problem at the key of the Compose file that caused it.
+
+    The file is checked together with the companion files that it names, such as those of its volumes and networks.
+    """
+    # For each line of the full text, this has the file that it is in and the Compose key that it came from.
+    origins = [(unit_text, origin) for _, origin in unit_text.lines()]
+    full_text = str(unit_text)
+    named_files = {line.partition("=")[2].partition(":")[0] for line, _ in unit_text.lines()}
+    for file in sorted(named_files & context.companions.keys()):
         text = context.companions[file]
         part = companions.embedded(file, str(text))
         origins += [(text, origin) for _, origin in text.lines()]
-        whole += part
-        origins += [(text, "")] * (whole.count("\n") - len(origins))
-    for problem in parser.verify(name, whole + companions.directory_part(context.origin))[0]:
-        text, origin = origins[problem.line - 1] if 0 < problem.line <= len(origins) else (own, "")
+        full_text += part
+        origins += [(text, "")] * (full_text.count("\n") - len(origins))
+    problems = parser.verify(name, full_text + companions.directory_part(context.origin))[0]
+    for problem in problems:
+        text, origin = origins[problem.line - 1] if 0 < problem.line <= len(origins) else (unit_text, "")
         text.refuse(origin, problem.text if origin or not problem.key else f"{problem.key}=: {problem.text}")

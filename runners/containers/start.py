@@ -1,4 +1,8 @@
-"""Starts the container of a run: once, however often the engine does not answer."""
+"""Creates and starts the container for one run of a unit, exactly once, even if the engine fails to answer.
+
+A request that timed out may still have been carried out. Containers are therefore labeled with their unit and run, and
+each attempt begins by looking for one that exists already.
+"""
 
 from __future__ import annotations
 
@@ -26,18 +30,25 @@ from .preparation import Preparer
 from .record import FENCED, GENERATION, MACHINE, SEAL, UNIT, ContainerContext, ContainerRecord
 from .seal import UnitSeal
 
-#: Attempts to use a name whose previous container is still being removed, and seconds between them.
+#: How often to try a container name that is still taken by the unit's previous container, while that is being removed.
 NAME_TRIES_MAX = 40
+#: The seconds between two such tries.
 NAME_PAUSE_S = 0.25
 _UNMANAGED = "that Argosy does not manage"
 
 
 class LeaseOver(Exception):
-    """The machine's lease is over: nothing fenced may start."""
+    """Raised instead of starting a fenced container after the machine's lease has expired.
+
+    The unit may already be running on another machine.
+    """
 
 
 class ContainerStart:
-    """A start in progress.  ``report`` gets ``EngineSilent``, ``Pulling`` and ``Pulled``."""
+    """One start of a container, from pulling its image until it is running.
+
+    Progress is passed to ``report`` as the events ``Pulling``, ``Pulled`` and ``EngineSilent``.
+    """
 
     def __init__(
         self,
@@ -53,9 +64,12 @@ class ContainerStart:
         seal: UnitSeal | None = None,
     ) -> None:
         self.step = step
-        self.cancelled = 0  # by this signal
-        self.cleared = False  # whether containers of other runs are gone
-        self.sent: set[str] = set()  # containers that the engine was asked to start
+        #: The number of the signal that has canceled the start, or 0.
+        self.cancelled = 0
+        #: Whether the containers of the unit's other runs have been removed.
+        self.cleared = False
+        #: The ids of the containers that the engine has been asked to start.
+        self.sent: set[str] = set()
         self._context = context
         self._engine = context.calls.engine
         self._unit = unit
@@ -72,12 +86,15 @@ class ContainerStart:
         self._connector = Connector(context, unit, wanted.networking, seal)
 
     def cancel(self, number: int) -> None:
-        """Cancel the start, as if the container had ended by this signal."""
+        """Cancel the start, which is then reported as if the signal ``number`` had killed the container."""
         self.cancelled = number
         self._image.cancel()
 
     async def run(self) -> ContainerState:
-        """The running container; raises ``Cancelled``, ``LeaseOver``, ``Refused``, ``OSError`` and ``ValueError``."""
+        """Start the container and return its state, retrying with a back-off for as long as the engine is unavailable.
+
+        Raise ``Cancelled``, ``LeaseOver``, ``Refused``, ``OSError`` or ``ValueError`` if it cannot be started.
+        """
         back_off = BackOff()
         async with self._context.calls.lock(self._unit):
             while True:
@@ -85,24 +102,29 @@ class ContainerStart:
                     started = await self._attempt()
                     await self._connector.add_routes(started)
                     return started
-                except EngineUnavailable as error:  # a container that it created anyway is found by its labels
+                except EngineUnavailable as error:  # If it created a container anyway, the next attempt finds that.
                     self._report(EngineSilent(str(error)))
                 await back_off.pause()
 
     def _call(self, work: Callable[[], Any]) -> asyncio.Future[Any]:
+        """Run a blocking call to the engine in a thread."""
         return self._context.calls.call(self._unit, work)
 
     async def _attempt(self) -> ContainerState:
+        """Try once to find or create the container, prepare its volumes and networks, and start it.
+
+        The container is removed again if the start is canceled or refused.
+        """
         existing = await self._find_or_create()
         if existing.started:
-            return existing  # by an earlier call that was not answered, or by another handle
+            return existing  # An earlier request whose answer was lost, or another handle, has started it.
         try:
             if self._preparer.sets_owners:
                 set_owners = partial(self._preparer.set_owners, existing.id, self._raise_if_cancelled)
                 await self._context.calls.call_long(self._unit, set_owners)
             if self._wanted.preparation.synced:
-                log = self._context.folder(self._unit)
-                sync = partial(self._preparer.sync, existing.id, log, self._raise_if_cancelled)
+                unit_folder = self._context.folder(self._unit)
+                sync = partial(self._preparer.sync, existing.id, unit_folder, self._raise_if_cancelled)
                 await self._context.calls.call_long(self._unit, sync)
             await self._connector.join(existing.id)
             if self._rendezvous is not None:
@@ -119,11 +141,14 @@ class ContainerStart:
         return await self._inspect(existing.id)
 
     async def _inspect(self, container: str) -> ContainerState:
-        seen: ContainerState = await self._call(lambda: self._engine.inspect(container))
-        return seen
+        state: ContainerState = await self._call(lambda: self._engine.inspect(container))
+        return state
 
     async def _find_or_create(self) -> ContainerState:
-        """The container of this run; it is created if it does not exist."""
+        """Return the container of this run, after pulling its image and creating it if it does not exist.
+
+        If its name is still taken by an earlier container of the unit (HTTP 409), the creation is retried for a while.
+        """
         name = self._wanted.name or self._context.name_of(self._unit)
         body: dict[str, Any] = {}
         for _ in range(NAME_TRIES_MAX):
@@ -135,10 +160,12 @@ class ContainerStart:
             if not body:
                 await self._connector.prepare(self._raise_if_cancelled)
                 await self._pull()
-                body = await self._connector.complete(await self._call(self._body), self._raise_if_cancelled)
+                request = await self._call(self._body)
+                body = await self._connector.complete(request, self._raise_if_cancelled)
             try:
                 create = partial(self._engine.create, body, name, self._wanted.source.platform)
-                return await self._inspect(await self._call(create))
+                container_id = await self._call(create)
+                return await self._inspect(container_id)
             except Refused as error:
                 if error.status != 409:
                     raise
@@ -147,6 +174,7 @@ class ContainerStart:
         raise Refused(f"the name {name} did not become free", 409)
 
     async def _pull(self) -> None:
+        """Pull the container's image if it is needed, and report the beginning and the end of the pull."""
         source = self._wanted.source
         if await self._image.run(source, lambda: self._report(Pulling(shown(source.image)))):
             self._report(Pulled())
@@ -156,32 +184,36 @@ class ContainerStart:
         if self.cancelled:
             raise Cancelled
 
-    # -- in threads -----------------------------------------------------------------------------------
+    # -- blocking calls, which run in threads ---------------------------------------------------------
 
     def _remove_others(self) -> ContainerState | None:
-        """Remove every container of the unit but this run's.
+        """Remove every container of the unit except this run's, and return that one if it exists.
 
-        A container whose start was requested without an answer, and that has not started, is replaced: after a second
-        request the engine could start it twice.  So is a sealed one that has not started, whose holder may be gone.
+        This run's container is removed too if a request to start it went unanswered and it has not started, because the
+        engine could start it twice after a second request. So is a clone's container that has not started, because the
+        holder of its network namespace may be gone.
         """
         kept = None
-        for seen in self._engine.labelled(self._unit_labels):
-            ours = seen.invocation == self._invocation
-            if ours and (seen.started or not (seen.id in self.sent or seen.labels.get(SEAL))):
-                kept = seen
+        for container in self._engine.labelled(self._unit_labels):
+            is_this_run = container.invocation == self._invocation
+            if is_this_run and (container.started or not (container.id in self.sent or container.labels.get(SEAL))):
+                kept = container
                 continue
             try:
-                self._volumes.remove_container(seen.id, force=not ours)
-            except Refused as error:  # it runs after all
+                self._volumes.remove_container(container.id, force=not is_this_run)
+            except Refused as error:  # HTTP 409 means that the container has started after all.
                 if error.status != 409:
                     raise
-                kept = self._engine.inspect(seen.id)
+                kept = self._engine.inspect(container.id)
         return kept
 
     def _body(self) -> dict[str, Any]:
-        """What the engine is asked to create."""
+        """Build the body of the engine's request to create the container, with Argosy's labels, variables and mounts.
+
+        This also writes the container's secrets to the files that it mounts.
+        """
         create = self._preparer.prepare()
-        if self._wanted.one_off == "attached":  # the end of its client's input is the end of its own
+        if self._wanted.one_off == "attached":  # The container's stdin closes when its client's does.
             create |= dict.fromkeys(("AttachStdin", "AttachStdout", "AttachStderr", "StdinOnce"), True)
         labels = {
             **create.get("Labels", {}),
@@ -191,32 +223,36 @@ class ContainerStart:
             GENERATION: self._generation,
             FENCED: "true" if self._fenced else "false",
         }
-        if self._fenced:  # also without volumes: neither the unit file nor the image may set it
+        if self._fenced:  # The label is set even without volumes, so that neither the unit file nor the image sets it.
             labels[STORAGE_LABEL] = json.dumps(self._wanted.follows)
         env = [*create.get("Env", []), *(f"{name}={value}" for name, value in self._context.variables.items())]
         options = dict(create.get("HostConfig", {}))
         options["SecurityOpt"] = [_with_profile(option) for option in options.get("SecurityOpt", [])]
-        mounts = self._context.secrets.write(self._unit, self._wanted.secrets)
-        kept = self._volumes.mounts(create, self._wanted.movable_volumes)
+        secret_mounts = self._context.secrets.write(self._unit, self._wanted.secrets)
+        volume_mounts = self._volumes.mounts(create, self._wanted.movable_volumes)
         with suppress(OSError, Missing, Refused):
-            if warning := self._volumes.warning(create):
+            warning = self._volumes.warning(create)
+            if warning:
                 write_note(self._context.folder(self._unit), warning)
-        options["Mounts"] = [*options.get("Mounts", []), *mounts, *kept]
+        options["Mounts"] = [*options.get("Mounts", []), *secret_mounts, *volume_mounts]
         return {**create, "Labels": labels, "Env": env, "HostConfig": options}
 
     def _check_owner(self, name: str) -> None:
-        """Raise ``Refused`` if the container of this name is not the unit's."""
+        """Raise ``Refused`` if the container with this name belongs to somebody else, so that waiting is pointless."""
         try:
             labels = self._engine.inspect(name).labels
         except Missing:
-            return  # it is just being removed
+            return  # The container has just been removed.
         if self._unit_labels.items() <= labels.items():
             return
         owner = f"of unit {labels[UNIT]} of machine {labels.get(MACHINE, '?')}" if UNIT in labels else _UNMANAGED
         raise Refused(f"the name {name} is taken by a container {owner}", 0)
 
     def _check_fence(self) -> None:
-        """The last check before the start."""
+        """Make the last checks before the start: it is not canceled, and a fenced container has a guard and a lease.
+
+        The guard is the process that stops the container if the machine loses its lease.
+        """
         if self._fenced:
             self._context.fence.ensure_guard()
             if self._context.fence.lease_is_over():
@@ -225,6 +261,6 @@ class ContainerStart:
 
 
 def _with_profile(option: str) -> str:
-    """A security option with the text of its profile: the engine does not read files."""
+    """Replace the path in a ``seccomp=`` security option with the file's text, because the engine reads no files."""
     key, _, path = option.partition("=")
     return f"seccomp={Path(path).read_text()}" if key == "seccomp" and path.startswith("/") else option

@@ -1,4 +1,4 @@
-"""Watches a running container: its output, its health, and its end."""
+"""Watches a running container: copies its output, reports changes of its health, and detects its exit."""
 
 from __future__ import annotations
 
@@ -14,47 +14,60 @@ from .engine_calls import BackOff, EngineCalls
 from .engine_log import Tail
 from .record import REMOVED, RunningContainer
 
-#: Seconds between two polls of a container whose output is followed, and of one with a health check.
+#: The seconds between two polls of a container whose output is followed. The end of the output reveals an exit sooner.
 POLL_S = 10.0
+#: The maximum seconds between two polls of a container that has a health check, or whose output cannot be followed.
 HEALTH_POLL_S = 1.0
-#: The fewest seconds between two polls while the check runs that may make a new container healthy.
+#: The minimum seconds between two polls while a new container's first health check is running.
 CHECK_POLL_S = 0.05
-#: Seconds that the last output of an ended container is waited for, and how often while more of it arrives.
+#: The seconds to wait for the last output of a container that has exited.
 LOG_DRAIN_S_MAX = 5.0
+#: How often that wait is repeated while more output keeps arriving.
 LOG_DRAIN_WAITS_MAX = 6
-#: Seconds between the end of the output and the first poll whether the container has ended.
+#: The seconds of the first pause before polling again, after the output has ended but the container has not.
 END_PAUSE_S = 0.05
 
 
 def health_pause(check_due: float, now: float) -> float:
-    """Seconds until the next poll: just after a new container's check is due, and less often the longer that runs."""
-    late = now - check_due
-    return min(HEALTH_POLL_S, CHECK_POLL_S + (late / 4 if late > 0 else -late))
+    """Return the seconds until the next poll of a container's health.
+
+    The poll is timed for just after a new container's check is due, so that it is seen to be healthy without delay. The
+    longer the check is overdue, the less often it is polled.
+    """
+    overdue_s = now - check_due
+    delay_s = overdue_s / 4 if overdue_s > 0 else -overdue_s
+    return min(HEALTH_POLL_S, CHECK_POLL_S + delay_s)
 
 
 async def drain(calls: EngineCalls, tail: Tail, following: asyncio.Future[bool] | None = None) -> None:
-    """Copy the last output of a container that ended.  ``following`` copies it already."""
+    """Copy the remaining output of a container that has exited, and note in its log if some may be missing.
+
+    ``following`` is the read that was following the output, if there is one. It is given time to finish first.
+    """
     if following is not None:
         await asyncio.wait({following}, timeout=LOG_DRAIN_S_MAX)
         tail.stop()
-    rest = calls.stream(lambda: tail.read(follow=False))
-    await _wait_for_read(tail, rest)
-    if not rest.done() or rest.exception() is not None or not rest.result():
+    final_read = calls.stream(lambda: tail.read(follow=False))
+    await _wait_for_read(tail, final_read)
+    if not final_read.done() or final_read.exception() is not None or not final_read.result():
         tail.stop()
         tail.note("the last lines of the container may be missing: the engine did not send them")
 
 
 async def _wait_for_read(tail: Tail, reading: asyncio.Future[bool]) -> None:
-    """Wait until a read has ended, or makes no progress."""
+    """Wait until a read of the output has ended or makes no more progress, but only for a bounded time."""
     for _ in range(LOG_DRAIN_WAITS_MAX):
-        before = tail.frames
-        await asyncio.wait({reading}, timeout=2 * LOG_DRAIN_S_MAX)  # the engine first searches its log
-        if reading.done() or tail.frames == before:
+        frames_before = tail.frames
+        await asyncio.wait({reading}, timeout=2 * LOG_DRAIN_S_MAX)  # The engine must first search its log.
+        if reading.done() or tail.frames == frames_before:
             return
 
 
 class ContainerWatch:
-    """``on_health(status, detail)`` is called when the engine's health check has another result."""
+    """Follows one container until it exits.
+
+    ``on_health(status, detail)`` is called whenever the result of the engine's health check changes.
+    """
 
     def __init__(
         self,
@@ -73,13 +86,14 @@ class ContainerWatch:
         self._woken = asyncio.Event()
 
     def wake(self) -> None:
-        """Poll now: the container was sent a signal."""
+        """Poll at once, because the container was sent a signal and may be about to exit."""
         self._woken.set()
 
     async def until_end(self, seen: ContainerState) -> Exit:
-        """How the container ended; ``REMOVED`` if the engine does not know it any more.
+        """Follow the container, starting from its state ``seen``, and return how it has exited.
 
-        Raises ``EngineUnavailable`` when its process is gone and the engine stays silent.
+        The result is ``REMOVED`` if the engine no longer knows the container. Raise ``EngineUnavailable`` if its
+        process is gone and the engine has not answered for too long.
         """
         following: asyncio.Future[bool] | None = None
         back_off = BackOff(END_PAUSE_S)
@@ -87,10 +101,11 @@ class ContainerWatch:
         while True:
             if following is None and self._tail.readable:
                 following = self._calls.stream(lambda: self._tail.read(follow=True))
-            is_polled = seen.health or not self._tail.readable
-            await self._wait(following, health_pause(seen.check_due, time.time()) if is_polled else POLL_S)
+            needs_frequent_polls = seen.health or not self._tail.readable
+            pause_s = health_pause(seen.check_due, time.time()) if needs_frequent_polls else POLL_S
+            await self._wait(following, pause_s)
             if following is not None and following.done():
-                following.exception()
+                following.exception()  # Retrieving the error keeps asyncio from logging it.
                 following = None
             try:
                 seen = await self._calls.call(self._unit, lambda: self._calls.engine.inspect(self._container.id))
@@ -112,11 +127,11 @@ class ContainerWatch:
             await back_off.pause()
 
     def report_health(self, seen: ContainerState) -> None:
-        """Pass on the container's health if it has changed."""
-        found = (seen.health, seen.health_detail)
-        if seen.health and found != self._health:
-            self._health = found
-            self._on_health(*found)
+        """Pass the container's health to the callback if it has changed."""
+        health = (seen.health, seen.health_detail)
+        if seen.health and health != self._health:
+            self._health = health
+            self._on_health(*health)
 
     async def _wait(self, following: asyncio.Future[bool] | None, seconds: float) -> None:
         """Wait until the output ends, the container was sent a signal, or it is time for a poll."""

@@ -1,4 +1,4 @@
-"""The programs of the services that back up volumes and applications."""
+"""The hook that lets the units for volume and application backups find Argosy's backup program."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from .hook import Hook
 
 
 class BackupHook(Hook):
-    """Supplies the program of this host's installation, whose path differs between machines and versions."""
+    """Replaces the placeholder for the backup program in a command with the program of this host's installation.
+
+    The unit file cannot name the real path, because that differs between machines and versions.
+    """
 
     def complete_process(self, process: Process) -> Process:
         backups = self.context.ports.backups

@@ -1,4 +1,4 @@
-"""The runtime directories, PID file and control group of a unit that runs processes."""
+"""The hook that cleans up the runtime directories, PID file and cgroup of a unit that runs processes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from .hook import Hook
 
 
 class DirectoriesHook(Hook):
-    """Removes them after a run.  The shim or systemd creates them when it runs a command."""
+    """Removes what a run has left on the machine. It prepares nothing: the shim or systemd creates these things."""
 
     driver = ProcessDriver
 

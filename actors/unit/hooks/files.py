@@ -1,4 +1,4 @@
-"""The shipped files of a unit (``File=``), which its machine reads from the store."""
+"""The hook that provides the files that were uploaded with a unit (``File=``), by copying them from the store."""
 
 from __future__ import annotations
 
@@ -18,12 +18,15 @@ from fleet.workloads import Process
 from ..messages import IsOutdated, ReadPiece
 from .hook import Hook, Waiter
 
-#: Seconds to wait for the machine's answer.
+#: The seconds to wait for an answer from the machine actor.
 READ_TIMEOUT_S = 10.0
 
 
 class FilesHook(Hook):
-    """Writes the files before a run.  They stay for an automatic restart, which therefore needs no quorum."""
+    """Writes a unit's files to the machine's disk before a run, and mounts them into its container.
+
+    The files are kept for an automatic restart, so that the unit can restart while the cluster has no quorum.
+    """
 
     def applies_to(self, spec: UnitSpec) -> bool:
         return bool(spec.files)
@@ -34,20 +37,26 @@ class FilesHook(Hook):
         return self.context.ports.files
 
     async def prepare(self, spec: UnitSpec, waiter: Waiter) -> None:
-        unit, delivery = self.context.unit, layout.delivery_of(spec)
+        """Download the unit's files and write them to the disk, unless the right versions are there already."""
+        unit = self.context.unit
+        delivery = layout.delivery_of(spec)
         if await self._on_disk(partial(self._folders.has, unit, delivery), waiter):
             return
         pieces: dict[str, list[bytes]] = {}
         for file, version in delivery.files:
             if version not in pieces:
                 pieces[version] = await self._read(file.source, version, waiter)
-        if synced := layout.synced_versions(spec):
-            question = IsOutdated(synced[0][1].partition("/")[0], unit)
+        synced = layout.synced_versions(spec)
+        if synced:
+            _, first_version = synced[0]
+            application = first_version.partition("/")[0]
+            question = IsOutdated(application, unit)
             ask = partial(self.context.turns.ask, self.context.machine, question, READ_TIMEOUT_S)
             delivery = replace(delivery, is_outdated=await waiter.retry(ask, "its files cannot be read yet"))
         await self._on_disk(partial(self._folders.write, unit, delivery, pieces), waiter)
 
     async def _read(self, source: str, version: str, waiter: Waiter) -> list[bytes]:
+        """Read one version of a file or folder from the store, piece by piece. ``source`` names it in errors."""
         context = self.context
         pieces: list[bytes] = []
         for number in range(PIECES_MAX):
@@ -61,7 +70,10 @@ class FilesHook(Hook):
         return pieces
 
     async def _on_disk(self, begin: Callable[[Done], None], waiter: Waiter) -> bool:
-        """Wait for the port.  Its errors fail the start: the waiter would repeat them."""
+        """Run a disk operation, and return its result as a boolean. An error fails the start instead of being retried.
+
+        The error is passed through the waiter as a value, because the waiter would retry an exception.
+        """
 
         async def attempt() -> bool | OSError | ValueError:
             try:
@@ -78,9 +90,14 @@ class FilesHook(Hook):
         return {"ARGOSY_FILES": CONTAINER_FOLDER if spec.container else self._folders.path(self.context.unit)}
 
     def complete(self, spec: UnitSpec, run: ContainerRun) -> ContainerRun:
+        """Add a bind mount for each file to the container.
+
+        Folders that are synced into a volume are listed separately.
+        """
         if not spec.files:
             return run
-        folder, options = self._folders.path(self.context.unit), run.create["HostConfig"]
+        folder = self._folders.path(self.context.unit)
+        options = run.create["HostConfig"]
         files = {f"{folder}/{layout.slot(number)}": file for number, file in enumerate(spec.files)}
         mounts = [
             {"Type": "bind", "Source": path, "Target": file.mount_point, "ReadOnly": not file.mount}
@@ -94,7 +111,9 @@ class FilesHook(Hook):
         )
 
     def complete_process(self, process: Process) -> Process:
-        if not process.native.keys or (folders := self.context.ports.files) is None:
+        """Make the unit's files visible to a command that systemd runs under another user or root directory."""
+        folders = self.context.ports.files
+        if not process.native.keys or folders is None:
             return process
         folder = folders.path(self.context.unit)
         has_files = process.environment.get("ARGOSY_FILES") == folder

@@ -1,4 +1,4 @@
-"""The files of HAProxy and keepalived, for the units that ``argosy ingress enable`` creates."""
+"""The hook that provides the configuration files of HAProxy and keepalived, for the units of the ingress."""
 
 from __future__ import annotations
 
@@ -13,14 +13,19 @@ from fleet.unitfile.spec import UnitSpec
 from ...ingress.messages import FLOATING_ADDRESS, INGRESS, PrepareProxy, ReleaseProxy
 from .hook import Hook, Waiter
 
-#: Seconds to wait for the files; checking thousands of certificates takes a while.
+#: The seconds to wait for the files. Checking thousands of certificates takes a while.
 PREPARE_S = 60.0
+#: The actor that writes the files for each of the ingress's units.
 _ACTORS = {UNIT: INGRESS, FLOATING_UNIT: FLOATING_ADDRESS}
+#: The program that each of those units runs, for error messages.
 _PROGRAMS = {UNIT: "HAProxy", FLOATING_UNIT: "keepalived"}
 
 
 class IngressHook(Hook):
-    """Holds the start until its actor has written the files, and has them deleted after the last run."""
+    """Delays the start until the responsible actor has written the files, and tells the unit where they are.
+
+    When the unit stops and does not restart, the hook has the actor delete them.
+    """
 
     _directory = ""
 

@@ -1,4 +1,4 @@
-"""The name server of a unit's processes."""
+"""The hook that lets a unit's processes resolve the names of services through the machine's DNS resolver."""
 
 from __future__ import annotations
 
@@ -14,26 +14,32 @@ from fleet.workloads import Process
 from ..drivers import ProcessDriver
 from .hook import Hook, Waiter
 
-#: Seconds that a start waits for the private network of a machine that has just booted; it then runs without names.
+#: The seconds that a start waits for the private network of a machine that has just booted. After that, the unit starts
+#: without it.
 NETWORK_WAIT_S = 5.0
 
 
 class NamesHook(Hook):
-    """Gives each command the machine's resolver, except one with the prefix ``+``, which sees the machine as it is."""
+    """Gives each command a ``resolv.conf`` that names the machine's resolver.
+
+    A command with the prefix ``+`` is exempt, because it is meant to see the machine as it is.
+    """
 
     driver = ProcessDriver
     waits_for = Cause.NETWORK
 
     async def prepare(self, spec: UnitSpec, waiter: Waiter) -> None:
-        network, turns = self.context.ports.network, self.context.turns
+        """Wait for up to ``NETWORK_WAIT_S`` while the machine's private network is still being set up."""
+        network = self.context.ports.network
+        turns = self.context.turns
         deadline = turns.now() + NETWORK_WAIT_S
 
-        async def settled() -> None:
+        async def require_settled() -> None:
             if network is not None and network.state.is_coming and turns.now() < deadline:
                 raise NetworkError(network.state.reason)
 
         if network is not None:
-            await waiter.retry(settled, WAITING)
+            await waiter.retry(require_settled, WAITING)
 
     def complete_process(self, process: Process) -> Process:
         names = self.context.ports.names

@@ -1,4 +1,4 @@
-"""The networks of a container (``Network=``, ``Pod=``), and its name servers."""
+"""The hook that connects a container to its networks (``Network=``, ``Pod=``), and sets its DNS servers."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from ..context import UnitContext
 from ..drivers import ContainerDriver
 from .hook import Hook, Waiter
 
-#: Seconds that a container waits for the resolver, although it can run without the private network.
+#: The seconds that a container waits for the machine's resolver if it can also run without the private network.
 NAMES_WAIT_S = 5.0
 
 
 class NetworkHook(Hook):
-    """Gets a container its address on the private network, and gives that up after the run."""
+    """Gets an address on the cluster's private network for a container, and releases it when the unit stops."""
 
     driver = ContainerDriver
     waits_for = Cause.NETWORK
@@ -32,21 +32,30 @@ class NetworkHook(Hook):
         self._address = ""
 
     async def prepare(self, spec: UnitSpec, waiter: Waiter) -> None:
-        self._address, patience = "", self.context.turns.now() + NAMES_WAIT_S
-        if (network := self.context.ports.network) is not None:
-            self._address = await waiter.retry(lambda: self._attach(network, spec, patience), WAITING)
-        elif why := attachments.refusal(spec, attachments.readiness(None, self.context.here.host)):
-            raise ValueError(why)
+        self._address = ""
+        deadline = self.context.turns.now() + NAMES_WAIT_S
+        network = self.context.ports.network
+        if network is not None:
+            self._address = await waiter.retry(lambda: self._attach(network, spec, deadline), WAITING)
+            return
+        refusal = attachments.refusal(spec, attachments.readiness(None, self.context.here.host))
+        if refusal:
+            raise ValueError(refusal)
 
-    async def _attach(self, network: MachineNetwork, spec: UnitSpec, patience: float) -> str:
-        """The container's address; empty if it stays in the engine's networks."""
-        state, turns = network.state, self.context.turns
+    async def _attach(self, network: MachineNetwork, spec: UnitSpec, deadline: float) -> str:
+        """Try once to get the container's address. Return an empty string if it uses only the engine's networks.
+
+        Raise :class:`NetworkError` to be tried again. A container that needs no address waits for the network only
+        until ``deadline``.
+        """
+        state = network.state
+        turns = self.context.turns
         if state.is_known and state.config is None:
             if attachments.needs_bridge(spec):
                 raise NetworkError(attachments.REASONS[attachments.DISABLED])
             return ""
         if not attachments.joins_bridge(spec):
-            if state.is_coming and turns.now() < patience:
+            if state.is_coming and turns.now() < deadline:
                 raise NetworkError(state.reason)
             return ""
         actor = self.context.system.find(ATTACHMENTS)
@@ -56,18 +65,23 @@ class NetworkHook(Hook):
         return address
 
     def complete(self, spec: UnitSpec, run: ContainerRun) -> ContainerRun:
+        """Add the network settings to the container: those of its pod, of the engine, or of the private network.
+
+        A container of a clone is also put behind the seal, which isolates it from everything outside the clone.
+        """
         ports = self.context.ports
         if spec.container is not None and spec.container.pod:
             return connection.in_pod(run, spec)
         conf = ports.names.resolv_conf() if ports.names is not None else None
         if ports.network is not None and ports.network.state.is_ready and connection.publishes_dns(run):
             run = replace(run, networking=replace(run.networking, resolver=ports.network.state.bridge_address))
-        if not self._address or ports.network is None or (state := ports.network.state).config is None:
+        state = ports.network.state if self._address and ports.network is not None else None
+        if state is None or state.config is None:
             if self._address:
                 raise ValueError("the private network was removed during its start")
             return connection.in_engine(run, spec, conf)
         conf = conf or ResolvConf((state.bridge_address,))
-        if run.networking.is_sealed:  # the machine's search domains would only add refused names
+        if run.networking.is_sealed:  # The machine's search domains would only cause lookups that the seal refuses.
             conf = ResolvConf((state.bridge_address,), (DOMAIN,), conf.options)
         run = connection.on_bridge(run, spec, self._address, state.config.container_range, conf)
         if run.networking.is_sealed:
@@ -75,5 +89,8 @@ class NetworkHook(Hook):
         return connection.with_routes(run, spec, state.config)
 
     def clean_up(self, spec: UnitSpec, is_restarting: bool) -> None:
-        if not is_restarting and (actor := self.context.system.find(ATTACHMENTS)) is not None:
+        if is_restarting:
+            return
+        actor = self.context.system.find(ATTACHMENTS)
+        if actor is not None:
             actor.offer(Detach(self.context.unit))

@@ -1,4 +1,4 @@
-"""The TCP ports of a unit (``Port=``)."""
+"""The hook that allocates the TCP ports of a unit (``Port=``)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ from .hook import Hook
 
 
 class PortsHook(Hook):
-    """Chooses a free port wherever the unit file names no number, and passes all ports as variables."""
+    """Chooses a free port wherever the unit file gives no number, and passes all ports in environment variables.
+
+    Each port is in ``PORT_<NAME>``, and the first one is also in ``PORT``.
+    """
 
     def allocate(self, spec: UnitSpec, notes: Notes) -> Notes:
         processes = self.context.ports.processes

@@ -15,34 +15,36 @@ from .hook import Hook
 
 T = TypeVar("T")
 
-#: Seconds between two attempts of a hook that waits.
+#: The seconds between two attempts of a hook that is waiting for its resource.
 RETRY_S = 0.5
 
 
 class _StartEndedError(Exception):
-    """The start that a hook was waiting for is over."""
+    """Raised to abandon a waiting hook, because the start that it was preparing was stopped or has timed out."""
 
 
 class HookRunner:
-    """The hooks of one unit.  See :class:`~actors.unit.hooks.hook.Hook` for the meaning of each phase."""
+    """Calls the hooks of one unit. See :class:`~actors.unit.hooks.hook.Hook` for the meaning of each phase."""
 
     def __init__(self, turns: Turns, hooks: Sequence[Hook], on_problem: Callable[[str], None]) -> None:
-        """``on_problem`` gets the reason after each failed attempt of a hook, and an empty string after a success."""
+        """``on_problem`` is called with the reason after each failed attempt, and with an empty string on success."""
         self.hooks = hooks
-        #: whether a start is held up by a hook whose last attempt failed
+        #: Whether a start is being held up by a hook whose last attempt has failed.
         self.is_blocked = False
         self._turns = turns
         self._on_problem = on_problem
-        #: the cause of the problem of the hook that is being prepared
+        #: The cause to report for a problem of the hook that is being prepared.
         self.waits_for = Cause.APPLICATION
-        self._prepared: dict[Hook, str] = {}  # the invocation that each hook has prepared
+        # The id of the invocation, or run, that each hook has last prepared.
+        self._prepared: dict[Hook, str] = {}
+        # The invocation that is waiting for a patient hook, if any.
         self._patient_for: str | None = None
 
     def _hooks_of(self, spec: UnitSpec) -> list[Hook]:
         return [hook for hook in self.hooks if hook.applies_to(spec)]
 
     def waits_patiently(self, invocation: str) -> bool:
-        """Whether a run waits for a hook whose time TimeoutStartSec= excludes."""
+        """Return whether this run is waiting for a hook whose time is excluded from ``TimeoutStartSec=``."""
         return self._patient_for == invocation
 
     def allocate(self, spec: UnitSpec, notes: Notes) -> Notes:
@@ -52,9 +54,9 @@ class HookRunner:
         return notes
 
     async def prepare(self, spec: UnitSpec, invocation: str, is_current: Callable[[], bool]) -> bool:
-        """Prepare the hooks that have not yet prepared this run; stops at the first error, and raises it.
+        """Prepare, in order, the hooks that have not yet prepared this run. The first error is raised.
 
-        Returns False if the start ended while a hook was waiting, which ``is_current`` tells.
+        Return False if the start has ended while a hook was waiting, which is what ``is_current`` checks.
         """
         waiter = _Waiter(self._turns, lambda problem: self._end_attempt(is_current(), problem))
         for hook in self._hooks_of(spec):
@@ -72,18 +74,21 @@ class HookRunner:
         return True
 
     def _end_attempt(self, is_current: bool, problem: str) -> None:
+        """Publish the result of a hook's attempt, or raise :class:`_StartEndedError` if the start is over."""
         self.is_blocked = is_current and bool(problem)
         if not is_current:
             raise _StartEndedError
         self._on_problem(problem)
 
     def adopt(self, notes: Notes) -> None:
-        """Pass on the notes that were found in the shim or container."""
+        """Let every hook restore its state from the notes that were found in the shim or container."""
         for hook in self.hooks:
             hook.adopt(notes)
 
     def clean_up(self, spec: UnitSpec, is_restarting: bool) -> None:
-        """Clean up every hook, prepared or not: an earlier incarnation of the manager may have prepared it."""
+        """Clean up every hook, even an unprepared one, since an earlier incarnation of the manager may have prepared
+        it.
+        """
         self._prepared.clear()
         for hook in reversed(self._hooks_of(spec)):
             hook.clean_up(spec, is_restarting)
@@ -94,13 +99,14 @@ class _Waiter:
     """The :class:`~actors.unit.hooks.hook.Waiter` of one start."""
 
     turns: Turns
-    end_attempt: Callable[[str], None]  # raises if the start is over
+    #: Called after each attempt with its problem, or with an empty string. It raises if the start is over.
+    end_attempt: Callable[[str], None]
 
     async def retry(self, attempt: Callable[[], Awaitable[T]], problem: str) -> T:
         while True:
             try:
                 result = await attempt()
-            except Exception as error:  # for example, there is no quorum
+            except Exception as error:  # For example, the cluster has no quorum.
                 self.end_attempt(f"{problem}: {error}")
             else:
                 self.end_attempt("")

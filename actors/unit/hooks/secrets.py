@@ -1,4 +1,4 @@
-"""The secrets of a unit (``Secret=``), which are read from the cluster before each run."""
+"""The hooks that read a unit's secrets (``Secret=``) from the cluster before each run."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ..drivers import ContainerDriver, ProcessDriver
 from ..messages import ReadSecrets
 from .hook import Hook, Waiter
 
-#: Seconds to wait for the machine's answer.
+#: The seconds to wait for an answer from the machine actor.
 READ_TIMEOUT_S = 10.0
 
 
@@ -37,7 +37,7 @@ class ProcessSecretsHook(Hook):
 
 
 class ContainerSecretsHook(Hook):
-    """Reads the secrets and the registry login with which the engine creates the container."""
+    """Holds a container's secrets and registry login in memory during a run, for the creation of the container."""
 
     driver = ContainerDriver
 
@@ -49,7 +49,11 @@ class ContainerSecretsHook(Hook):
 
 
 async def _read(context: UnitContext, spec: UnitSpec, waiter: Waiter) -> dict[str, bytes]:
-    """Read the secrets that a unit needs; those that do not exist are left out."""
+    """Read the secrets that a unit needs, and return them by name. Those that do not exist are left out.
+
+    If the unit pins a secret to a version, that version is returned under the secret's name. Raise ``ValueError`` if it
+    was deleted.
+    """
     names = tuple(parser.secret_names(spec))
     if not names:
         return {}

@@ -1,4 +1,4 @@
-"""The files of Ceph's daemons, for the units that ``argosy storage enable`` creates."""
+"""The hook that sets up Ceph's daemons, for the units that ``argosy storage enable`` creates."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from fleet.unitfile.spec import UnitSpec
 from ...storage.server_requests import SERVER, DaemonEnded, DaemonFound, PrepareDaemon
 from .hook import Hook, Waiter
 
-#: Seconds to wait for a daemon's files; its first start formats the disk.
+#: The seconds to wait for a daemon's files. Its first start formats the disk, which takes a while.
 PREPARE_S = 120.0
 
 
 class StorageDaemonHook(Hook):
-    """Holds the start until the daemon is set up, and reports its end."""
+    """Delays the start until the storage server actor has set the daemon up, and tells that actor when it ends."""
 
     _variables: dict[str, str] | None = None
 
@@ -24,7 +24,8 @@ class StorageDaemonHook(Hook):
         return self.context.unit in STORAGE_UNITS
 
     async def prepare(self, spec: UnitSpec, waiter: Waiter) -> None:
-        server, daemon = self.context.system.find(SERVER), STORAGE_UNITS[self.context.unit]
+        server = self.context.system.find(SERVER)
+        daemon = STORAGE_UNITS[self.context.unit]
         if server is None:
             raise ValueError("this machine cannot serve storage")
         ask = partial(self.context.turns.ask, server, PrepareDaemon(daemon), PREPARE_S)
@@ -41,5 +42,6 @@ class StorageDaemonHook(Hook):
         self._tell(DaemonEnded(STORAGE_UNITS[self.context.unit]))
 
     def _tell(self, message: DaemonFound | DaemonEnded) -> None:
-        if (server := self.context.system.find(SERVER)) is not None:
+        server = self.context.system.find(SERVER)
+        if server is not None:
             server.offer(message)

@@ -16,14 +16,14 @@ from .storage_daemons import StorageDaemonHook
 from .token import TokenHook
 from .volumes import VolumesHook
 
-#: In the order of preparation; a hook may rely on those before it.  Clean-up runs in reverse.
+#: The hooks in the order in which they are prepared, so each may rely on those before it. They clean up in reverse.
 HOOKS: tuple[type[Hook], ...] = (
     TokenHook,
     PortsHook,
     VolumesHook,
     PresenceHook,
     DirectoriesHook,
-    ProcessSecretsHook,  # writes the token too
+    ProcessSecretsHook,  # This also writes the token to a file.
     ContainerSecretsHook,
     FilesHook,
     IngressHook,

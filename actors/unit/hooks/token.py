@@ -1,4 +1,4 @@
-"""The token with which a unit authenticates to the machine's API."""
+"""The hook that provides the token with which a unit authenticates to the machine's API."""
 
 from __future__ import annotations
 
@@ -11,18 +11,19 @@ from .hook import Hook, Waiter
 
 
 class TokenHook(Hook):
-    """Passes the token to the unit, and keeps its hash in the notes.
+    """Passes the token to the unit in ``ARGOSY_TOKEN``, and keeps its hash in the run's notes.
 
-    The manager makes the token before it asks for permission to start, because the hash is stored with the permission.
-    The token itself is never stored, so a restarted manager knows only the hash.
+    The manager creates the token before it asks for permission to start, because the hash is stored with that
+    permission. The token itself is never stored, so a restarted manager knows only the hash.
     """
 
     def allocate(self, spec: UnitSpec, notes: Notes) -> Notes:
         return replace(notes, token_hash=self.context.secrets.token_hash)
 
     async def prepare(self, spec: UnitSpec, waiter: Waiter) -> None:
-        secrets, workload = self.context.secrets, self.context.workload
-        if not secrets.token:  # the previous incarnation began the start
+        secrets = self.context.secrets
+        workload = self.context.workload
+        if not secrets.token:  # An earlier incarnation of the manager began this start, and its token is lost.
             secrets.make_token()
             workload.note(replace(workload.notes, token_hash=secrets.token_hash))
 
