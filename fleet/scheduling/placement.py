@@ -1,8 +1,9 @@
-"""Placement: which machine a unit runs on.
+"""The pure logic of placement, which decides on which machine a unit runs. Equal input gives an equal answer.
 
-A machine that breaks a hard rule is refused, with a reason.  Of the others, the one with the fewest units is
-chosen, then the lowest id, as in CoreOS's fleet, unless the unit has preferences (Affinity=, Spread=,
-Placement=pack) or reserves resources (Cpu=, Memory=).  Pure: the same answer for the same input.
+A machine that breaks a hard rule of the unit is refused, with a reason. Of the others, the one with the fewest units is
+chosen, and then the one with the lowest id, as in CoreOS's fleet. That order changes if the unit has preferences
+(``Affinity=``, ``Spread=``, ``Placement=pack``) or reserves resources (``Cpu=``, ``Memory=``). This module also chooses
+the units to evict for one of higher priority, and the moves that rebalance a cluster.
 """
 
 from __future__ import annotations
@@ -33,37 +34,43 @@ from .load import Load
 from .members import Members, keep
 from .specs import Specs
 
-#: If more than this share of the machines is lost at once, the network is probably at fault: no unit moves.
+#: If more than this share of the machines is lost at once, the network is probably at fault, so no unit is moved.
 BRAKE_SHARE = 0.5
-#: A unit may displace others whose Priority= is lower by at least this much.
+#: A unit may evict others whose ``Priority=`` is lower by at least this much.
 PREEMPT_BY = 10
-#: How many instances of a template must wait before a machine gets several in a row, and how many it gets at most.
-SERIES_FROM, SERIES_MAX = 1_000, 40
-#: The number of templates whose machines are remembered for Spread=.
+#: The number of instances of a template that must be waiting before one machine gets several in a row.
+SERIES_FROM = 1_000
+#: The maximum number of instances that one machine gets in a row.
+SERIES_MAX = 40
+#: The maximum number of templates whose machines are cached for ``Spread=``.
 _TEMPLATES_MAX = 4_096
-#: The key that stands for a machine's name in Spread= and Affinity=.
+#: The metadata key that stands for a machine's name in ``Spread=`` and ``Affinity=``.
 MACHINE_KEY = "machine"
-#: Why a machine takes no units except those whose data it has.
+#: The reason for refusing a machine with a full or failing disk. It takes only the units whose data it has.
 CANNOT_WRITE = "it cannot write to its disk"
-#: Why a machine is refused for a container, and the advice when all are.
+#: The reason for refusing a machine without a container engine for a container.
 NO_ENGINE = "it has no engine for containers"
+#: The advice if that applies to every machine.
 NO_ENGINE_ANYWHERE = (
     "no machine has an engine for containers: install Docker on one (Debian: apt-get install docker.io), "
     "or name its engine with the key engine of its configuration"
 )
-#: The detected property of the machines that are not agents.
+#: The metadata key that is set on the machines that have a copy of the store, which are all but the agents.
 STORE_FACT = "argosy.store"
 
 
 class Choice(NamedTuple):
-    """The machine that was chosen for a unit, empty if there is none, and why others were refused."""
+    """The id of the machine that was chosen for a unit, or an empty string, and the reason for each refused machine."""
 
     machine: str
     refusals: dict[str, str]
 
 
 class Eviction(NamedTuple):
-    """A machine where room can be made (empty: none), and the units that must leave it, unless enough are leaving."""
+    """A machine on which room can be made for a unit, or an empty string, and the units that must leave it.
+
+    There are no victims if enough units are already leaving the machine.
+    """
 
     machine: str
     victims: list[str]
@@ -71,116 +78,132 @@ class Eviction(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """A machine that may take units."""
+    """Everything that placement needs to know about one live machine."""
 
     id: str
     name: str
     metadata: tuple[tuple[str, str], ...] = ()
-    #: whether it has a container engine, or containers; and the engine's version (None: unknown, empty: no answer)
+    #: Whether it has a container engine, or runs containers.
     has_engine: bool = True
+    #: The engine's version. It is None if that is not known, and empty if the engine does not answer.
     engine_version: str | None = None
     architecture: str = ""
     systemd: str = ""
-    #: what runs its units, ``systemd`` or ``built-in``; empty if its version does not report that
+    #: What runs its units: ``systemd`` or ``built-in``. It is empty if its version of Argosy does not report that.
     supervisor: str = ""
-    #: processors and bytes that units may reserve; 0: unknown, so there is no limit
+    #: The processors that units may reserve. 0 means that the number is unknown, so there is no limit.
     cpus: float = 0.0
+    #: The bytes of memory that units may reserve, with the same meaning of 0.
     memory: int = 0
-    #: whether it is drained and takes no units
+    #: Whether it is being drained, and so takes no new units.
     draining: bool = False
-    #: whether it was lost repeatedly, so that others are preferred
+    #: Whether it has been lost repeatedly, so that other machines are preferred.
     flapping: bool = False
-    #: whether its disk is full or fails
+    #: Whether its disk is full or failing.
     cannot_write: bool = False
-    #: when its drain began, and when that stops the units that are left, in seconds since 1970
+    #: When its drain began, in seconds since 1970.
     drain_since: float = 0.0
+    #: When its drain stops the units that are still there.
     drain_deadline: float = 0.0
-    #: see :data:`fleet.network.attachments.READY`
+    #: The state of its private network; see :data:`fleet.network.attachments.READY`.
     network: str = attachments.READY
-    #: whether it has a copy of the store: it is no agent
+    #: Whether it has a copy of the store, which means that it is not an agent.
     has_store: bool = False
-    #: whether it is stopping its units for a reboot or a power-off
+    #: Whether it is stopping its units for a reboot or a power-off.
     shuts_down: bool = False
-    #: why it cannot mount replicated volumes; empty if it can
+    #: Why it cannot mount replicated volumes, or an empty string if it can.
     cannot_mount: str = ""
-    #: whether it is up, but its host process does not answer
+    #: Whether the machine is up, but its host process does not answer.
     is_stalled: bool = False
-    #: None if it does not report them
+    #: Its devices, such as GPUs, or None if it does not report them.
     devices: Devices | None = None
-    #: where its ingress listens, if it runs one
+    #: The ports on which its ingress listens, if it runs one.
     ingress_ports: tuple[int, ...] = ()
-    #: whether it is known to run only the programs of its own architecture
+    #: Whether it is known to run only programs for its own architecture.
     lacks_emulator: bool = False
-    #: how many containers with ``.network`` files it has addresses for; 0: there is no known limit
+    #: The number of addresses that it has for containers with ``.network`` files. 0 means that no limit is known.
     addresses: int = 0
 
     @property
     def facts(self) -> dict[str, str]:
-        """Its metadata, merged over its name and its detected properties."""
-        found = {"architecture": self.architecture, "engine": self.engine_version or "", "systemd": self.systemd}
-        found[STORE_FACT] = "yes" * self.has_store
-        return {MACHINE_KEY: self.name, **{key: value for key, value in found.items() if value}, **dict(self.metadata)}
+        """The keys and values that placement rules can test: its name and detected properties, and then its metadata.
+
+        Metadata that an operator has set overrides the others.
+        """
+        detected = {"architecture": self.architecture, "engine": self.engine_version or "", "systemd": self.systemd}
+        detected[STORE_FACT] = "yes" if self.has_store else ""
+        known = {key: value for key, value in detected.items() if value}
+        return {MACHINE_KEY: self.name, **known, **dict(self.metadata)}
 
 
 @dataclass(slots=True)
 class Placements:
-    """The machines, the units with their rules, and which unit is where."""
+    """The scheduler's picture of the cluster: the machines, the units with their rules, and which unit is where.
+
+    The private fields are indexes that make a choice cheap in a large cluster. Each is built on first use, and then
+    kept up to date by the methods that make changes, so change an instance only through those.
+    """
 
     machines: dict[str, Candidate] = field(default_factory=dict)
     units: MutableMapping[str, UnitSpec] = field(default_factory=dict)
-    #: the machines of each unit; several only for global units
+    #: The machines of each unit. Only a global unit has several.
     where: Members = field(default_factory=dict)
+    #: The units on each machine.
     on: dict[str, set[str]] = field(default_factory=dict)
-    #: by machine, units that are stopping there and still use their reservations
+    #: The units that are stopping on each machine, and still use their reservations there.
     leaving: Members = field(default_factory=dict)
-    #: by unit, machines on which it failed lately: others are preferred
+    #: The machines on which each unit has failed lately. Other machines are preferred.
     failed_on: dict[str, set[str]] = field(default_factory=dict)
     volumes: Volumes = field(default_factory=Volumes)
-    #: seconds since 1970
+    #: The time, in seconds since 1970.
     now: float = 0.0
-    #: computed on first use
+    #: Which volumes must be on the same machine, because some unit uses them together.
     _links: Links | None = None
-    #: the units in each pod; computed on first use
+    #: The units in each pod.
     _pods: Members | None = None
-    #: (number of units, id) of each machine; computed on first use
+    #: The number of units and the id of each machine, in ascending order.
     _by_load: SortedList[tuple[int, str]] | None = None
-    #: by machine, units whose rules affect others there (Conflicts=, Replaces=); computed on first use
+    #: The units on each machine whose ``Conflicts=`` or ``Replaces=`` restrict which others may run there.
     _binding: dict[str, set[str]] = field(default_factory=dict)
-    #: by machine; computed on first use
+    #: The total reservations on each machine.
     _loads: dict[str, Load] = field(default_factory=dict)
-    #: computed on first use
+    #: The volumes of each application, so that they can be kept together.
     _neighbours: Neighbours | None = None
-    #: by application and image, the platforms that the image is known to be available for
+    #: The platforms that each image is known to be available for, by application and image.
     image_platforms: dict[str, dict[str, tuple[str, ...]]] = field(default_factory=dict)
-    #: if it is not None, it collects the units that are placed, removed or given another spec
+    #: If this is not None, it collects the units that are placed, removed or given another spec.
     touched: set[str] | None = None
-    #: (reserved share, number of units, id) of each machine, and the same by id; computed on first use
+    #: The reserved share, the number of units and the id of each machine, in ascending order.
     _by_share: SortedList[tuple[float, int, str]] | None = None
+    #: The same entries, by the machine's id.
     _shares: dict[str, tuple[float, int, str]] = field(default_factory=dict)
-    #: the machines whose entries in those may be wrong
+    #: The machines whose entries in those two indexes may be out of date.
     _resized: set[str] = field(default_factory=set)
-    #: by template, at least the machines that have an instance; computed on first use
+    #: The machines that have an instance of each template, and perhaps some that had one.
     _hosts: dict[str, set[str]] = field(default_factory=dict)
-    #: by key of Spread=, the value of each machine and the number of different values; computed on first use
+    #: For each metadata key that ``Spread=`` names, the value of each machine and the number of different values.
     _domains: dict[str, tuple[dict[str, str], int]] = field(default_factory=dict)
 
     def rules(self, unit: str) -> UnitSpec | None:
-        """A unit's spec, perhaps with the name of another instance."""
+        """Return a unit's spec for reading its rules, or None if it has none.
+
+        The instances of a template share one spec here, which is cheaper, so it may carry the name of another instance.
+        """
         units = self.units
         return units.shared.get(unit) if isinstance(units, Specs) else units.get(unit)
 
     def prepare(self, machines: Iterable[str]) -> None:
-        """Compute now what a choice among machines would compute from all units; changes then keep it up to date."""
+        """Build the indexes that the first choice among these machines would need, so that it does not take long."""
         if self._links is None:
             self._links = Links(self.units.values())
         self._members_of_pods()
-        self._of_applications()
+        self._application_volumes()
         for machine in machines:
             self.load(machine)
             self.binding(machine)
 
     def forget(self, machine: str) -> None:
-        """Free what is kept for a machine that was dropped, and whose units were removed."""
+        """Free the memory that is kept for a machine, after it was dropped and its units were removed."""
         self.on.pop(machine, None)
         self._loads.pop(machine, None)
         self._binding.pop(machine, None)
@@ -200,7 +223,7 @@ class Placements:
         self._note_change(unit, machine)
         if machine in self._loads:
             self._loads[machine].count(self.rules(unit), 1)
-        if machine in self._binding and self._binds(unit):
+        if machine in self._binding and self._constrains_neighbours(unit):
             self._binding[machine].add(unit)
 
     def remove(self, unit: str, machine: str) -> None:
@@ -230,14 +253,14 @@ class Placements:
         self._note_resized(candidate.id)
 
     def drop_machine(self, machine: str) -> None:
-        """Remove a machine; its units are removed one by one."""
+        """Remove a machine from the candidates. The caller removes its units separately."""
         self._domains = {}
         self._note_resized(machine)
         if self.machines.pop(machine, None) is not None and self._by_load is not None:
             self._by_load.discard((len(self.on.get(machine, ())), machine))
 
     def set_spec(self, unit: str, spec: UnitSpec | None) -> None:
-        """Set a unit's rules; None: there is no such unit, or its file cannot be read."""
+        """Set a unit's spec, and update the indexes. None means that the unit is gone, or its file cannot be read."""
         before = self.units.get(unit)
         if self.touched is not None:
             self.touched.add(unit)
@@ -258,17 +281,17 @@ class Placements:
             self._note_change(unit, machine)
             if machine in self._binding:
                 self._binding[machine].discard(unit)
-                if self._binds(unit):
+                if self._constrains_neighbours(unit):
                     self._binding[machine].add(unit)
             if machine in self._loads:
                 self._loads[machine].count(before, -1)
                 self._loads[machine].count(spec, 1)
 
     def by_load(self) -> Iterable[str]:
-        """Machines, those with the fewest units first, then by id."""
+        """Yield the ids of the machines, ordered by their number of units and then by id."""
         if self._by_load is None or len(self._by_load) != len(self.machines):
             self._by_load = SortedList((len(self.on.get(machine, ())), machine) for machine in self.machines)
-        for _, machine in self._by_load:  # compiled, a generator expression would list all machines
+        for _, machine in self._by_load:  # mypyc would turn a generator expression into a list of all machines.
             yield machine
 
     def _note_resized(self, machine: str) -> None:
@@ -276,7 +299,7 @@ class Placements:
             self._resized.add(machine)
 
     def _note_change(self, unit: str, machine: str) -> None:
-        """Note that a unit on a machine is new there, or has another spec."""
+        """Update the indexes for a unit that is new on a machine, or has got another spec."""
         self._note_resized(machine)
         if self._hosts:
             hosts = self._hosts.get(_template(self, unit))
@@ -287,15 +310,20 @@ class Placements:
         """Yield the machines by their reserved share, then by their number of units, then by id."""
         order = self._by_share
         if order is None:
-            order = self._by_share = SortedList()
+            order = SortedList()
+            self._by_share = order
             self._resized = set(self.machines)
         for machine in self._resized.union(self.leaving):
             if machine in self._shares:
                 order.remove(self._shares.pop(machine))
             if machine in self.machines:
-                self._shares[machine] = (_share(self.machines[machine], self), len(self.on.get(machine, ())), machine)
+                self._shares[machine] = (
+                    _reserved_share(self.machines[machine], self),
+                    len(self.on.get(machine, ())),
+                    machine,
+                )
                 order.add(self._shares[machine])
-        self._resized = set(self.leaving)  # its changes are not reported
+        self._resized = set(self.leaving)  # Changes of `leaving` are not reported, so those machines stay suspect.
         for _, _, machine in order:
             yield machine
 
@@ -315,7 +343,9 @@ class Placements:
         return self._domains[key]
 
     def linked(self, spec: UnitSpec) -> set[str]:
-        """Live machines on which a unit should create its volumes, so that other units find all of theirs together."""
+        """Return the live machines on which a unit should create its volumes, so that units find all of theirs
+        together.
+        """
         if not spec.volumes:
             return {machine for member in self.in_pod(spec) for machine in self.linked(member)}
         if self._links is None:
@@ -323,15 +353,21 @@ class Placements:
         return {machine for machine in self._links.machines(spec, self.volumes) if machine in self.machines}
 
     def beside_application(self, spec: UnitSpec) -> list[str]:
-        """Live machines that have the other volumes of a unit's application, or will; the best first."""
-        found: list[str] = []
-        for wanted in self._of_applications().machines(spec, self.volumes) if self.volumes.fixed(spec) else []:
-            found += (
-                [wanted] if wanted in self.machines else [m for m, one in self.machines.items() if one.name == wanted]
-            )
-        return [machine for machine in found if machine not in self.failed_on.get(spec.name.full, ())]
+        """Return the live machines that have, or will have, the other volumes of a unit's application, best first.
 
-    def _of_applications(self) -> Neighbours:
+        The list is empty for a unit without volumes that tie it to a machine. Machines on which the unit has failed
+        lately are left out.
+        """
+        preferred: list[str] = []
+        wanted_machines = self._application_volumes().machines(spec, self.volumes) if self.volumes.fixed(spec) else []
+        for wanted in wanted_machines:  # Each is the id or the name of a machine.
+            if wanted in self.machines:
+                preferred.append(wanted)
+            else:
+                preferred += [machine for machine, candidate in self.machines.items() if candidate.name == wanted]
+        return [machine for machine in preferred if machine not in self.failed_on.get(spec.name.full, ())]
+
+    def _application_volumes(self) -> Neighbours:
         if self._neighbours is None:
             self._neighbours = Neighbours()
             for spec in self.units.values():
@@ -339,7 +375,7 @@ class Placements:
         return self._neighbours
 
     def in_pod(self, spec: UnitSpec) -> list[UnitSpec]:
-        """The containers of a pod; none for any other unit."""
+        """Return the containers of a pod, or an empty list if the unit is not a pod."""
         if spec.container is None or not spec.container.is_pod:
             return []
         members = (self.units[unit] for unit in sorted(self._members_of_pods().get(spec.name.full, ())))
@@ -354,25 +390,37 @@ class Placements:
         return self._pods
 
     def pods_of(self, units: Iterable[str]) -> set[str]:
-        """The pods that these units are in."""
-        containers = (spec.container for unit in units if (spec := self.units.get(unit)) is not None)
-        return {inner.pod for inner in containers if inner is not None and inner.pod in self.units}
+        """Return the known pods that these units are members of."""
+        pods: set[str] = set()
+        for unit in units:
+            spec = self.units.get(unit)
+            if spec is not None and spec.container is not None and spec.container.pod in self.units:
+                pods.add(spec.container.pod)
+        return pods
 
     def binding(self, machine: str) -> set[str]:
-        """Units on a machine whose rules affect which others may run there."""
+        """Return the units on a machine whose ``Conflicts=`` or ``Replaces=`` restrict which others may run there."""
         if machine not in self._binding:
-            self._binding[machine] = {unit for unit in self.on.get(machine, ()) if self._binds(unit)}
+            self._binding[machine] = {unit for unit in self.on.get(machine, ()) if self._constrains_neighbours(unit)}
         return self._binding[machine]
 
-    def _binds(self, unit: str) -> bool:
+    def _constrains_neighbours(self, unit: str) -> bool:
         spec = self.rules(unit)
         return spec is not None and bool(spec.conflicts or spec.replaces)
 
     def reserved(self, machine: str, without: Iterable[str] = ()) -> tuple[float, int]:
-        """Processors and bytes that units on a machine reserve, including those that are leaving."""
-        load, here, ignored = self.load(machine), self.on.get(machine, set()), set(without)
-        cpus, memory = load.cpus, load.memory
-        for sign, units in ((1, self.leaving.get(machine, set()) - here - ignored), (-1, ignored & here)):
+        """Return the processors and the bytes of memory that are reserved on a machine.
+
+        Units that are still stopping there are included, and those in ``without`` are not.
+        """
+        load = self.load(machine)
+        here = self.on.get(machine, set())
+        ignored = set(without)
+        cpus = load.cpus
+        memory = load.memory
+        to_add = self.leaving.get(machine, set()) - here - ignored
+        to_subtract = ignored & here
+        for sign, units in ((1, to_add), (-1, to_subtract)):
             for unit in sorted(units):
                 spec = self.units.get(unit)
                 if spec is not None:
@@ -381,20 +429,23 @@ class Placements:
         return cpus, memory
 
     def load(self, machine: str) -> Load:
-        """What the units that are placed on a machine use together."""
+        """Return the total reservations of the units that are placed on a machine."""
         if machine not in self._loads:
-            load = self._loads[machine] = Load()
+            load = Load()
+            self._loads[machine] = load
             for unit in self.on.get(machine, ()):
                 load.count(self.rules(unit), 1)
         return self._loads[machine]
 
 
 def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
-    """Why a unit may not run on a machine; empty if it may.
+    """Return the reason why a unit may not run on a machine, or an empty string if it may.
 
-    A unit that is there already may stay, even if the machine is being drained or has less room than before.
+    A unit that is already there is held to fewer rules: it may stay even if the machine is being drained, or has less
+    room than before.
     """
-    if spec.is_global and spec.name.full in STORAGE_UNITS:  # its copies are here, whatever the machine's state
+    # A storage daemon serves the data that is on this machine, so the machine's condition does not matter.
+    if spec.is_global and spec.name.full in STORAGE_UNITS:
         return _rules_refusal(spec, machine, state)
     is_here = spec.name.full in state.on.get(machine.id, ())
     if machine.draining and not is_here:
@@ -410,9 +461,9 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
         return "its engine for containers does not answer"
     if machine.cannot_mount and state.volumes.mounts(spec) and not state.volumes.is_home(spec, machine.id):
         return f"it cannot mount replicated volumes: {machine.cannot_mount}"
-    why = _rules_refusal(spec, machine, state)
-    if why or is_here:
-        return why or _pod_departure(spec, machine, state)
+    reason = _rules_refusal(spec, machine, state)
+    if reason or is_here:
+        return reason or _pod_departure(spec, machine, state)
     return (
         attachments.refusal(spec, machine.network)
         or platform_refusal(spec, machine, state)
@@ -424,21 +475,25 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
 
 
 def lasting_refusal(spec: UnitSpec, machine: Candidate, volumes: Volumes) -> str:
-    """Why a unit could not run on a machine even if it were alone there; empty if it could."""
-    alone = Placements(volumes=volumes)
+    """Return the reason why a unit could not run on a machine even if it were alone there, or an empty string."""
+    empty_cluster = Placements(volumes=volumes)
     rules = replace(spec, machine_of=[], volumes=volumes.fixed(spec), volume_storage=[])
-    return _rules_refusal(rules, machine, alone) or room_refusal(spec, machine, alone)
+    return _rules_refusal(rules, machine, empty_cluster) or room_refusal(spec, machine, empty_cluster)
 
 
 def platform_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
-    """Why a machine is known to be unable to run a unit's image, or that of a container in its pod."""
-    for member in (spec, *state.in_pod(spec)) if machine.lacks_emulator and spec.container is not None else ():
-        if why := platforms.refusal(member, machine.architecture, state.image_platforms):
-            return why
+    """Return the reason if a machine is known to be unable to run a unit's image, or that of a member of its pod."""
+    if not machine.lacks_emulator or spec.container is None:
+        return ""
+    for member in (spec, *state.in_pod(spec)):
+        reason = platforms.refusal(member, machine.architecture, state.image_platforms)
+        if reason:
+            return reason
     return ""
 
 
 def _ingress_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
+    """Refuse a container that publishes a fixed port on which the machine's ingress listens."""
     if spec.container is None or not spec.container.publish or _INGRESS not in state.on.get(machine.id, ()):
         return ""
     taken = first_conflict(fixed_ports(spec), [HostPort(number) for number in machine.ingress_ports])
@@ -446,56 +501,65 @@ def _ingress_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> s
 
 
 def _pod_departure(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
-    """A pod leaves with the data of its containers; their other rules do not displace it."""
+    """Return the reason why a pod must leave its machine to follow the data of one of its containers, if it must.
+
+    The other rules of its containers never displace a pod.
+    """
     for member in state.in_pod(spec):
-        if why := state.volumes.departure(member, machine.id):
-            return f"{member.name.full}, which is in this pod: {why}"
+        reason = state.volumes.departure(member, machine.id)
+        if reason:
+            return f"{member.name.full}, which is in this pod: {reason}"
     return ""
 
 
 def _pod_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
-    """A pod goes only where all its containers can follow."""
+    """Refuse a machine for a pod unless all of its containers could run there together.
+
+    Each container is tested against a copy of the machine that already has the pod and the other containers.
+    """
     members = state.in_pod(spec)
     if not members:
         return ""
     here = state.on.get(machine.id, set()) | {spec.name.full, *(member.name.full for member in members)}
-    later = Placements({machine.id: machine}, state.units, on={machine.id: here}, leaving=state.leaving)
-    later.volumes = state.volumes
+    simulated = Placements({machine.id: machine}, state.units, on={machine.id: here}, leaving=state.leaving)
+    simulated.volumes = state.volumes
     for member in members:
         unit = member.name.full
-        later.remove(unit, machine.id)
-        peers = [peer for peer in member.machine_of if peer in state.where]  # the others may follow the pod
+        simulated.remove(unit, machine.id)
+        peers = [peer for peer in member.machine_of if peer in state.where]  # Unplaced peers may follow the pod.
         rules = replace(member, machine_of=[peer for peer in peers if peer != spec.name.full])
-        if why := _rules_refusal(rules, machine, later) or room_refusal(member, machine, later):
-            return f"{unit}, which is in this pod: {why}"
-        later.place(unit, machine.id)
+        reason = _rules_refusal(rules, machine, simulated) or room_refusal(member, machine, simulated)
+        if reason:
+            return f"{unit}, which is in this pod: {reason}"
+        simulated.place(unit, machine.id)
     return ""
 
 
 def _expected_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
-    """Refuse a unit that would displace one that is stopped while its volume is moved or restored."""
+    """Refuse a unit that would take the place of one that is only stopped while its volume is moved or restored."""
     expected = state.volumes.expected(machine.id, state.now)
     if not expected or spec.name.full in expected:
         return ""
     here = state.on.get(machine.id, set()).union(expected)
-    later = Placements({machine.id: machine}, state.units, on={machine.id: here}, leaving=state.leaving)
-    why = _neighbours_refusal(spec, machine, later) or room_refusal(spec, machine, later)
-    return why and f"{why} (with the units whose volumes are being moved or restored)"
+    simulated = Placements({machine.id: machine}, state.units, on={machine.id: here}, leaving=state.leaving)
+    reason = _neighbours_refusal(spec, machine, simulated) or room_refusal(spec, machine, simulated)
+    return f"{reason} (with the units whose volumes are being moved or restored)" if reason else ""
 
 
 def is_pinned_elsewhere(spec: UnitSpec, machine: Candidate) -> bool:
-    """Whether MachineID= names another machine."""
+    """Return whether ``MachineID=`` names another machine. It may be a name, or 8 or more characters of an id."""
     if not spec.machine_id or machine.name == spec.machine_id:
         return False
     return len(spec.machine_id) < 8 or not machine.id.startswith(spec.machine_id)
 
 
 def _rules_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
-    """As :func:`refusal`, for the rules that do not depend on free capacity."""
+    """Return the first rule that a machine breaks for a unit, among those that do not depend on free capacity."""
     if spec.container is not None and not machine.has_engine:
         return NO_ENGINE
-    if why := _supervisor_refusal(spec, machine, state):
-        return why
+    reason = _supervisor_refusal(spec, machine, state)
+    if reason:
+        return reason
     if is_pinned_elsewhere(spec, machine):
         return f"MachineID={spec.machine_id} names another machine"
     return (
@@ -507,14 +571,17 @@ def _rules_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str
 
 
 def _device_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
-    """A unit that is there already stays, even while its device is unplugged."""
+    """Refuse a machine that lacks a container's devices. A unit that is there stays, even if they are unplugged."""
     if spec.container is None or spec.name.full in state.on.get(machine.id, ()):
         return ""
     return devices.lack(spec.container, machine.engine_version or "", machine.devices)
 
 
 def _supervisor_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
-    """Check the keys that only systemd implements.  A host of an earlier version keeps the units that it runs."""
+    """Refuse a machine that does not use systemd if the unit has a key that only systemd implements.
+
+    A host of an earlier version does not report its supervisor, and keeps the units that it already runs.
+    """
     is_kept = not machine.supervisor and spec.name.full in state.on.get(machine.id, ())
     if spec.container is not None or machine.supervisor == "systemd" or is_kept:
         return ""
@@ -523,34 +590,39 @@ def _supervisor_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -
 
 
 def _metadata_refusal(spec: UnitSpec, machine: Candidate) -> str:
-    """MachineMetadata=: one of the values of each key must match, and every other rule."""
+    """Check ``MachineMetadata=``: the machine must have one of the listed values of each key, and meet every rule."""
     if not spec.machine_metadata and not spec.machine_rules:
         return ""
-    have = machine.facts
+    facts = machine.facts
     wanted: dict[str, list[str]] = {}
     for key, value in spec.machine_metadata:
         wanted.setdefault(key, []).append(value)
     for key, values in sorted(wanted.items()):
-        if have.get(key) not in values:
-            return f"MachineMetadata={key}={'|'.join(values)}: {_is_now(have, key)}"
+        if facts.get(key) not in values:
+            return f"MachineMetadata={key}={'|'.join(values)}: {_describe_fact(facts, key)}"
     for rule in spec.machine_rules:
-        if not rule.holds(have):
-            return f"MachineMetadata={rule}: {_is_now(have, rule.key)}"
+        if not rule.holds(facts):
+            return f"MachineMetadata={rule}: {_describe_fact(facts, rule.key)}"
     return ""
 
 
-def _is_now(have: dict[str, str], key: str) -> str:
-    return f"it is {have[key]}" if key in have else "it has none"
+def _describe_fact(facts: dict[str, str], key: str) -> str:
+    return f"it is {facts[key]}" if key in facts else "it has none"
 
 
 def _neighbours_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
-    """MachineOf=, Conflicts= and Replaces=; the last two bind both sides."""
+    """Check the rules that relate a unit to others on the machine: ``MachineOf=``, ``Conflicts=``, ``Replaces=``.
+
+    ``Conflicts=`` counts whichever of the two units has it. ``Replaces=`` keeps the replaced unit away.
+    """
     name = spec.name.full
     here = state.on.get(machine.id, set())
     for peer in spec.machine_of:
         if peer not in here:
             return f"MachineOf={peer}: that unit is not on this machine"
-    for other in sorted(here) if spec.conflicts else sorted(state.binding(machine.id)):
+    # A unit without conflicts of its own can be refused only by the few units that have such rules.
+    others = sorted(here) if spec.conflicts else sorted(state.binding(machine.id))
+    for other in others:
         if other == name:
             continue
         pattern = matching(spec.conflicts, other)
@@ -569,15 +641,21 @@ def _neighbours_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -
 
 
 def room_refusal(spec: UnitSpec, machine: Candidate, state: Placements, without: Iterable[str] = ()) -> str:
-    """Why a unit does not fit: MaxPerMachine=, ports, addresses, Cpu=, Memory=.  ``without``: units to ignore."""
+    """Return the reason why a unit does not fit on a machine, or an empty string if it does.
+
+    This checks ``MaxPerMachine=``, fixed ports, container addresses, ``Cpu=`` and ``Memory=``. The units in ``without``
+    are treated as if they had left the machine.
+    """
     if spec.max_per_machine and _sibling_count(spec, state, machine.id) >= spec.max_per_machine:
-        kin = sorted(set(siblings(spec, state, machine.id)).difference(without))
-        if len(kin) >= spec.max_per_machine:
-            return f"MaxPerMachine={spec.max_per_machine}: {', '.join(kin)} {'is' if len(kin) == 1 else 'are'} here"
+        others = sorted(set(siblings(spec, state, machine.id)).difference(without))
+        if len(others) >= spec.max_per_machine:
+            verb = "is" if len(others) == 1 else "are"
+            return f"MaxPerMachine={spec.max_per_machine}: {', '.join(others)} {verb} here"
     if fixed_ports(spec):
         here = state.on.get(machine.id, set()) | state.leaving.get(machine.id, set())
-        if taken := port_refusal(spec, here.difference(without), state):
-            return taken
+        reason = port_refusal(spec, here.difference(without), state)
+        if reason:
+            return reason
     if machine.addresses and attachments.reserves_address(spec) and not _has_free_address(machine, state, without):
         return f"addresses_max: all {machine.addresses} of its addresses for containers are in use"
     if not spec.cpu and not spec.memory:
@@ -592,6 +670,7 @@ def room_refusal(spec: UnitSpec, machine: Candidate, state: Placements, without:
 
 
 def _has_free_address(machine: Candidate, state: Placements, without: Iterable[str]) -> bool:
+    """Return whether a machine would have an address for another container once ``without`` had left it."""
     used = state.load(machine.id).addresses
     for unit in without:
         spec = state.rules(unit)
@@ -601,38 +680,44 @@ def _has_free_address(machine: Candidate, state: Placements, without: Iterable[s
 
 
 def port_refusal(spec: UnitSpec, others: Iterable[str], state: Placements) -> str:
-    """Which fixed port of a unit another one uses; empty if none."""
-    mine = fixed_ports(spec)
-    for other in sorted(others) if mine else ():
+    """Return a message if one of the ``others`` uses a fixed port of this unit, and otherwise an empty string."""
+    own_ports = fixed_ports(spec)
+    if not own_ports:
+        return ""
+    for other in sorted(others):
         other_spec = state.units.get(other)
         if other_spec is None or other == spec.name.full:
             continue
-        taken = first_conflict(mine, fixed_ports(other_spec))
+        taken = first_conflict(own_ports, fixed_ports(other_spec))
         if taken is not None:
             return f"port {taken} is used by {other}"
     return ""
 
 
 def siblings(spec: UnitSpec, state: Placements, machine: str) -> list[str]:
-    """Instances of the same template on a machine, without the unit itself."""
+    """Return the other instances of a unit's template that are on a machine."""
     name = spec.name
     prefix = f"{name.prefix}@"
-    found = [unit for unit in state.on.get(machine, ()) if unit.startswith(prefix) and unit != name.full]
-    return sorted(unit for unit in found if name.template and _template(state, unit) == name.template)
+    candidates = [unit for unit in state.on.get(machine, ()) if unit.startswith(prefix) and unit != name.full]
+    return sorted(unit for unit in candidates if name.template and _template(state, unit) == name.template)
 
 
 def _template(state: Placements, unit: str) -> str:
+    """Return the name of a unit's template, or an empty string if it is not an instance or has no spec."""
     spec = state.rules(unit)
     return spec.name.template if spec is not None else ""
 
 
 def _sibling_count(spec: UnitSpec, state: Placements, machine: str) -> int:
-    unit, count = spec.name.full, state.load(machine).instances.get(spec.name.template, 0)
-    return count - int(count > 0 and unit in state.on.get(machine, ()) and unit in state.units)
+    """Count the other instances of a unit's template on a machine, without looking at each unit there."""
+    unit = spec.name.full
+    count = state.load(machine).instances.get(spec.name.template, 0)
+    includes_itself = count > 0 and unit in state.on.get(machine, ()) and unit in state.units
+    return count - 1 if includes_itself else count
 
 
 def matching(patterns: Iterable[str], name: str) -> str:
-    """The first pattern that matches a unit's name, with or without its suffix; empty if none does."""
+    """Return the first glob pattern that matches a unit's name, with or without ``.service``, or an empty string."""
     stem = name[: -len(".service")] if name.endswith(".service") else name
     for pattern in patterns:
         if globs.matches(name, pattern) or globs.matches(stem, pattern):
@@ -641,52 +726,61 @@ def matching(patterns: Iterable[str], name: str) -> str:
 
 
 def choose(spec: UnitSpec, state: Placements) -> Choice:
-    """Choose the machine for a unit."""
+    """Choose the best machine that accepts a unit, and collect the reasons of those that were tried before it."""
     refusals: dict[str, str] = {}
     for machine in _best_first(spec, state):
-        why = refusal(spec, state.machines[machine], state)
-        if not why:
+        reason = refusal(spec, state.machines[machine], state)
+        if not reason:
             return Choice(machine, refusals)
-        refusals[machine] = why
+        refusals[machine] = reason
     return Choice("", refusals)
 
 
 def best_machine(spec: UnitSpec, state: Placements) -> Candidate | None:
-    """The machine that :func:`choose` tries first; None if none is alive."""
+    """Return the machine that :func:`choose` would try first, or None if no machine is alive."""
     for machine in _best_first(spec, state):
         return state.machines[machine]
     return None
 
 
 class Series:
-    """Chooses one machine for several instances of a template in a row, so that it can start them together.
+    """Places many instances of a template by giving each machine several in a row, so that it starts them together.
 
-    Single choices would raise the machines with the fewest units to a common level anyway.
+    The result is as even as that of single choices, which would also fill the emptiest machines up to a common level.
+    It is used only for very many waiting instances that have no preferences.
     """
 
     def __init__(self, state: Placements) -> None:
         self._state = state
-        self._template = self._machine = ""
+        # The template and the machine of the current series, and how many more instances that machine gets.
+        self._template = ""
+        self._machine = ""
         self._left = 0
-        self._counts: list[tuple[int, int]] = []  # (units, machines that had so many at the first choice), ascending
-        self._levels: dict[str, int] = {}  # by template
+        # Pairs of a number of units and how many machines had that many at the first choice, in ascending order.
+        self._counts: list[tuple[int, int]] = []
+        # The number of units up to which machines are filled, by template.
+        self._levels: dict[str, int] = {}
 
     def _level(self, waiting: int) -> int:
-        """The number of units that every machine has at least, once so many more are placed."""
+        """Return the number of units that the emptiest machine will have once ``waiting`` more are placed evenly."""
         if not self._counts:
             state = self._state
             self._counts = sorted(Counter([len(state.on.get(machine, ())) for machine in state.machines]).items())
-        level, below, total = 0, 0, waiting
+        level = 0
+        filled_machines = 0
+        total_units = waiting
         for units, machines in self._counts:
-            if below and units >= level:
+            if filled_machines and units >= level:
                 break
-            below, total = below + machines, total + units * machines
-            level = total // below
+            filled_machines += machines
+            total_units += units * machines
+            level = total_units // filled_machines
         return level
 
     def choose(self, spec: UnitSpec, waiting: int) -> Choice:
-        """Choose the machine for one of ``waiting`` instances."""
-        state, template = self._state, spec.name.template
+        """Choose the machine for one instance of a template, of which ``waiting`` still have to be placed."""
+        state = self._state
+        template = spec.name.template
         if waiting < SERIES_FROM or not template or _has_preferences(spec) or spec.name.full in state.failed_on:
             return choose(spec, state)
         if state.linked(spec):
@@ -696,7 +790,8 @@ class Series:
             return Choice(self._machine, {})
         choice = choose(spec, state)
         if choice.machine:
-            self._template, self._machine = template, choice.machine
+            self._template = template
+            self._machine = choice.machine
             if template not in self._levels:
                 self._levels[template] = self._level(waiting)
             self._left = min(self._levels[template] - len(state.on.get(choice.machine, ())), SERIES_MAX) - 1
@@ -704,16 +799,20 @@ class Series:
 
 
 def _has_preferences(spec: UnitSpec) -> bool:
+    """Return whether the order of machines for a unit depends on more than their number of units."""
     return bool(spec.affinity or spec.spread or spec.cpu or spec.memory or spec.placement == "pack")
 
 
 def ranked(spec: UnitSpec, state: Placements) -> list[str]:
-    """Machines from the best to the worst for a unit, whether they take it or not."""
+    """Return the machines from the best to the worst for a unit, whether they would accept it or not."""
     return list(_best_first(spec, state))
 
 
 def _best_first(spec: UnitSpec, state: Placements) -> Iterable[str]:
-    """Machines from the best to the worst for a unit."""
+    """Yield the machines from the best to the worst for a unit. A machine may be yielded more than once.
+
+    Machines that have related volumes come first. Those that are flapping, or on which the unit has failed, come last.
+    """
     linked = state.linked(spec)
     if linked:
         yield from sorted(linked, key=_ranking(spec, state))
@@ -732,74 +831,87 @@ def _best_first(spec: UnitSpec, state: Placements) -> Iterable[str]:
 
 
 def _preferred_first(spec: UnitSpec, state: Placements) -> Iterable[str]:
-    """Yield the machines in the order of :func:`_ranking`, but rank only as many as the caller asks for.
+    """Yield the machines in the order of :func:`_ranking`, but rank only as many as the caller consumes.
 
-    The machines are kept in the order of their load.  Those that meet all other preferences as well as any machine
-    could are the best, in that order.  The others are sorted only if all of those refuse.
+    The machines are already kept in the order of their load. Those that meet all other preferences as well as any
+    machine could are therefore the best, in that order. The others are sorted only if all of those refuse the unit.
     """
-    together = _together(spec, state)
-    rank = _ranking(spec, state, together)
+    instances = _instances_by_domain(spec, state)
+    rank = _ranking(spec, state, instances)
     if spec.placement == "pack":
         yield from sorted(state.machines, key=rank)
         return
-    values, count = state._domains_of(spec.spread) if spec.spread else ({}, 0)
-    fewest = min(together.values()) if together and len(together) == count else 0
-    best = (False, False, -sum([max(wish.weight, 0) for wish in spec.affinity]), fewest)
+    domains, domain_count = state._domains_of(spec.spread) if spec.spread else ({}, 0)
+    fewest = min(instances.values()) if instances and len(instances) == domain_count else 0
+    ideal_rank = (False, False, -sum([max(wish.weight, 0) for wish in spec.affinity]), fewest)
     worse = []
-    for machine in state._least_reserved_first() if spec.cpu or spec.memory else state.by_load():
-        if together.get(values.get(machine, ""), 0) == fewest and rank(machine)[:4] == best:
+    by_load = state._least_reserved_first() if spec.cpu or spec.memory else state.by_load()
+    for machine in by_load:
+        if instances.get(domains.get(machine, ""), 0) == fewest and rank(machine)[:4] == ideal_rank:
             yield machine
         else:
             worse.append(machine)
     yield from sorted(worse, key=rank)
 
 
-def _together(spec: UnitSpec, state: Placements) -> dict[str, int]:
-    """Count the other instances of a unit's template by the value that Spread= names, leaving out zeros."""
-    found: dict[str, int] = {}
+def _instances_by_domain(spec: UnitSpec, state: Placements) -> dict[str, int]:
+    """Count the other instances of a unit's template in each failure domain, leaving out the empty domains.
+
+    A domain is a value of the metadata key that ``Spread=`` names, such as one zone.
+    """
+    counts: dict[str, int] = {}
     if spec.spread and spec.name.template:
-        values = state._domains_of(spec.spread)[0]
+        domains = state._domains_of(spec.spread)[0]
         for machine in state._hosts_of(spec.name.template):
-            count = _sibling_count(spec, state, machine) if machine in values else 0
+            count = _sibling_count(spec, state, machine) if machine in domains else 0
             if count:
-                found[values[machine]] = found.get(values[machine], 0) + count
-    return found
+                counts[domains[machine]] = counts.get(domains[machine], 0) + count
+    return counts
 
 
 def _ranking(
     spec: UnitSpec, state: Placements, counted: dict[str, int] | None = None
 ) -> Callable[[str], tuple[bool, bool, int, int, float, int, str]]:
-    """The sort key of machines for a unit: the best one is the smallest.  ``counted``: see :func:`_together`."""
+    """Return the sort key that orders machines from the best to the worst for a unit.
+
+    In order of importance, it prefers a machine on which the unit has not failed, that is not flapping, that meets more
+    of its affinities, whose ``Spread=`` domain has fewer of its siblings, and that has less reserved and fewer units.
+    With ``Placement=pack``, the last two are reversed. ``counted`` is the result of :func:`_instances_by_domain`, if
+    the caller has it.
+    """
     failed = state.failed_on.get(spec.name.full, set())
-    together = _together(spec, state) if counted is None else counted
+    instances = _instances_by_domain(spec, state) if counted is None else counted
 
     def rank(machine: str) -> tuple[bool, bool, int, int, float, int, str]:
-        candidate, units = state.machines[machine], state.on.get(machine, set())
+        candidate = state.machines[machine]
+        units = state.on.get(machine, set())
         facts = candidate.facts if spec.affinity or spec.spread else {}
-        wishes = sum(wish.weight for wish in spec.affinity if wish.holds(facts, units))
-        count, used = len(units), _share(candidate, state) if spec.cpu or spec.memory else 0.0
+        affinity = sum(wish.weight for wish in spec.affinity if wish.holds(facts, units))
+        unit_count = len(units)
+        share = _reserved_share(candidate, state) if spec.cpu or spec.memory else 0.0
         if spec.placement == "pack":
-            count, used = -count, -used
-        near = together.get(facts.get(spec.spread, ""), 0)
-        return machine in failed, candidate.flapping, -wishes, near, used, count, machine
+            unit_count = -unit_count
+            share = -share
+        siblings_nearby = instances.get(facts.get(spec.spread, ""), 0)
+        return machine in failed, candidate.flapping, -affinity, siblings_nearby, share, unit_count, machine
 
     return rank
 
 
-def _share(candidate: Candidate, state: Placements) -> float:
-    """The reserved share of a machine's scarcer resource; 0 if its size is unknown."""
+def _reserved_share(candidate: Candidate, state: Placements) -> float:
+    """Return the larger of the reserved shares of a machine's processors and memory. An unknown size counts as 0."""
     cpus, memory = state.reserved(candidate.id)
     shares = [cpus / candidate.cpus if candidate.cpus else 0.0, memory / candidate.memory if candidate.memory else 0.0]
     return round(max(shares), 3)
 
 
 def preempt(spec: UnitSpec, state: Placements) -> Eviction:
-    """Find a machine that has room for a unit once others of lower priority have left it.
+    """Find a machine that will have room for a unit once units of lower priority have been evicted from it.
 
-    Considers only machines where nothing but room is missing.  The victims with the lowest priorities are
-    preferred, then the fewest.
+    Only machines that lack nothing but room are considered. The machine whose victims have the lowest priority is
+    preferred, and then the one with the fewest victims.
     """
-    found: list[tuple[int, int, Eviction]] = []
+    options: list[tuple[int, int, Eviction]] = []
     for machine, candidate in state.machines.items():
         if candidate.draining or _rules_refusal(spec, candidate, state) or not room_refusal(spec, candidate, state):
             continue
@@ -809,57 +921,73 @@ def preempt(spec: UnitSpec, state: Placements) -> Eviction:
         if is_closed and not state.volumes.is_home(spec, machine):
             continue
         if not room_refusal(spec, candidate, state, state.leaving.get(machine, ())):
-            return Eviction(machine, [])  # an eviction is in progress
+            return Eviction(machine, [])  # Enough units are already leaving.
         victims = _victims(spec, candidate, state)
         if victims:
-            highest = max(_rank(state.units[unit]) for unit in victims)
-            found.append((highest, len(victims), Eviction(machine, victims)))
-    return min(found)[2] if found else Eviction("", [])
+            highest = max(_eviction_priority(state.units[unit]) for unit in victims)
+            options.append((highest, len(victims), Eviction(machine, victims)))
+    return min(options)[2] if options else Eviction("", [])
 
 
-def _rank(spec: UnitSpec) -> int:
-    """A sealed container with Priority=0, as in a clone, gives way even to other units with that priority."""
-    return spec.priority or -PREEMPT_BY * (spec.container is not None and spec.container.is_sealed)
+def _eviction_priority(spec: UnitSpec) -> int:
+    """Return a unit's priority for evictions.
+
+    A clone's container with the default ``Priority=0`` gets a lower one, so that ordinary units can evict it.
+    """
+    if spec.priority:
+        return spec.priority
+    is_sealed = spec.container is not None and spec.container.is_sealed
+    return -PREEMPT_BY if is_sealed else 0
 
 
 def _victims(spec: UnitSpec, machine: Candidate, state: Placements) -> list[str]:
-    """The least important units that have to leave a machine to make room; empty if that is not enough."""
-    lower = [
-        unit
-        for unit in state.on.get(machine.id, ())
-        if (s := state.units.get(unit)) is not None and not s.is_global and _rank(s) + PREEMPT_BY <= _rank(spec)
-    ]
-    lower.sort(key=lambda unit: (_rank(state.units[unit]), unit))
+    """Return the least important units that must leave a machine to make room for a unit.
+
+    The list is empty if evicting all units of sufficiently low priority would not be enough.
+    """
+    evictable: list[str] = []
+    for unit in state.on.get(machine.id, ()):
+        other = state.units.get(unit)
+        if (
+            other is not None
+            and not other.is_global
+            and _eviction_priority(other) + PREEMPT_BY <= _eviction_priority(spec)
+        ):
+            evictable.append(unit)
+    evictable.sort(key=lambda unit: (_eviction_priority(state.units[unit]), unit))
     chosen: list[str] = []
-    for unit in lower:
+    for unit in evictable:
         chosen.append(unit)
         if not room_refusal(spec, machine, state, chosen):
             break
     else:
         return []
-    for unit in list(chosen):  # the later victims alone may free enough
-        rest = [u for u in chosen if u != unit]
+    for unit in list(chosen):  # Spare each victim without which the others free enough room.
+        rest = [victim for victim in chosen if victim != unit]
         if not room_refusal(spec, machine, state, rest):
             chosen = rest
     return chosen
 
 
 def rebalance(state: Placements, most: int = 10_000) -> list[PlannedMove]:
-    """The moves that even out the number of units per machine, until no single move improves it.
+    """Return up to ``most`` moves that even out the number of units per machine, until no single move improves it.
 
-    ``state`` is changed as if they had been made.  Units that cannot run elsewhere stay.
+    ``state`` is changed as if the moves had been made. Units that cannot run elsewhere stay where they are.
     """
     return [move for move in rebalancing(state, most) if move is not None]
 
 
 def rebalancing(state: Placements, most: int = 10_000) -> Iterator[PlannedMove | None]:
-    """As :func:`rebalance`, in short steps: each yields a move, or None if it has found none yet."""
+    """Do the work of :func:`rebalance` in short steps, so that the caller can do other work in between.
+
+    Each step yields a move, or None if it has not found the next one yet.
+    """
     stuck: set[tuple[str, str]] = set()
-    able = [m for m, candidate in state.machines.items() if not candidate.draining]
-    order = sorted([(len(state.on.get(m, ())), m) for m in able])
+    eligible = [machine for machine, candidate in state.machines.items() if not candidate.draining]
+    order = sorted([(len(state.on.get(machine, ())), machine) for machine in eligible])
     for _ in range(most):
         move: PlannedMove | None = None
-        for move in _reliefs(state, order, stuck):
+        for move in _candidate_moves(state, order, stuck):
             if move is not None:
                 break
             yield None
@@ -867,17 +995,21 @@ def rebalancing(state: Placements, most: int = 10_000) -> Iterator[PlannedMove |
             return
         state.remove(move.unit, move.source)
         state.place(move.unit, move.target)
-        for machine, more in ((move.source, -1), (move.target, 1)):
+        for machine, difference in ((move.source, -1), (move.target, 1)):
             count = len(state.on[machine])
-            del order[bisect_left(order, (count - more, machine))]
+            del order[bisect_left(order, (count - difference, machine))]
             insort(order, (count, machine))
         yield move
 
 
-def _reliefs(
+def _candidate_moves(
     state: Placements, order: list[tuple[int, str]], stuck: set[tuple[str, str]]
 ) -> Iterator[PlannedMove | None]:
-    """For each unit, from the fullest machine on: its move to one that has at least two units fewer, or None."""
+    """Try each unit, beginning on the fullest machine, and yield its move to an emptier machine, or None.
+
+    ``order`` has the number of units and the id of each machine, ascending. The target must have at least two units
+    fewer, or the move would gain nothing. Units that cannot move are added to ``stuck``, and not tried again.
+    """
     for count, fullest in reversed(order):
         emptier = order[: bisect_left(order, (count - 1, ""))]
         if not emptier:
@@ -900,5 +1032,5 @@ def _reliefs(
 
 
 def brake(lost: int, known: int) -> bool:
-    """Whether so many machines are lost at once that nothing may move."""
+    """Return whether so many of the ``known`` machines are ``lost`` at once that no unit should be moved."""
     return known > 1 and lost / known > BRAKE_SHARE
