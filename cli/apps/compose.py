@@ -1,4 +1,8 @@
-"""Finds a Compose file and Docker Compose, and lets that program read the file.  It needs no engine."""
+"""Reads a Compose project by running ``docker compose config``, and passes the result on to the translation.
+
+Using Docker Compose itself means that variables, merged files, includes and profiles behave exactly as they do there.
+It needs no running engine.
+"""
 
 from __future__ import annotations
 
@@ -31,18 +35,19 @@ from .compose_includes import Key, included_values
 from .compose_yaml import to_json
 from .disk import LocalDisk
 
-#: The files that Compose looks for in a folder, in its order.
+#: The files that Compose looks for in a folder, in its order of preference.
 FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
-#: The first version that Argosy is tested with; Debian 13 has it.
+#: The oldest version of Compose that Argosy is tested with, which is that of Debian 13.
 VERSION_MIN = (2, 26)
-#: Seconds for one run of Compose.
+#: The seconds after which one run of Compose is given up.
 RUN_S_MAX = 120
 _HOW_TO_GET = (
     "install it with 'apt install docker-compose' (Debian 13 or later), 'apt install docker-compose-plugin' (Docker's "
     "repository) or 'micromamba install -c conda-forge docker-compose', or name the program in ARGOSY_COMPOSE"
 )
+#: A line of Compose's log. The group is the message, which may be quoted.
 _LOGGED = re.compile(r'time="[^"]*" level=\w+ msg=(".*"|\S+)')
-#: Warnings of Compose that do not concern a deployment.
+#: The warnings of Compose that do not matter for a deployment.
 _HARMLESS = re.compile(r"`version` is obsolete")
 
 
@@ -69,7 +74,7 @@ class _Content(msgspec.Struct):
 
 
 class _Document(msgspec.Struct):
-    """The parts of Compose's output that are read here."""
+    """The parts of Compose's output that this module reads itself. The translation reads the rest."""
 
     name: str = ""
     services: dict[str, _Service] = {}
@@ -79,7 +84,10 @@ class _Document(msgspec.Struct):
 
 
 def compose_file(path: Path) -> Path | None:
-    """The Compose file that a path means: itself, or the one in that folder; None for a folder without one."""
+    """Return the Compose file that a path refers to: the path itself, or the default file if it is a folder.
+
+    The result is None for a folder without a Compose file.
+    """
     if not path.is_dir():
         return path
     return next((path / name for name in FILE_NAMES if (path / name).is_file()), None)
@@ -96,19 +104,18 @@ def read_compose(
     adopt_routes: bool | None = None,
     changes: Changes = Changes(),
 ) -> Project:
-    """The project of a Compose file, or of a folder with one; raises :class:`ProjectError`.
+    """Read and translate a Compose file, or a folder that has one. Raise :class:`ProjectError` if that fails.
 
-    As with Compose, ``files`` replace those in a folder and ``env_files`` its ``.env``, and the override file applies
-    only if no file is named.  ``origin``: the folder that the unit files are meant for.
-    ``is_upgraded``: as in :class:`Source`.
+    As with Compose, ``files`` replace the default files of a folder, ``env_files`` replace its ``.env``, and the
+    override file applies only if no file is named. ``origin`` is the folder that the unit files are meant for. See
+    :class:`Source` for ``is_upgraded``.
     """
-    return read_translator(path, name, profiles, files, env_files, origin, adopt_routes, changes)(
-        is_upgraded=is_upgraded
-    )
+    translator = read_translator(path, name, profiles, files, env_files, origin, adopt_routes, changes)
+    return translator(is_upgraded=is_upgraded)
 
 
 class Translator(Protocol):
-    """Translates a project that Compose has read; the arguments are as in :class:`Source`."""
+    """A function that translates a project that Compose has already read, and that can be called repeatedly."""
 
     def __call__(
         self,
@@ -118,7 +125,11 @@ class Translator(Protocol):
         deployed: Deployed | None = None,
         joins: Sequence[Choice] = (),
     ) -> Project:
-        """``joins``: new choices for the networks of other applications.  Raises :class:`ProjectError`."""
+        """Return the translated project, or raise :class:`ProjectError`.
+
+        ``joins`` has new choices that connect it to the networks of other applications. See :class:`Source` for the
+        other arguments.
+        """
 
 
 def read_translator(
@@ -131,58 +142,69 @@ def read_translator(
     adopt_routes: bool | None = None,
     changes: Changes = Changes(),
 ) -> Translator:
-    """As :func:`read_compose`, for a caller who translates the project in several ways; Compose runs only here."""
-    named = [*files] if path.is_dir() else [path, *files]
-    file = named[0] if named else compose_file(path)
+    """Run Compose on a project, and return a function that translates the result.
+
+    A caller can thus try several translations, such as for older machines, without running Compose again. The arguments
+    are those of :func:`read_compose`.
+    """
+    named_files = [*files] if path.is_dir() else [path, *files]
+    file = named_files[0] if named_files else compose_file(path)
     if file is None:
         raise ProjectError(f"{path}: there is no Compose file ({', '.join(FILE_NAMES)})")
     if file.name.lower().endswith(FILE_SUFFIXES):
         raise ProjectError(f"{path}: expected a Compose file, or a whole folder of unit files")
     directory = file.parent.resolve()
     compose = find_program()
-    command = [*compose, *(f"--env-file={one.resolve()}" for one in env_files)]
+    command = [*compose, *(f"--env-file={given_file.resolve()}" for given_file in env_files)]
     program = _Program(command, directory, str(file))
-    options = [f"--file={one.parent.resolve() / one.name}" for one in named]
-    unnamed = [*options]
-    options += ["--project-name", check_name(name)] if name else []
+    options = [f"--file={given_file.parent.resolve() / given_file.name}" for given_file in named_files]
+    file_options = [*options]
+    if name:
+        options += ["--project-name", check_name(name)]
     options += [f"--profile={profile}" for profile in profiles]
-    with ThreadPoolExecutor() as pool:
-        usual = pool.submit(lambda: _usual_name(program, unnamed) if name else "")
+    with ThreadPoolExecutor() as pool:  # Each run of Compose is slow, so they run in parallel.
+        default_name = pool.submit(lambda: _default_project_name(program, file_options) if name else "")
         runs = (["--format", "json"], ["--no-path-resolution"], ["--profiles"])
         (config, warnings), (written, _), (listed, _) = pool.map(lambda run: program.config(options, run), runs)
-    known, active = listed.decode().split(), _active_profiles(config)
-    if unknown := [profile for profile in profiles if profile not in (*known, "*")]:
-        raise ProjectError(f"{file}: it has no profile {unknown[0]!r}; its profiles are: {', '.join(known) or 'none'}")
-    document, variables = _left_out(program, config, written)
+    known_profiles = listed.decode().split()
+    active_profiles = _active_profiles(config)
+    unknown = [profile for profile in profiles if profile not in (*known_profiles, "*")]
+    if unknown:
+        choices = ", ".join(known_profiles) or "none"
+        raise ProjectError(f"{file}: it has no profile {unknown[0]!r}; its profiles are: {choices}")
+    document, variables = _read_missing_from_json(program, config, written)
     services = document.services
     mounts = [(key, mount) for key, service in services.items() for mount in service.volumes]
     source = Source(
         str(file),
-        _text(directory),
+        _path_text(directory),
         config,
         LocalDisk(),
         {key: service.extension for key, service in services.items() if service.extension is not None},
         {
-            (key, os.path.normpath(one.target)): one.source
-            for key, one in mounts
-            if one.type == "bind" and one.source[:1] != "/"
+            (key, os.path.normpath(mount.target)): mount.source
+            for key, mount in mounts
+            if mount.type == "bind" and mount.source[:1] != "/"
         },
         variables,
-        sorted({*known} - active),
-        [*warnings, *(_unread_overrides(file) if len(named) == 1 else ())],
+        sorted({*known_profiles} - active_profiles),
+        [*warnings, *(_unread_overrides(file) if len(named_files) == 1 else ())],
         True,
-        {key: one.extension for key, one in document.volumes.items() if one.extension is not None},
-        {(key, one.target): one.extension for key, one in mounts if one.extension is not None},
+        {key: volume.extension for key, volume in document.volumes.items() if volume.extension is not None},
+        {(key, mount.target): mount.extension for key, mount in mounts if mount.extension is not None},
         adopts_routes=bool(adopt_routes),
         written=msgspec.json.decode(to_json(written)) if b"x-argosy" in written.lower() else None,
     )
     own_env_files = [*env_files] or [path for path in [directory / ".env"] if path.is_file()]
     source = dataclasses.replace(
         source,
-        included_values=_of_includes(compose, named or [file], own_env_files, _unset(document, variables)),
+        included_values=_values_from_includes(
+            compose, named_files or [file], own_env_files, _unset_variables(document, variables)
+        ),
         inactive_services=_inactive_services(program, options, document) if source.inactive_profiles else {},
     )
-    other_name, own_digest = usual.result(), digest([one.read_bytes() for one in named or [file] if one.is_file()])
+    other_name = default_name.result()
+    own_digest = digest([read_file.read_bytes() for read_file in named_files or [file] if read_file.is_file()])
 
     def translated(
         *,
@@ -195,7 +217,7 @@ def read_translator(
         given = dataclasses.replace(
             source, is_upgraded=is_upgraded, version=version, deployed=deployed, choices=choices
         )
-        project = translate(given, name, _text(origin.resolve()) if origin else "")
+        project = translate(given, name, _path_text(origin.resolve()) if origin else "")
         return replace(
             project,
             search=replace(project.search, other_projects=(other_name,)),
@@ -206,40 +228,45 @@ def read_translator(
     return translated
 
 
-def _usual_name(program: _Program, options: list[str]) -> str:
-    """What Compose calls a project if it is given no name; empty if it needs one."""
+def _default_project_name(program: _Program, options: list[str]) -> str:
+    """Return the name that Compose gives the project by default, or an empty string if it cannot derive one.
+
+    Volumes from an earlier ``docker compose up`` may carry that name.
+    """
     try:
-        return program.decode(program.config(options, ["--format", "json"])[0]).name
+        output, _ = program.config(options, ["--format", "json"])
+        return program.decode(output).name
     except ProjectError:
         return ""
 
 
 def _unread_overrides(file: Path) -> list[str]:
-    """Warnings about the files that ``docker compose up`` would merge into this one."""
+    """Return a warning for each override file that ``docker compose up`` would merge, but that is not read."""
     others = (file.with_suffix(f".override{suffix}") for suffix in (".yml", ".yaml") if file.name in FILE_NAMES)
     return [
         f"{other} is not read; to apply it, name the folder instead of the file" for other in others if other.exists()
     ]
 
 
-def _text(path: Path) -> str:
-    """A path as Compose prints it, whatever the locale."""
+def _path_text(path: Path) -> str:
+    """Decode a path as UTF-8, as Compose prints it, whatever the locale is."""
     return os.fsencode(path).decode(errors="replace")
 
 
 def _active_profiles(config: bytes) -> set[str]:
+    """Return the profiles of the services that are enabled in Compose's JSON output."""
     services = msgspec.json.decode(config).get("services") or {}
     return {profile for service in services.values() for profile in service.get("profiles", ())}
 
 
-def _left_out(program: _Program, config: bytes, written: bytes) -> tuple[_Document, dict[str, str]]:
-    """What Compose's JSON lacks: the project as it is written, and the variables of secrets and configs.
+def _read_missing_from_json(program: _Program, config: bytes, written: bytes) -> tuple[_Document, dict[str, str]]:
+    """Return what Compose's JSON output lacks: the project as written, and the variables of secrets and configs.
 
-    Its YAML has the extensions.  It gives a variable without a value the one from the environment or
-    ``.env``.
+    The project is decoded from Compose's YAML output, ``written``, which keeps the extensions and relative paths. The
+    values of the variables take another run of Compose, which looks them up in the environment and in ``.env``.
     """
     document = program.decode(config)
-    names = {one.environment for one in (*document.secrets.values(), *document.configs.values())} - {""}
+    names = {content.environment for content in (*document.secrets.values(), *document.configs.values())} - {""}
     as_written = program.decode(written, is_yaml=True)
     if not names:
         return as_written, {}
@@ -247,8 +274,8 @@ def _left_out(program: _Program, config: bytes, written: bytes) -> tuple[_Docume
     return as_written, {key: value for key, value in values.items() if value is not None}
 
 
-def _unset(document: _Document, variables: Mapping[str, str]) -> dict[Key, str]:
-    """The secrets and configs whose variables the project itself does not set, each with that variable."""
+def _unset_variables(document: _Document, variables: Mapping[str, str]) -> dict[Key, str]:
+    """Return the variable of each secret or config that takes its content from one that the project does not set."""
     sections = {"secrets": document.secrets, "configs": document.configs}
     return {
         (section, key): content.environment
@@ -258,10 +285,13 @@ def _unset(document: _Document, variables: Mapping[str, str]) -> dict[Key, str]:
     }
 
 
-def _of_includes(
+def _values_from_includes(
     compose: list[str], files: Sequence[Path], own_env_files: Sequence[Path], wanted: Mapping[Key, str]
 ) -> dict[Key, str]:
-    """The values that included projects have for these.  The including project's variables take precedence."""
+    """Look up the ``wanted`` variables of secrets and configs in the projects that this one includes.
+
+    The variables of the including project take precedence.
+    """
 
     def interpolate(env_files: Sequence[Path], texts: Sequence[str]) -> list[str]:
         command = [*compose, *(f"--env-file={path.resolve()}" for path in (*env_files, *own_env_files))]
@@ -274,9 +304,10 @@ def _of_includes(
 
 
 def _inactive_services(program: _Program, options: list[str], active: _Document) -> dict[str, list[str]]:
-    """The profiles of each service that is left out; none if Compose cannot read those services."""
+    """Return the profiles of each service that is not enabled, or nothing if Compose cannot read those services."""
     try:
-        everything = program.decode(program.config([*options, "--profile=*"], ["--format", "json"])[0])
+        output, _ = program.config([*options, "--profile=*"], ["--format", "json"])
+        everything = program.decode(output)
     except ProjectError:
         return {}
     inactive = {name: service for name, service in everything.services.items() if name not in active.services}
@@ -284,18 +315,26 @@ def _inactive_services(program: _Program, options: list[str], active: _Document)
 
 
 def _environment(program: _Program, environment: Mapping[str, str] | Sequence[str]) -> dict[str, str | None]:
-    """What Compose makes of a service's ``environment`` in the project's directory."""
+    """Have Compose resolve an ``environment`` section with the project's variables, and return the result.
+
+    This works by passing it a minimal Compose file with a single service on its standard input.
+    """
     services = msgspec.json.encode({"values": {"image": "none", "environment": environment}}).decode()
-    question = f"name: values\nservices: {services}\n".encode()
+    minimal_file = f"name: values\nservices: {services}\n".encode()
     options = ["--file", "-", "--project-directory", str(program.directory)]
-    return program.decode(program.config(options, ["--format", "json"], question)[0]).services["values"].environment
+    output, _ = program.config(options, ["--format", "json"], minimal_file)
+    return program.decode(output).services["values"].environment
 
 
 def find_program() -> list[str]:
-    """The command that runs Docker Compose; raises :class:`ProjectError` if there is no suitable one."""
+    """Return the command that runs a recent enough Docker Compose, or raise :class:`ProjectError` with advice.
+
+    ``ARGOSY_COMPOSE`` may name the program. Otherwise ``docker compose`` and ``docker-compose`` are tried.
+    """
     chosen = os.environ.get("ARGOSY_COMPOSE", "")
     problem = f"ARGOSY_COMPOSE={chosen} is not Docker Compose" if chosen else "Docker Compose is not installed"
-    for name, *words in [[chosen]] if chosen else (["docker", "compose"], ["docker-compose"]):
+    candidates = [[chosen]] if chosen else [["docker", "compose"], ["docker-compose"]]
+    for name, *words in candidates:
         command = [os.path.abspath(shutil.which(name) or name), *words]
         version = _version(command) if shutil.which(name) else ()
         if version >= VERSION_MIN:
@@ -307,18 +346,19 @@ def find_program() -> list[str]:
 
 
 def _version(command: list[str]) -> tuple[int, ...]:
+    """Return the major and minor version of a Compose program, or an empty tuple if it does not report one."""
     try:
         done = subprocess.run([*command, "version", "--short"], capture_output=True, timeout=RUN_S_MAX, check=False)
     except (OSError, subprocess.TimeoutExpired):
         return ()
-    if done.returncode == 0 and done.stdout.strip() == b"dev":  # conda-forge's build does not know its version
+    if done.returncode == 0 and done.stdout.strip() == b"dev":  # The build from conda-forge does not know its version.
         return VERSION_MIN
-    found = re.match(rb"v?(\d+)\.(\d+)", done.stdout) if done.returncode == 0 else None
-    return tuple(map(int, found.groups())) if found else ()
+    match = re.match(rb"v?(\d+)\.(\d+)", done.stdout) if done.returncode == 0 else None
+    return tuple(map(int, match.groups())) if match else ()
 
 
 class _Program:
-    """Runs Compose in the directory of a project; its methods raise :class:`ProjectError`."""
+    """Runs Docker Compose in the directory of a project. Its methods raise :class:`ProjectError` if that fails."""
 
     def __init__(self, command: list[str], directory: Path, file: str) -> None:
         self.directory = directory
@@ -326,7 +366,7 @@ class _Program:
         self._file = file
 
     def config(self, options: list[str], arguments: list[str], given: bytes = b"") -> tuple[bytes, list[str]]:
-        """The output of its command ``config``, and its warnings."""
+        """Run ``docker compose OPTIONS config ARGUMENTS`` on the input ``given``; return its output and warnings."""
         try:
             done = subprocess.run(
                 [*self._command, *options, "config", *arguments],
@@ -340,17 +380,17 @@ class _Program:
         except (OSError, subprocess.TimeoutExpired) as error:
             raise ProjectError(f"{self._file}: Docker Compose could not read it: {error}") from None
         lines = dict.fromkeys(map(_message, done.stderr.decode(errors="replace").splitlines()))
-        said = [line for line in lines if line and not _HARMLESS.search(line)]
+        messages = [line for line in lines if line and not _HARMLESS.search(line)]
         if done.returncode < 0:
             raise ProjectError(f"{self._file}: Docker Compose was killed by signal {-done.returncode}; try again")
         if done.returncode:
-            reason = "\n".join(said) or f"it exits with {done.returncode}, and gives no reason"
+            reason = "\n".join(messages) or f"it exits with {done.returncode}, and gives no reason"
             remedy = "; choose one with --name" if "project name" in reason else ""
             raise ProjectError(f"{self._file}: Docker Compose refuses it: {reason}{remedy}")
-        return done.stdout, sorted(said)
+        return done.stdout, sorted(messages)
 
     def decode(self, output: bytes, is_yaml: bool = False) -> _Document:
-        """Read its output."""
+        """Decode Compose's JSON or YAML output, undoing its escaping of dollar signs."""
         try:
             return msgspec.json.decode(unescaped(to_json(output) if is_yaml else output), type=_Document)
         except (msgspec.DecodeError, ValueError) as error:
@@ -358,6 +398,9 @@ class _Program:
 
 
 def _message(line: str) -> str:
-    """A line of Compose's log, without its time and level."""
-    found = _LOGGED.match(line)
-    return re.sub(r"\\(.)", r"\1", found[1].removeprefix('"').removesuffix('"')) if found else line.strip()
+    """Return the message in a line of Compose's log, without the time, the level and the quoting."""
+    match = _LOGGED.match(line)
+    if not match:
+        return line.strip()
+    message = match[1].removeprefix('"').removesuffix('"')
+    return re.sub(r"\\(.)", r"\1", message)

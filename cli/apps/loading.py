@@ -1,4 +1,8 @@
-"""Prepares a project for a plan or a deployment: reads it, and fixes in its unit files what a release depends on."""
+"""Prepares a project on the client for ``app plan`` or ``app deploy``.
+
+:func:`load` reads the project and translates it into unit files. :func:`prepare` pins the versions of its images, files
+and secrets in those files, so that their text alone defines the release, and uploads what the cluster lacks.
+"""
 
 from __future__ import annotations
 
@@ -31,6 +35,7 @@ from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
 from .deployed import networks_to_join, read_deployed
 from .folder import Units, read_folder, units_of
 
+#: Notes that every Compose project gets, about differences from Docker Compose.
 _NEW_CONTAINERS = Note("", "unlike with Compose, each restart loses what a container has written outside its volumes")
 _VARIABLES = Note("", "containers also get INVOCATION_ID and variables named ARGOSY_*")
 
@@ -45,15 +50,19 @@ def load(
     adopt_routes: bool | None = None,
     changes: Changes = Changes(),
 ) -> tuple[Project, Units]:
-    """The project at a path, and its units; exits if it cannot be deployed.
+    """Read the Compose file or folder of unit files at ``path``, and return the project and its units.
 
-    With a session, a Compose file becomes units that all machines of that cluster can read.
+    Exit with an error message if it cannot be deployed. With a ``session``, a Compose file is translated into units
+    that all machines of that cluster can read. ``changes`` has the routes and omitted services that the command line
+    adds to or removes from those stored with the application.
     """
     try:
         name = check_name(name) if name else ""
-        project = _project(path, name, profiles, files, env_files, session, adopt_routes, changes)
-        if session is not None and changes.added and (older := machines_lacking(session, STORES_CHOICES)):
-            die(refusal(STORES_CHOICES, older), FAILED)
+        project = _read_project(path, name, profiles, files, env_files, session, adopt_routes, changes)
+        if session is not None and changes.added:
+            older = machines_lacking(session, STORES_CHOICES)
+            if older:
+                die(refusal(STORES_CHOICES, older), FAILED)
         if session is not None and changes.removed:
             project = _without_choices(session, project, changes)
         if session is not None and adopt_routes is None and project.offered_routes:
@@ -63,7 +72,7 @@ def load(
         die(str(error), USAGE)
 
 
-def _project(
+def _read_project(
     path: Path,
     name: str,
     profiles: Sequence[str],
@@ -73,13 +82,14 @@ def _project(
     adopt_routes: bool | None,
     changes: Changes,
 ) -> Project:
+    """Translate the Compose file at ``path``, or read its unit files. Raise :class:`ProjectError` on bad input."""
     if files or compose_file(path) is not None:
         translate = read_translator(path, name, profiles, files, env_files, adopt_routes=adopt_routes, changes=changes)
-        project = translate()  # its errors need no cluster
+        project = translate()  # This first translation reports errors in the file without contacting the cluster.
         if session is not None:
             project = _for_cluster(session, translate, project)
         return msgspec.structs.replace(
-            project, notes=[*project.notes, *_about_unit_files(Path(project.directory)), _VARIABLES, _NEW_CONTAINERS]
+            project, notes=[*project.notes, *_warn_of_unit_files(Path(project.directory)), _VARIABLES, _NEW_CONTAINERS]
         )
     if profiles or env_files:
         raise ProjectError(
@@ -92,24 +102,34 @@ def _project(
     if session is not None and not machines_lacking(session, app_verbs.DEPLOYED_SINCE):
         deployed = read_deployed(session, project.name)
         if deployed is not None and deployed.is_restricted and deployed.is_of_first:
-            return _as_before(
+            return _note_old_translation(
                 msgspec.structs.replace(project, reading=Reading("units", FIRST_TRANSLATION)), FIRST_TRANSLATION
             )
     return project
 
 
 def _for_cluster(session: ClientSession, translate: Translator, project: Project) -> Project:
-    """A translation that all machines can read, that keeps the live release's kind, and that the caller may deploy."""
+    """Translate a Compose project again, as far as this cluster requires it, and return the result.
+
+    The translation must be readable by the oldest machine, and consistent with the live release. If the caller may
+    change the application only in restricted ways, it is translated as the live release was, because a newer
+    translation would count as a change of theirs.
+    """
     versions = machine_versions(session)
-    if older := [name for name, version in versions.items() if is_older(version, GUARDS_DATA)]:
+    older = [name for name, version in versions.items() if is_older(version, GUARDS_DATA)]
+    if older:
         warn(
             f"not all machines have Argosy {GUARDS_DATA} ({', '.join(older[:5])}), so a restart loses the "
             "volumes that only an image declares, and restarts the services that wait for its health; "
             "deploy again after the upgrade. Those machines are not searched for existing data"
         )
     version = VERSION
-    for own in versions.values():  # ``is_upgraded`` stands for what is older still
-        version = SECOND_TRANSLATION if older else own if is_older(own, version) else version
+    if older:
+        version = SECOND_TRANSLATION  # For these machines, `is_upgraded=False` selects an even older translation.
+    else:
+        for machine_version in versions.values():
+            if is_older(machine_version, version):
+                version = machine_version
     deployed = read_deployed(session, project.name)
     may_join = not is_older(version, STORES_CHOICES) and not (deployed is not None and deployed.keeps_rights)
     joins = networks_to_join(session, project) if may_join else []
@@ -119,13 +139,18 @@ def _for_cluster(session: ClientSession, translate: Translator, project: Project
         return project
     is_first = deployed.version == FIRST_TRANSLATION
     try:
-        kept = translate(is_upgraded=not older and not is_first, version=deployed.version, deployed=deployed)
-    except ProjectError:  # the file has changed, and uses something new
+        old_translation = translate(is_upgraded=not older and not is_first, version=deployed.version, deployed=deployed)
+    except ProjectError:  # The file has changed, and uses a feature that the old translation lacks.
         return project
-    return project if kept.files == project.files and not is_first else _as_before(kept, deployed.version)
+    return (
+        project
+        if old_translation.files == project.files and not is_first
+        else _note_old_translation(old_translation, deployed.version)
+    )
 
 
-def _as_before(project: Project, version: str) -> Project:
+def _note_old_translation(project: Project, version: str) -> Project:
+    """Return the project with a warning that it was translated as the earlier Argosy ``version`` did."""
     text = (
         f"the project is translated as Argosy {version} did, because the application has a service that only "
         "administrators may change in other ways; an administrator's next deployment brings it up to date"
@@ -134,7 +159,10 @@ def _as_before(project: Project, version: str) -> Project:
 
 
 def _without_choices(session: ClientSession, project: Project, changes: Changes) -> Project:
-    """Tell the cluster which choices are removed on purpose; raises :class:`ProjectError` for one that it lacks."""
+    """Return the project with the stored routes and omissions listed that the user is removing on purpose.
+
+    The cluster refuses a release that loses one silently. Raise :class:`ProjectError` for one that is not stored.
+    """
     deployed = read_deployed(session, project.name)
     stored = [choice.key for choice in deployed.choices] if deployed is not None else []
     for kind, subject in changes.removed:
@@ -145,7 +173,11 @@ def _without_choices(session: ClientSession, project: Project, changes: Changes)
 
 
 def _keep_adopted_routes(session: ClientSession, project: Project) -> None:
-    """A forgotten option must not take a site down."""
+    """Raise :class:`ProjectError` if deploying would remove a live route that was adopted from Traefik's labels.
+
+    The caller has given neither ``--adopt-routes`` nor ``--no-adopt-routes``, and a forgotten option must not take a
+    site down.
+    """
     offered = set(project.offered_routes)
     for row in session.call(ingress_verbs.LIST())["routes"]:
         if row["route"] in offered and row["service"].partition(".")[2] == project.name:
@@ -155,17 +187,21 @@ def _keep_adopted_routes(session: ClientSession, project: Project) -> None:
             )
 
 
-def _about_unit_files(folder: Path) -> list[Note]:
-    found = sorted(one.name for suffix in FILE_SUFFIXES for one in folder.glob(f"*{suffix}") if one.is_file())
+def _warn_of_unit_files(folder: Path) -> list[Note]:
+    """Return a warning if the folder of a Compose file also has unit files, since those are not deployed."""
+    names = sorted(file.name for suffix in FILE_SUFFIXES for file in folder.glob(f"*{suffix}") if file.is_file())
     text = (
-        f"unit files beside a Compose file are not deployed ({', '.join(found[:5])}); give a service a schedule in "
+        f"unit files beside a Compose file are not deployed ({', '.join(names[:5])}); give a service a schedule in "
         "x-argosy, or add them to the folder that 'argosy app convert' writes"
     )
-    return [Note("", text, is_warning=True)] if found else []
+    return [Note("", text, is_warning=True)] if names else []
 
 
 def older_machines(session: ClientSession) -> list[str]:
-    """The machines that are older than 0.4.0; all of them if the host that answers is, because it does not say."""
+    """Return the machines that run a version before 0.4.0.
+
+    If the host that answers is that old, it does not report versions, so all machines are returned.
+    """
     return machines_lacking(session, GUARDS_DATA)
 
 
@@ -179,17 +215,24 @@ def prepare(
     adopt: AdoptOptions = AdoptOptions(),
     pushes: bool = False,
 ) -> tuple[DeployArguments, list[str]]:
-    """The release with the versions of its shipped files, images and secrets, and notes about data for its plan.
+    """Pin the versions of a project's images, files and secrets, and return the release and notes for its plan.
 
-    Data is copied, and secrets set, only when the release has passed all checks.  Files and secrets are sent
-    last: builds and imports may take longer than the cluster keeps what no unit names.  A dry run stores nothing,
-    except for the images if it ``pushes``.
+    Existing data is copied, and secrets are set, only after a trial plan has passed the cluster's checks. Files and
+    secrets are uploaded last, because builds and imports may take longer than the cluster keeps what no unit refers to.
+
+    A ``dry_run`` stores nothing, except that it pushes the images if ``pushes`` is set. ``is_named`` says that the user
+    has chosen the application's name.
     """
-    if (adopt.machines or adopt.project) and (older := older_machines(session)):  # an older host would ignore them
-        die(f"--adopt-from and --adopt-project need Argosy {GUARDS_DATA}; upgrade {', '.join(older[:5])}", FAILED)
-    if adopt.paths and (older := machines_lacking(session, CONVERTS_PATHS)):
-        die(f"--adopt-path needs Argosy {CONVERTS_PATHS}; upgrade {', '.join(older[:5])}", FAILED)
-    shipment, sources = Shipment(project.name), dict[str, str]()
+    if adopt.machines or adopt.project:
+        older = older_machines(session)
+        if older:  # An older host would silently ignore these options.
+            die(f"--adopt-from and --adopt-project need Argosy {GUARDS_DATA}; upgrade {', '.join(older[:5])}", FAILED)
+    if adopt.paths:
+        older = machines_lacking(session, CONVERTS_PATHS)
+        if older:
+            die(f"--adopt-path needs Argosy {CONVERTS_PATHS}; upgrade {', '.join(older[:5])}", FAILED)
+    shipment = Shipment(project.name)
+    sources: dict[str, str] = {}
     files = fix_images(
         session,
         shipment.read(units.files),
@@ -201,21 +244,23 @@ def prepare(
         build_variables=project.build_variables,
     )
     is_first = project.reading is not None and project.reading.version == FIRST_TRANSLATION
-    files, kept = (
-        (files, []) if is_first or older_machines(session) else keep_volumes(session, files, project.name, sources)
-    )
-    kept += [Note("", text, is_warning=True) for text in shipment.exposures(session)]
+    data_notes: list[Note] = []
+    if not is_first and not older_machines(session):
+        files, data_notes = keep_volumes(session, files, project.name, sources)
+    data_notes += [Note("", text, is_warning=True) for text in shipment.exposures(session)]
     synced = edits.by_volume(files, shipment.synced)
-    kept += edits.notes(session, project.name, synced)
-    kept += edits.written_notes(session, project.name, files)
-    values = {scoped(project.name, name): value for name, value in project.secrets.items()}
-    imports, checkout = imports_of(project, files), checkout_of(project)
+    data_notes += edits.notes(session, project.name, synced)
+    data_notes += edits.written_notes(session, project.name, files)
+    secret_values = {scoped(project.name, name): value for name, value in project.secrets.items()}
+    imports = imports_of(project, files)
+    checkout = checkout_of(project)
     search = msgspec.structs.replace(search_of(project, imports, adopt), is_preview=dry_run)
 
     def release(is_plan: bool) -> DeployArguments:
+        """Return the arguments of the release. Unless it is only for a plan, upload its files and secrets first."""
         if not is_plan:
             shipment.send(session)
-        pinned = pin_secrets(session, files, project.name, is_plan, values)
+        pinned = pin_secrets(session, files, project.name, is_plan, secret_values)
         return DeployArguments(
             pinned,
             project.name,
@@ -227,37 +272,42 @@ def prepare(
             dropped_choices=project.dropped_choices,
         )
 
-    if not dry_run and not values and not imports and not search.project and not search.paths:
-        return release(is_plan=False), _lines(kept)
+    # Without secrets or data to copy, nothing has to wait for a trial plan.
+    if not dry_run and not secret_values and not imports and not search.project and not search.paths:
+        return release(is_plan=False), _format_notes(data_notes)
     planned = release(is_plan=True)
     data = DataPlan() if dry_run else msgspec.convert(session.call(app_verbs.PLAN.of(planned)), DataPlan)
     if adopt.project and not dry_run and not data.copies:
         warn("--adopt-project copies nothing: it fills only volumes that do not exist yet")
     copy_volumes(session, planned.files, data.copies)
     imported = import_folders(session, planned.files, imports, dry_run, data.homes, synced)
-    return planned if dry_run else release(is_plan=False), _lines(kept) + [f"note: {note}" for note in imported]
+    arguments = planned if dry_run else release(is_plan=False)
+    return arguments, _format_notes(data_notes) + [f"note: {note}" for note in imported]
 
 
 def notes(project: Project) -> list[str]:
-    """The explanations of a project, as lines of its plan."""
-    return _lines(project.notes)
+    """Return the notes and warnings of a project's translation, as lines for its plan."""
+    return _format_notes(project.notes)
 
 
 def merged_notes(project: Project) -> list[str]:
-    """The same explanations, with one line for all the services that have the same note."""
+    """Return the same lines as :func:`notes`, but with a single line for all services that have the same note.
+
+    Warnings are not merged.
+    """
     subjects: dict[Note, list[str]] = {}
     for note in project.notes:
         shared = Note("", note.text) if note.subject and not note.is_warning else note
         subjects.setdefault(shared, []).append(note.subject)
-    return _lines(
-        [
-            Note(", ".join(filter(None, dict.fromkeys(names))), note.text, note.is_warning)
-            for note, names in subjects.items()
-        ]
-    )
+    merged = []
+    for note, names in subjects.items():
+        subject = ", ".join(filter(None, dict.fromkeys(names)))
+        merged.append(Note(subject, note.text, note.is_warning))
+    return _format_notes(merged)
 
 
-def _lines(notes: list[Note]) -> list[str]:
+def _format_notes(notes: list[Note]) -> list[str]:
+    """Format each note as a line such as ``warning: web: TEXT``."""
     return [
         ": ".join(filter(None, ("warning" if note.is_warning else "note", note.subject, note.text))) for note in notes
     ]

@@ -1,4 +1,8 @@
-"""Follows a release until it is live or undone: a table in a terminal, a line for each change when piped."""
+"""Shows the progress of a release until it is live or rolled back.
+
+A terminal gets a table that is updated in place, and a pipe gets one line for each change. The client only watches: the
+release continues if it is interrupted.
+"""
 
 from __future__ import annotations
 
@@ -24,11 +28,13 @@ from ..following import Advice, Follower, Pulse, deadline_of
 from ..output import show
 from ..session import FAILED, UNREACHABLE, ClientSession, die, warn
 
-#: Seconds for which a host waits for news, and between attempts to reach one.
-POLL_S, RETRY_S = 2.0, 0.5
-#: Seconds to wait for the log of a unit that has failed a release.
+#: The maximum seconds for which a host holds a status request while waiting for a change.
+POLL_S = 2.0
+#: The seconds between two requests while the host cannot tell the application's state.
+RETRY_S = 0.5
+#: The seconds to wait for the log of the unit that has made a release fail.
 LOG_S = 10.0
-#: Seconds after its stop signal from which a unit is named; Docker's default timeout is ten.
+#: The seconds after its stop signal at which a unit gets a warning for still running. Docker kills it after ten.
 STOP_S = 6.0
 _IGNORES_SIGNAL = (
     f"still runs {STOP_S:g} s after its stop signal, and will be killed. If it ignores SIGTERM, as a container's first "
@@ -39,7 +45,7 @@ _HAS_INIT = (
     f"still runs {STOP_S:g} s after its stop signal, and will be killed. If its program stops on another signal, set "
     "stop_signal; if it needs the time, raise stop_grace_period"
 )
-#: The polls in which a service must be down to fail a deployment that does not change it.
+#: The number of polls in a row in which a service must be down to fail a deployment that does not change it.
 _DOWN_POLLS = 4
 SERVICE_COLUMNS: show.Columns = [
     ("SERVICE", "unit"),
@@ -53,9 +59,10 @@ Status = dict[str, Any]
 def follow(
     session: ClientSession, name: str, number: int, is_quiet: bool, is_new_clone: bool = False
 ) -> dict[str, Any]:
-    """Return the row of a release once it has ended, or waits for the promotion of canaries.
+    """Show the progress of release ``number`` until it has ended, or waits for the promotion of its canaries.
 
-    The cluster ends every release by itself, so only an explicit ``--timeout`` limits the wait.
+    Return the release's row of the status, with the waiting ``canaries``, the ``live`` release and the ``way_back``
+    added. The cluster ends every release by itself, so only an explicit ``--timeout`` limits the wait.
     """
     with _display(is_quiet) as display:
         follower = _ReleaseFollower(session, name, number, display, is_quiet, is_new_clone)
@@ -70,7 +77,10 @@ def follow(
 
 
 class _StatusFollower(Follower[AppProgress]):
-    """Polls an application's status.  A host without a quorum answers that the state is unknown."""
+    """The base of the loops that long-poll an application's status until a subclass says that they are finished.
+
+    A host without a quorum answers that the state is unknown, which counts as a stall.
+    """
 
     def __init__(self, session: ClientSession, name: str) -> None:
         super().__init__(session)
@@ -96,11 +106,11 @@ class _StatusFollower(Follower[AppProgress]):
 
     @abstractmethod
     def is_finished(self, status: AppProgress) -> bool:
-        """Show what is new in a known status, and return whether the wait is over."""
+        """Show what is new in a status whose state is known, and return whether the wait is over."""
 
 
 class _ReleaseFollower(_StatusFollower):
-    """Shows the services that a release changes, its warnings, and why it has failed."""
+    """Shows the services that a release changes, its warnings, and the reason and log if it fails."""
 
     def __init__(
         self,
@@ -118,18 +128,21 @@ class _ReleaseFollower(_StatusFollower):
         self._is_quiet = is_quiet
         self._is_new_clone = is_new_clone
         self._release: ReleaseRow | None = None
-        self._live = number - 1  # the release before this one, until the cluster tells
+        # The release that was live before this one. This is a guess until the first status arrives.
+        self._live = number - 1
+        # The services that have had a warning for being slow to stop.
         self._slow: set[str] = set()
 
     def release_in(self, status: AppProgress) -> ReleaseRow:
-        """Find the release that is being followed, or exit."""
+        """Return the row of the followed release in a status, or exit with an error if it no longer exists."""
         release = next((row for row in status.releases if row.release == self._number), None)
         if release is None:
             die(f"{self.name} was removed and deployed again meanwhile", FAILED)
         return release
 
     def is_finished(self, status: AppProgress) -> bool:
-        before, release = self._release, self.release_in(status)
+        before = self._release
+        release = self.release_in(status)
         self._release = release
         if status.release != self._number:
             self._live = status.release
@@ -146,7 +159,9 @@ class _ReleaseFollower(_StatusFollower):
         return bool(release.ended or (_canaries(status) and not is_moving))
 
     def advice(self) -> Advice:
-        name, release = self.name, self._release
+        """Return the commands that watch, cancel and undo the release, for a user who stops following it."""
+        name = self.name
+        release = self._release
         operation = f"release {self._number} of {name}"
         watch = f"argosy app status {name}"
         rollback = f"argosy app rollback {name}"
@@ -155,19 +170,23 @@ class _ReleaseFollower(_StatusFollower):
             return Advice(f"the start of the clone {name}", watch, remove, remove)
         if release is not None and release.reason:
             return Advice(f"the rollback of {operation}", watch)
-        if release is not None and release.undoes:  # it can be canceled only until it begins to stop the units
+        if release is not None and release.undoes:  # It can be canceled only until it begins to stop the units.
             return Advice(operation, watch, undo=f"{rollback} --data --before {self._number}")
-        if release is not None and release.restores and self._live:  # a plain rollback would go further back
+        if release is not None and release.restores and self._live:  # A plain rollback would go further back.
             return Advice(operation, watch, rollback, f"{rollback} --to {self._live}")
         return Advice(operation, watch, rollback, rollback if self._live else remove)
 
 
 def _canaries(status: AppProgress) -> list[str]:
+    """Return the services whose canaries are waiting to be promoted."""
     return [row.unit for row in status.services if row.state == "canary"]
 
 
 def _slow_to_stop(status: AppProgress, named: set[str]) -> Iterator[str]:
-    """The units that do not end on their stop signal; of each service the first, which is then added to ``named``."""
+    """Yield the units that are still running ``STOP_S`` after their stop signal, but only one for each service.
+
+    ``named`` has the services that were already reported, and is updated.
+    """
     for row in status.instances:
         service = row.unit.partition("@")[0]
         if row.sub == "stop-sigterm" and (row.since_s or 0.0) >= STOP_S and service not in named:
@@ -187,9 +206,11 @@ def _has_init(session: ClientSession, unit: str) -> bool:
 
 
 def left_down(session: ClientSession, name: str, is_unchanged: bool) -> str:
-    """Why a deployment has not left its application running; empty if it has.
+    """Return an error message if a service is down after a deployment, and otherwise an empty string.
 
-    A release answers only for the services that it changes, and for images that nothing but a release can replace.
+    A release checks only the services that it changes, so this adds two cases: any service that is down if the
+    deployment changed nothing (``is_unchanged``), and otherwise one whose image was deleted from its registry, which
+    only another release can repair.
     """
     check = _DownCheck(session, name, is_unchanged)
     check.follow()
@@ -200,7 +221,7 @@ def left_down(session: ClientSession, name: str, is_unchanged: bool) -> str:
 
 
 class _DownCheck(_StatusFollower):
-    """Looks at a service that is down several times, because it may be restarting."""
+    """Polls several times before it reports a service as down, because the service may only be restarting."""
 
     def __init__(self, session: ClientSession, name: str, is_unchanged: bool) -> None:
         super().__init__(session, name)
@@ -219,18 +240,19 @@ class _DownCheck(_StatusFollower):
 
 
 def about_pull(reason: str, cause: str | None = None) -> str:
-    """The remedy to append, if a registry has deleted an image."""
-    return (
-        "; deploy with --pull to get the image that its tag now points to" if _is_image_deleted(reason, cause) else ""
-    )
+    """Return the advice to append to an error if a registry has deleted the image, and otherwise an empty string."""
+    if not _is_image_deleted(reason, cause):
+        return ""
+    return "; deploy with --pull to get the image that its tag now points to"
 
 
 def _is_image_deleted(reason: str, cause: str | None) -> bool:
+    """Return whether a failure is due to a deleted image. Hosts before 0.6.0 give no cause, only the reason."""
     return (cause or cause_of_old_message(reason)) == Cause.IMAGE_DELETED
 
 
 def _show_log(session: ClientSession, name: str) -> None:
-    """Print the last lines of the unit that has failed the release, if they can be had."""
+    """Print the last log lines of the unit that has made the release fail, or nothing if they are unavailable."""
     try:
         streams = session.try_call(app_verbs.FAILURE_LOG(name), LOG_S)
     except (RemoteError, ClientTimeout, UnreachableError):
@@ -242,6 +264,7 @@ def _show_log(session: ClientSession, name: str) -> None:
 
 @contextmanager
 def _display(is_quiet: bool) -> Iterator[Callable[[list[dict[str, Any]]], None]]:
+    """Provide a function that shows the current rows of services: as a live table, as lines, or not at all."""
     if is_quiet:
         yield lambda rows: None
     elif sys.stdout.isatty():
@@ -252,11 +275,13 @@ def _display(is_quiet: bool) -> Iterator[Callable[[list[dict[str, Any]]], None]]
         with Live(console=screen.console, auto_refresh=False) as live:
             yield lambda rows: live.update(screen.table(show.lines(rows, SERVICE_COLUMNS)), refresh=True)
     else:
-        printed: dict[str, tuple[str, set[str]]] = {}  # by unit: its state, and the lines since it has that
+        # For each unit, its last state and the lines that were printed since it entered that state.
+        printed: dict[str, tuple[str, set[str]]] = {}
 
         def print_news(rows: list[dict[str, Any]]) -> None:
             for row in rows:
-                line = show.cell(f"{row['unit']}: {row['state']}" + (f": {row['detail']}" if row["detail"] else ""))
+                detail = f": {row['detail']}" if row["detail"] else ""
+                line = show.cell(f"{row['unit']}: {row['state']}{detail}")
                 state, lines = printed.get(row["unit"], ("", set[str]()))
                 if state != row["state"]:
                     lines = set()

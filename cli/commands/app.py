@@ -1,4 +1,4 @@
-"""Commands about applications: sets of units that are deployed, rolled back and removed together."""
+"""The ``argosy app`` commands. An application is a set of units that are deployed, rolled back and removed together."""
 
 from __future__ import annotations
 
@@ -63,12 +63,13 @@ _RELEASE_COLUMNS: show.Columns = [
 
 
 def _origin(release: dict[str, Any]) -> str:
-    if backup := release.get("backup"):  # hosts before 0.4.0 have no such key
-        return f"from backup {backup[:8]}"
-    if path := release.get("converts"):
-        return f"moves {path} into a volume"
-    if undone := release.get("undoes"):
-        return f"rollback to {release['restores']}, with the data from before {undone}"
+    """Describe where a release came from if it is not an ordinary deployment, such as a backup or a rollback."""
+    if release.get("backup"):  # Hosts before 0.4.0 do not send this key.
+        return f"from backup {release['backup'][:8]}"
+    if release.get("converts"):
+        return f"moves {release['converts']} into a volume"
+    if release.get("undoes"):
+        return f"rollback to {release['restores']}, with the data from before {release['undoes']}"
     return f"rollback to {release['restores']}" if release["restores"] else ""
 
 
@@ -76,8 +77,8 @@ def _rehearsed(release: dict[str, Any]) -> str:
     return f"passed rehearsal {release['rehearsal']}" if release.get("rehearsal") else ""
 
 
-def _more() -> Iterator[click.Command]:
-    """The commands whose modules take long to import."""
+def _lazy_commands() -> Iterator[click.Command]:
+    """Yield the subcommands whose modules are slow to import, so that they are loaded only when they are needed."""
     from .app_services import COMMANDS
 
     yield from COMMANDS
@@ -90,7 +91,7 @@ def _more() -> Iterator[click.Command]:
     yield from (app_backup, app_backups, app_clone, app_logs, app_maintenance, app_rehearsals, app_restore, app_update)
 
 
-@click.group(cls=LazyGroup, load=_more)
+@click.group(cls=LazyGroup, load=_lazy_commands)
 def app() -> None:
     """Deploy applications, and roll them back."""
 
@@ -107,7 +108,7 @@ _clone_option = click.option(
 
 
 def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """The arguments of the commands that read a project."""
+    """Add the argument PATH, and the options that select and adjust a project, to a command that reads one."""
     text = "The application's name; default: the project's name."
     command = click.option("--name", default="", help=text, shell_complete=complete.applications)(command)
     command = click.option("--profile", "profiles", multiple=True, help="A Compose profile to enable.")(command)
@@ -139,7 +140,10 @@ def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _path_or_here(context: click.Context, parameter: click.Parameter, path: Path | None) -> Path | None:
-    """Only a person gets a default: a script with an empty variable must not deploy whatever is in its directory."""
+    """Return the argument PATH, which defaults to the current directory only in a terminal.
+
+    A script whose variable is empty by mistake must not deploy whatever is in its working directory.
+    """
     if path is not None or context.resilient_parsing:
         return path
     from ..apps.compose import FILE_NAMES
@@ -154,11 +158,12 @@ def _path_or_here(context: click.Context, parameter: click.Parameter, path: Path
 
 
 def _is_for_person() -> bool:
+    """Return whether the output goes to a terminal, rather than to a script."""
     return sys.stdout.isatty()
 
 
 def adopt_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """The options about data that the machines have already."""
+    """Add the options that control whether and from where a command copies data that the machines already have."""
     for option in (
         click.option("--no-adopt", is_flag=True, help="Do not copy data from existing Docker Compose volumes."),
         click.option("--adopt-project", default="", metavar="NAME", help="Copy the volumes of this Compose project."),
@@ -181,7 +186,7 @@ def adopt_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _adopt_choice(choices: dict[str, Any]) -> AdoptOptions:
-    """Take those options out of a command's arguments."""
+    """Remove the options of :func:`adopt_options` from a command's arguments, and return them validated."""
     from ..apps.data import AdoptOptions
 
     chosen = AdoptOptions(
@@ -195,8 +200,11 @@ def _adopt_choice(choices: dict[str, Any]) -> AdoptOptions:
     return chosen
 
 
-def _changes(choices: dict[str, Any]) -> Changes:
-    """Take the options whose effect is stored with the application out of a command's arguments."""
+def _stored_choices(choices: dict[str, Any]) -> Changes:
+    """Remove the options whose effect is stored with the application from a command's arguments, and return them.
+
+    These are ``--route``, ``--omit`` and their opposites. Exit with an error if two concern the same route or service.
+    """
     from fleet.apps import stored_routes
     from fleet.apps.choices import Changes, Choice, ChoiceKey, Kind
 
@@ -236,7 +244,7 @@ def app_convert(path: Path, name: str, out: Path, **choices: Any) -> None:
 
     try:
         conversion.check_target(out)
-        project = compose.read_compose(path, name, origin=out, changes=_changes(choices), **choices)
+        project = compose.read_compose(path, name, origin=out, changes=_stored_choices(choices), **choices)
         conversion.write_folder(project, out)
     except ProjectError as error:
         die(str(error), USAGE)
@@ -260,20 +268,24 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
     from ..apps import loading
     from ..apps.target import Target
 
-    adopt, pushes = _adopt_choice(choices), choices.pop("push", False)
+    adopt = _adopt_choice(choices)
+    pushes = choices.pop("push", False)
     try:
         target = Target.of_options(name, choices.pop("clone", None))
-        project, units = target.load(session, path, changes=_changes(choices), **choices)
+        project, units = target.load(session, path, changes=_stored_choices(choices), **choices)
         release, imported = loading.prepare(
             session, project, units, bool(target.name), dry_run=True, pull=pull, adopt=adopt, pushes=pushes
         )
         release = replace(release, is_clone=target.is_clone)
         plan = session.call(app_verbs.PLAN.of(release))
         plan["warnings"] += data_warnings(session, release)
-    except SystemExit as ended:
+    except SystemExit as ended:  # Status 1 is reserved for a plan with changes, so errors exit with 2.
         raise SystemExit(USAGE if ended.code == FAILED else ended.code) from None
     plan["notes"] = loading.notes(project) + imported + plan.get("notes", [])
-    print_json(plan) if as_json else _show_plan(plan)
+    if as_json:
+        print_json(plan)
+    else:
+        _show_plan(plan)
     if plan["changes"]:
         raise SystemExit(FAILED)
 
@@ -313,19 +325,23 @@ def app_deploy(
     from ..apps import loading
     from ..apps.target import Target
 
-    adopt, no_snapshot = _adopt_choice(choices), choices.pop("no_snapshot", False)
-    backs_up, is_verbose = choices.pop("backup", False), choices.pop("verbose", False)
-    rehearses, tests = choices.pop("rehearse", False), choices.pop("tests", ())
+    adopt = _adopt_choice(choices)
+    no_snapshot = choices.pop("no_snapshot", False)
+    backs_up = choices.pop("backup", False)
+    is_verbose = choices.pop("verbose", False)
+    rehearses = choices.pop("rehearse", False)
+    tests = choices.pop("tests", ())
     allows_incompatible_data = choices.pop("allow_incompatible_data", False)
     if tests and not rehearses:
         die("--test needs --rehearse", USAGE)
     session.waits_for_quorum = True
-    if has_window := choices.pop("maintenance", False):
+    has_window = choices.pop("maintenance", False)
+    if has_window:
         from .app_maintenance import require_windows
 
         require_windows(session)
     target = Target.of_options(name, choices.pop("clone", None))
-    project, units = target.load(session, path, changes=_changes(choices), **choices)
+    project, units = target.load(session, path, changes=_stored_choices(choices), **choices)
     if rehearses:
         from ..apps import rehearsals
 
@@ -348,15 +364,20 @@ def app_deploy(
     if _is_for_person() and not as_json:
         from ..apps.seen_notes import without_seen
 
-        news = without_seen(plan["notes"], session.context, plan["app"])
-        is_first = plan["release"] == 1 and plan["changes"]  # the cache may be from another cluster
-        plan["notes"] = plan["notes"] if is_verbose or is_first else news
-    _release(session, plan, no_block, as_json)
-    if has_window and plan["changes"] and not no_block:  # a script's next request must not get the page
+        unseen_notes = without_seen(plan["notes"], session.context, plan["app"])
+        # A first release shows all notes, because the cache of seen ones may be from another cluster.
+        is_first = plan["release"] == 1 and plan["changes"]
+        if not is_verbose and not is_first:
+            plan["notes"] = unseen_notes
+    _follow_release(session, plan, no_block, as_json)
+    if has_window and plan["changes"] and not no_block:
+        # This waits for the ingresses, so that a script's next request does not get the maintenance page.
         for warning in session.fetch(app_verbs.MAINTENANCE.query(plan["app"])).warnings:
             warn(show.cell(f"warning: {warning}"))
-    if not no_block and (why := left_down(session, plan["app"], is_unchanged=not plan["changes"])):
-        die(show.cell(why), FAILED)
+    if not no_block:
+        problem = left_down(session, plan["app"], is_unchanged=not plan["changes"])
+        if problem:
+            die(show.cell(problem), FAILED)
 
 
 @app.command("rollback")
@@ -400,46 +421,49 @@ def app_rollback(
         from ..apps.rollbacks import begin_with_data
 
         request = DataRollbackArguments(name, to, before, leave, no_keep)
-        _release(session, begin_with_data(session, request, yes), no_block, as_json)
+        _follow_release(session, begin_with_data(session, request, yes), no_block, as_json)
         return
     if before or leave or no_keep:
         die("--before, --leave and --no-keep need --data", USAGE)
     plan = session.call(app_verbs.ROLLBACK(name, to=to))
     if plan["rows"]:
-        _release(session, plan, no_block, as_json)
+        _follow_release(session, plan, no_block, as_json)
         return
+    # A plan without rows means that a release in progress was canceled.
     row = {} if no_block else follow(session, name, plan["release"], is_quiet=True)
-    Answer(
-        plan | {"state": row.get("state", "rolling-back"), "reason": row.get("reason", "")},
-        f"release {plan['release']} of {name} is {'being ' * no_block}rolled back",
-    ).print(as_json)
+    result = plan | {"state": row.get("state", "rolling-back"), "reason": row.get("reason", "")}
+    outcome = "being rolled back" if no_block else "rolled back"
+    Answer(result, f"release {plan['release']} of {name} is {outcome}").print(as_json)
     if row.get("relapse"):
-        die(show.cell(_relapse(row)), FAILED)
+        die(show.cell(_describe_relapse(row)), FAILED)
 
 
-def _relapse(row: dict[str, Any]) -> str:
+def _describe_relapse(row: dict[str, Any]) -> str:
+    """Say that the previous release fails too after a rollback, and what the user can do about it."""
     return f"the old release {row['live']} fails too ({row['relapse']}). {row['way_back']}"
 
 
-def _verdict(survival: dict[str, Any]) -> Iterator[str]:
-    """Each obstacle with its remedy, and then the answer."""
+def _survival_lines(survival: dict[str, Any]) -> Iterator[str]:
+    """Yield the lines that say whether an application survives the loss of a machine, after any obstacles to that."""
     is_checked = survival.get("is_capacity_checked")
     capacity = "the other machines have enough capacity" if is_checked else "spare capacity is not checked"
     reasons = "; ".join(survival["reasons"]) or capacity
-    for obstacle in survival.get("obstacles", ()):  # hosts before 0.6.0 name none
+    for obstacle in survival.get("obstacles", ()):  # Hosts before 0.6.0 do not send this key.
         yield f"obstacle: {show.cell(obstacle['reason'])}"
         yield f"  {show.cell(': '.join(filter(None, (obstacle['remedy'], obstacle['fix']))))}"
     yield show.cell(f"Survives the loss of any one machine: {survival['answer']} ({reasons})")
 
 
 def _show_plan(plan: dict[str, Any]) -> None:
+    """Print a plan: its warnings and notes, a table of the units that change, their diffs, and a summary."""
     for warning in plan["warnings"]:
         warn(warning)
     changed = [row for row in plan["rows"] if row["change"] != "none"]
     for note in plan.get("notes", ()):
         click.echo(note)
-    if plan.get("survival") and (changed or _is_for_person()):  # a script may compare the output of an empty plan
-        for line in _verdict(plan["survival"]):
+    # An empty plan stays short in a pipe, because a script may compare its output.
+    if plan.get("survival") and (changed or _is_for_person()):
+        for line in _survival_lines(plan["survival"]):
             click.echo(line)
     if not changed:
         click.echo(f"nothing to change: {plan['app']} has release {plan['release']}")
@@ -448,44 +472,53 @@ def _show_plan(plan: dict[str, Any]) -> None:
     for row in (row for row in changed if row["diff"]):
         click.echo(f"{row['unit']}:")
         show.diff(row["diff"])
-    same = len(plan["rows"]) - len(changed)
-    click.echo(f"release {plan['release']} of {plan['app']}: {len(changed)} to change, {same} as they are")
+    unchanged = len(plan["rows"]) - len(changed)
+    click.echo(f"release {plan['release']} of {plan['app']}: {len(changed)} to change, {unchanged} as they are")
 
 
 def _is_partly_undone(row: dict[str, Any]) -> bool:
-    """Hosts before 0.6.0 record no cause, and say it only in the reason."""
+    """Return whether the rollback of a failed release was stopped before it was complete.
+
+    Hosts before 0.6.0 record no cause, and show this only in the text of the reason.
+    """
     return bool(row["is_partly_undone"] if row.get("cause") else row["reason"].endswith(ROLLBACK_STOPPED))
 
 
-def _failure(name: str, number: int, row: dict[str, Any]) -> str:
+def _describe_failure(name: str, number: int, row: dict[str, Any]) -> str:
+    """Return the error message for a failed release: why it failed, and what is running now."""
     reason = row["reason"]
     if _is_partly_undone(row):
         return f"release {number} was only partly rolled back: {reason}. {row['way_back']}".removesuffix(". ")
     if row.get("relapse"):
-        return f"release {number} has failed ({reason}), and {_relapse(row)}"
+        return f"release {number} has failed ({reason}), and {_describe_relapse(row)}"
     if row.get("undoes"):
         return f"the rollback has failed: {reason}; 'argosy app status {name}' shows what runs"
-    then = f"{name} has release {row['live']}" if row["live"] else "its units were destroyed"
-    way_back = f". {row['way_back']}" if row["restores"] and row["way_back"] else ""  # an old release has failed
-    return f"release {number} was rolled back, and {then}: {reason}{way_back}"
+    consequence = f"{name} has release {row['live']}" if row["live"] else "its units were destroyed"
+    way_back = f". {row['way_back']}" if row["restores"] and row["way_back"] else ""  # A rollback has failed.
+    return f"release {number} was rolled back, and {consequence}: {reason}{way_back}"
 
 
-def _release(session: ClientSession, plan: dict[str, Any], no_block: bool, as_json: bool) -> None:
-    """Show the plan of a release that has begun, and follow it."""
-    name, number = plan["app"], plan["release"]
+def _follow_release(session: ClientSession, plan: dict[str, Any], no_block: bool, as_json: bool) -> None:
+    """Print the plan of a release that has begun, follow it unless ``no_block`` is set, and print the outcome.
+
+    Exit with status 1 if the release fails.
+    """
+    name = plan["app"]
+    number = plan["release"]
     if not as_json:
         _show_plan(plan)
     row = follow(session, name, number, as_json) if plan["changes"] and not no_block else {}
     state = row.get("state", "deploying" if plan["changes"] else "current")
-    found = sites.of_application(session, name) if state == "current" else []
-    if not as_json and (plan["changes"] or _is_for_person()):  # a script may read the last line of either outcome
-        for line in sites.lines(found):
+    site_list = sites.of_application(session, name) if state == "current" else []
+    # In a pipe, an empty plan prints no addresses, because a script may read the last line.
+    if not as_json and (plan["changes"] or _is_for_person()):
+        for line in sites.lines(site_list):
             click.echo(line)
     if as_json:
-        plan["sites"] = to_builtins(found)
+        plan["sites"] = to_builtins(site_list)
         print_json(plan | {"state": state, "reason": row.get("reason", ""), "relapse": row.get("relapse", "")})
     if state == "failed":
-        die(show.cell(_failure(name, number, row) + about_pull(row["reason"], row.get("cause"))), FAILED)
+        die(show.cell(_describe_failure(name, number, row) + about_pull(row["reason"], row.get("cause"))), FAILED)
     if row and not as_json and row["ended"]:
         click.echo(f"release {number} of {name} is live")
     elif row and not as_json:
@@ -510,18 +543,20 @@ def app_list(session: ClientSession) -> Answer:
 def app_status(session: ClientSession, name: str) -> Answer:
     """Show an application, its services and their units."""
     status = session.call(app_verbs.STATUS(name, sites=True))
-    found = sites.checked(session, status.get("sites", []))
-    sites.note_visitors(session, found)
-    status["sites"], urls = to_builtins(found), [*sites.lines(found), ""] if found else []
-    tables = Table([status], _APP_COLUMNS), Table(status["services"], SERVICE_COLUMNS)
-    instances = Table(status["instances"], show.UNIT_USAGE_COLUMNS)
-    verdict = ["", *_verdict(status["survival"])] if status.get("survival") else []
-    schedules: list[Table | str] = (
-        [Table(status["schedules"], _SCHEDULE_COLUMNS), ""] if status.get("schedules") else []
-    )
-    if status.get("maintenance_advice"):  # hosts before 0.6.0 have no such key
-        urls += [show.cell(status["maintenance_advice"]), ""]
-    return Answer(status, tables[0], "", tables[1], "", *urls, *schedules, instances, *verdict)
+    site_list = sites.checked(session, status.get("sites", []))
+    sites.note_visitors(session, site_list)
+    status["sites"] = to_builtins(site_list)
+    parts: list[Table | str] = [Table([status], _APP_COLUMNS), "", Table(status["services"], SERVICE_COLUMNS), ""]
+    if site_list:
+        parts += [*sites.lines(site_list), ""]
+    if status.get("maintenance_advice"):  # Hosts before 0.6.0 do not send this key.
+        parts += [show.cell(status["maintenance_advice"]), ""]
+    if status.get("schedules"):
+        parts += [Table(status["schedules"], _SCHEDULE_COLUMNS), ""]
+    parts.append(Table(status["instances"], show.UNIT_USAGE_COLUMNS))
+    if status.get("survival"):
+        parts += ["", *_survival_lines(status["survival"])]
+    return Answer(status, *parts)
 
 
 @app.command("routes")
@@ -537,7 +572,8 @@ def app_routes(session: ClientSession, name: str) -> Answer:
 
     from ..apps.deployed import read_deployed
 
-    if (deployed := read_deployed(session, name)) is None:
+    deployed = read_deployed(session, name)
+    if deployed is None:
         die(f"{show.cell(name)} has no live release; 'argosy app list' shows the applications", FAILED)
     rows = to_builtins(stored_routes.listed(name, deployed.texts))
     return Answer(rows, Table(rows, _ROUTE_COLUMNS))
@@ -596,8 +632,12 @@ def app_remove(session: ClientSession, name: str, volumes: bool, secrets: bool, 
     """
     command = app_verbs.REMOVE(name, within=session.timeout, no_block=no_block, volumes=volumes, secrets=secrets)
     answer = session.call(command, session.timeout + 5)
-    lists_ = {key.replace("_", " "): answer[key] for key in ("kept_volumes", "deleted_volumes", "deleted_secrets")}
-    lines = [f"{what}: {', '.join(found)}" for what, found in lists_.items() if found]
+    lines = []
+    for key in ("kept_volumes", "deleted_volumes", "deleted_secrets"):
+        if answer[key]:
+            lines.append(f"{key.replace('_', ' ')}: {', '.join(answer[key])}")
     for unit, repository in answer.get("ended_backups", {}).items():
         lines.append(f"{unit} makes no more backups; those in {repository} are kept")
-    return Answer(answer, f"{name} is {'being ' * (no_block and not volumes and not secrets)}removed", *lines)
+    is_in_progress = no_block and not volumes and not secrets
+    outcome = "being removed" if is_in_progress else "removed"
+    return Answer(answer, f"{name} is {outcome}", *lines)
