@@ -11,6 +11,7 @@ import math
 import signal
 from dataclasses import dataclass, field
 
+from ._restart_policy import restart_delay, should_restart
 from .service_types import (
     ACTIVE,
     FINAL,
@@ -594,45 +595,13 @@ class Service:
         if self.must_restart and self.wanted:
             self._move(Sub.AUTO_RESTART)
             return [Arm(0.0), Changed()]
-        if self._should_restart():
+        if self.wanted and should_restart(self.spec, self.result, self.last_exit):
             self._move(Sub.AUTO_RESTART)
-            delay = self._restart_delay()
+            delay = restart_delay(self.spec, self._auto_restarts)
             self._auto_restarts += 1
             return [Arm(delay), Changed()]
         self._move(self._end_state)
         return [Disarm(), Changed()]
-
-    def _should_restart(self) -> bool:
-        """Return whether the run is followed by a restart, by the table for ``Restart=`` in systemd.service(5)."""
-        spec = self.spec
-        how = self.last_exit
-        if not self.wanted or self.result == "exec-condition":
-            return False
-        if how is not None and how.matches(spec.restart_prevent_exit_status):
-            return False
-        if how is not None and how.matches(spec.restart_force_exit_status):
-            return True
-        causes = {
-            "always": True,
-            "on-success": self.result == "success",
-            "on-failure": self.result != "success",
-            "on-abnormal": self.result not in ("success", "exit-code"),
-            "on-abort": self.result in ("signal", "core-dump"),
-            "on-watchdog": self.result == "watchdog",
-            "no": False,
-        }
-        return causes[spec.restart]
-
-    def _restart_delay(self) -> float:
-        """Return ``RestartSec=``, which grows exponentially to ``RestartMaxDelaySec=`` over ``RestartSteps=``."""
-        first = self.spec.restart_sec
-        last = self.spec.restart_max_delay_sec
-        steps = self.spec.restart_steps
-        if not steps or not math.isfinite(last) or first <= 0 or last <= first:
-            return first
-        if self._auto_restarts >= steps:
-            return last
-        return float(first * (last / first) ** (self._auto_restarts / steps))
 
 
 def seconds_of(microseconds: str) -> float:

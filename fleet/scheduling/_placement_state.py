@@ -1,0 +1,399 @@
+"""The scheduler's picture of the cluster, on which ``placement.py`` decides: machines, units, and which is where."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, MutableMapping
+from dataclasses import dataclass, field
+
+from sortedcontainers import SortedList
+
+from ..network import attachments
+from ..records.machines import Devices
+from ..unitfile.spec import UnitSpec
+from ..volumes.neighbours import Neighbours
+from ..volumes.usage import Links, Volumes
+from .load import Load
+from .members import Members, keep
+from .specs import Specs
+
+#: The maximum number of templates whose machines are cached for ``Spread=``.
+_TEMPLATES_MAX = 4_096
+#: The metadata key that stands for a machine's name in ``Spread=`` and ``Affinity=``.
+MACHINE_KEY = "machine"
+#: The metadata key that is set on the machines that have a copy of the store, which are all but the agents.
+STORE_FACT = "argosy.store"
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """Everything that placement needs to know about one live machine."""
+
+    id: str
+    name: str
+    metadata: tuple[tuple[str, str], ...] = ()
+    #: Whether it has a container engine, or runs containers.
+    has_engine: bool = True
+    #: The engine's version. It is None if that is not known, and empty if the engine does not answer.
+    engine_version: str | None = None
+    architecture: str = ""
+    systemd: str = ""
+    #: What runs its units: ``systemd`` or ``built-in``. It is empty if its version of Argosy does not report that.
+    supervisor: str = ""
+    #: The processors that units may reserve. 0 means that the number is unknown, so there is no limit.
+    cpus: float = 0.0
+    #: The bytes of memory that units may reserve, with the same meaning of 0.
+    memory: int = 0
+    #: Whether it is being drained, and so takes no new units.
+    draining: bool = False
+    #: Whether it has been lost repeatedly, so that other machines are preferred.
+    flapping: bool = False
+    #: Whether its disk is full or failing.
+    cannot_write: bool = False
+    #: When its drain began, in seconds since 1970.
+    drain_since: float = 0.0
+    #: When its drain stops the units that are still there.
+    drain_deadline: float = 0.0
+    #: The state of its private network; see :data:`fleet.network.attachments.READY`.
+    network: str = attachments.READY
+    #: Whether it has a copy of the store, which means that it is not an agent.
+    has_store: bool = False
+    #: Whether it is stopping its units for a reboot or a power-off.
+    shuts_down: bool = False
+    #: Why it cannot mount replicated volumes, or an empty string if it can.
+    cannot_mount: str = ""
+    #: Whether the machine is up, but its host process does not answer.
+    is_stalled: bool = False
+    #: Its devices, such as GPUs, or None if it does not report them.
+    devices: Devices | None = None
+    #: The ports on which its ingress listens, if it runs one.
+    ingress_ports: tuple[int, ...] = ()
+    #: Whether it is known to run only programs for its own architecture.
+    lacks_emulator: bool = False
+    #: The number of addresses that it has for containers with ``.network`` files. 0 means that no limit is known.
+    addresses: int = 0
+
+    @property
+    def facts(self) -> dict[str, str]:
+        """The keys and values that placement rules can test: its name and detected properties, and then its metadata.
+
+        Metadata that an operator has set overrides the others.
+        """
+        detected = {"architecture": self.architecture, "engine": self.engine_version or "", "systemd": self.systemd}
+        detected[STORE_FACT] = "yes" if self.has_store else ""
+        known = {key: value for key, value in detected.items() if value}
+        return {MACHINE_KEY: self.name, **known, **dict(self.metadata)}
+
+
+@dataclass(slots=True)
+class Placements:
+    """The scheduler's picture of the cluster: the machines, the units with their rules, and which unit is where.
+
+    The private fields are indexes that make a choice cheap in a large cluster. Each is built on first use, and then
+    kept up to date by the methods that make changes, so change an instance only through those.
+    """
+
+    machines: dict[str, Candidate] = field(default_factory=dict)
+    units: MutableMapping[str, UnitSpec] = field(default_factory=dict)
+    #: The machines of each unit. Only a global unit has several.
+    where: Members = field(default_factory=dict)
+    #: The units on each machine.
+    on: dict[str, set[str]] = field(default_factory=dict)
+    #: The units that are stopping on each machine, and still use their reservations there.
+    leaving: Members = field(default_factory=dict)
+    #: The machines on which each unit has failed lately. Other machines are preferred.
+    failed_on: dict[str, set[str]] = field(default_factory=dict)
+    volumes: Volumes = field(default_factory=Volumes)
+    #: The time, in seconds since 1970.
+    now: float = 0.0
+    #: Which volumes must be on the same machine, because some unit uses them together.
+    _links: Links | None = None
+    #: The units in each pod.
+    _pods: Members | None = None
+    #: The number of units and the id of each machine, in ascending order.
+    _by_load: SortedList[tuple[int, str]] | None = None
+    #: The units on each machine whose ``Conflicts=`` or ``Replaces=`` restrict which others may run there.
+    _binding: dict[str, set[str]] = field(default_factory=dict)
+    #: The total reservations on each machine.
+    _loads: dict[str, Load] = field(default_factory=dict)
+    #: The volumes of each application, so that they can be kept together.
+    _neighbours: Neighbours | None = None
+    #: The platforms that each image is known to be available for, by application and image.
+    image_platforms: dict[str, dict[str, tuple[str, ...]]] = field(default_factory=dict)
+    #: If this is not None, it collects the units that are placed, removed or given another spec.
+    touched: set[str] | None = None
+    #: The reserved share, the number of units and the id of each machine, in ascending order.
+    _by_share: SortedList[tuple[float, int, str]] | None = None
+    #: The same entries, by the machine's id.
+    _shares: dict[str, tuple[float, int, str]] = field(default_factory=dict)
+    #: The machines whose entries in those two indexes may be out of date.
+    _resized: set[str] = field(default_factory=set)
+    #: The machines that have an instance of each template, and perhaps some that had one.
+    _hosts: dict[str, set[str]] = field(default_factory=dict)
+    #: For each metadata key that ``Spread=`` names, the value of each machine and the number of different values.
+    _domains: dict[str, tuple[dict[str, str], int]] = field(default_factory=dict)
+
+    def rules(self, unit: str) -> UnitSpec | None:
+        """Return a unit's spec for reading its rules, or None if it has none.
+
+        The instances of a template share one spec here, which is cheaper, so it may carry the name of another instance.
+        """
+        units = self.units
+        return units.shared.get(unit) if isinstance(units, Specs) else units.get(unit)
+
+    def prepare(self, machines: Iterable[str]) -> None:
+        """Build the indexes that the first choice among these machines would need, so that it does not take long."""
+        if self._links is None:
+            self._links = Links(self.units.values())
+        self._members_of_pods()
+        self._application_volumes()
+        for machine in machines:
+            self.load(machine)
+            self.binding(machine)
+
+    def forget(self, machine: str) -> None:
+        """Free the memory that is kept for a machine, after it was dropped and its units were removed."""
+        self.on.pop(machine, None)
+        self._loads.pop(machine, None)
+        self._binding.pop(machine, None)
+
+    def place(self, unit: str, machine: str) -> None:
+        """Count a unit as placed on a machine."""
+        here = self.on.setdefault(machine, set())
+        if unit in here:
+            return
+        keep(self.where, unit, machine, True)
+        if self.touched is not None:
+            self.touched.add(unit)
+        if self._by_load is not None and machine in self.machines:
+            self._by_load.discard((len(here), machine))
+            self._by_load.add((len(here) + 1, machine))
+        here.add(unit)
+        self._note_change(unit, machine)
+        if machine in self._loads:
+            self._loads[machine].count(self.rules(unit), 1)
+        if machine in self._binding and self._constrains_neighbours(unit):
+            self._binding[machine].add(unit)
+
+    def remove(self, unit: str, machine: str) -> None:
+        """Count a unit as gone from a machine."""
+        here = self.on.get(machine, set())
+        if unit not in here:
+            return
+        keep(self.where, unit, machine, False)
+        if self.touched is not None:
+            self.touched.add(unit)
+        if self._by_load is not None and machine in self.machines:
+            self._by_load.discard((len(here), machine))
+            self._by_load.add((len(here) - 1, machine))
+        here.discard(unit)
+        self._note_resized(machine)
+        if machine in self._loads:
+            self._loads[machine].count(self.rules(unit), -1)
+        if machine in self._binding:
+            self._binding[machine].discard(unit)
+
+    def set_machine(self, candidate: Candidate) -> None:
+        """Add or update a machine."""
+        if candidate.id not in self.machines and self._by_load is not None:
+            self._by_load.add((len(self.on.get(candidate.id, ())), candidate.id))
+        self.machines[candidate.id] = candidate
+        self._domains = {}
+        self._note_resized(candidate.id)
+
+    def drop_machine(self, machine: str) -> None:
+        """Remove a machine from the candidates. The caller removes its units separately."""
+        self._domains = {}
+        self._note_resized(machine)
+        if self.machines.pop(machine, None) is not None and self._by_load is not None:
+            self._by_load.discard((len(self.on.get(machine, ())), machine))
+
+    def set_spec(self, unit: str, spec: UnitSpec | None) -> None:
+        """Set a unit's spec, and update the indexes. None means that the unit is gone, or its file cannot be read."""
+        before = self.units.get(unit)
+        if self.touched is not None:
+            self.touched.add(unit)
+        if spec is None:
+            self.units.pop(unit, None)
+        else:
+            self.units[unit] = spec
+        if self._links is not None and before is not None:
+            self._links.remove(before)
+        if self._links is not None and spec is not None:
+            self._links.add(spec)
+        for known, is_member in ((before, False), (spec, True)):
+            if self._neighbours is not None and known is not None:
+                self._neighbours.count(known, 1 if is_member else -1)
+            if self._pods is not None and known is not None and known.container is not None and known.container.pod:
+                keep(self._pods, known.container.pod, unit, is_member)
+        for machine in self.where.get(unit, ()):
+            self._note_change(unit, machine)
+            if machine in self._binding:
+                self._binding[machine].discard(unit)
+                if self._constrains_neighbours(unit):
+                    self._binding[machine].add(unit)
+            if machine in self._loads:
+                self._loads[machine].count(before, -1)
+                self._loads[machine].count(spec, 1)
+
+    def by_load(self) -> Iterable[str]:
+        """Yield the ids of the machines, ordered by their number of units and then by id."""
+        if self._by_load is None or len(self._by_load) != len(self.machines):
+            self._by_load = SortedList((len(self.on.get(machine, ())), machine) for machine in self.machines)
+        for _, machine in self._by_load:  # mypyc would turn a generator expression into a list of all machines.
+            yield machine
+
+    def _note_resized(self, machine: str) -> None:
+        if self._by_share is not None:
+            self._resized.add(machine)
+
+    def _note_change(self, unit: str, machine: str) -> None:
+        """Update the indexes for a unit that is new on a machine, or has got another spec."""
+        self._note_resized(machine)
+        if self._hosts:
+            hosts = self._hosts.get(template_of(self, unit))
+            if hosts is not None:
+                hosts.add(machine)
+
+    def _least_reserved_first(self) -> Iterable[str]:
+        """Yield the machines by their reserved share, then by their number of units, then by id."""
+        order = self._by_share
+        if order is None:
+            order = SortedList()
+            self._by_share = order
+            self._resized = set(self.machines)
+        for machine in self._resized.union(self.leaving):
+            if machine in self._shares:
+                order.remove(self._shares.pop(machine))
+            if machine in self.machines:
+                self._shares[machine] = (
+                    reserved_share(self.machines[machine], self),
+                    len(self.on.get(machine, ())),
+                    machine,
+                )
+                order.add(self._shares[machine])
+        self._resized = set(self.leaving)  # Changes of `leaving` are not reported, so those machines stay suspect.
+        for _, _, machine in order:
+            yield machine
+
+    def _hosts_of(self, template: str) -> set[str]:
+        """Return the machines that have an instance of a template, and perhaps some that had one."""
+        if template not in self._hosts:
+            if len(self._hosts) >= _TEMPLATES_MAX:
+                self._hosts = {}
+            self._hosts[template] = {machine for machine in self.on if template in self.load(machine).instances}
+        return self._hosts[template]
+
+    def _domains_of(self, key: str) -> tuple[dict[str, str], int]:
+        """Return each machine's value of a key, and the number of different values."""
+        if key not in self._domains:
+            values = {machine: candidate.facts.get(key, "") for machine, candidate in self.machines.items()}
+            self._domains[key] = (values, len(set(values.values())))
+        return self._domains[key]
+
+    def linked(self, spec: UnitSpec) -> set[str]:
+        """Return the live machines on which a unit should create its volumes, so that units find all of theirs
+        together.
+        """
+        if not spec.volumes:
+            return {machine for member in self.in_pod(spec) for machine in self.linked(member)}
+        if self._links is None:
+            self._links = Links(self.units.values())
+        return {machine for machine in self._links.machines(spec, self.volumes) if machine in self.machines}
+
+    def beside_application(self, spec: UnitSpec) -> list[str]:
+        """Return the live machines that have, or will have, the other volumes of a unit's application, best first.
+
+        The list is empty for a unit without volumes that tie it to a machine. Machines on which the unit has failed
+        lately are left out.
+        """
+        preferred: list[str] = []
+        wanted_machines = self._application_volumes().machines(spec, self.volumes) if self.volumes.fixed(spec) else []
+        for wanted in wanted_machines:  # Each is the id or the name of a machine.
+            if wanted in self.machines:
+                preferred.append(wanted)
+            else:
+                preferred += [machine for machine, candidate in self.machines.items() if candidate.name == wanted]
+        return [machine for machine in preferred if machine not in self.failed_on.get(spec.name.full, ())]
+
+    def _application_volumes(self) -> Neighbours:
+        if self._neighbours is None:
+            self._neighbours = Neighbours()
+            for spec in self.units.values():
+                self._neighbours.count(spec, 1)
+        return self._neighbours
+
+    def in_pod(self, spec: UnitSpec) -> list[UnitSpec]:
+        """Return the containers of a pod, or an empty list if the unit is not a pod."""
+        if spec.container is None or not spec.container.is_pod:
+            return []
+        members = (self.units[unit] for unit in sorted(self._members_of_pods().get(spec.name.full, ())))
+        return [member for member in members if not member.name.is_template]
+
+    def _members_of_pods(self) -> Members:
+        if self._pods is None:
+            self._pods = {}
+            for unit, other in self.units.items():
+                if other.container is not None and other.container.pod:
+                    keep(self._pods, other.container.pod, unit, True)
+        return self._pods
+
+    def pods_of(self, units: Iterable[str]) -> set[str]:
+        """Return the known pods that these units are members of."""
+        pods: set[str] = set()
+        for unit in units:
+            spec = self.units.get(unit)
+            if spec is not None and spec.container is not None and spec.container.pod in self.units:
+                pods.add(spec.container.pod)
+        return pods
+
+    def binding(self, machine: str) -> set[str]:
+        """Return the units on a machine whose ``Conflicts=`` or ``Replaces=`` restrict which others may run there."""
+        if machine not in self._binding:
+            self._binding[machine] = {unit for unit in self.on.get(machine, ()) if self._constrains_neighbours(unit)}
+        return self._binding[machine]
+
+    def _constrains_neighbours(self, unit: str) -> bool:
+        spec = self.rules(unit)
+        return spec is not None and bool(spec.conflicts or spec.replaces)
+
+    def reserved(self, machine: str, without: Iterable[str] = ()) -> tuple[float, int]:
+        """Return the processors and the bytes of memory that are reserved on a machine.
+
+        Units that are still stopping there are included, and those in ``without`` are not.
+        """
+        load = self.load(machine)
+        here = self.on.get(machine, set())
+        ignored = set(without)
+        cpus = load.cpus
+        memory = load.memory
+        to_add = self.leaving.get(machine, set()) - here - ignored
+        to_subtract = ignored & here
+        for sign, units in ((1, to_add), (-1, to_subtract)):
+            for unit in sorted(units):
+                spec = self.units.get(unit)
+                if spec is not None:
+                    cpus += sign * spec.cpu
+                    memory += sign * spec.memory
+        return cpus, memory
+
+    def load(self, machine: str) -> Load:
+        """Return the total reservations of the units that are placed on a machine."""
+        if machine not in self._loads:
+            load = Load()
+            self._loads[machine] = load
+            for unit in self.on.get(machine, ()):
+                load.count(self.rules(unit), 1)
+        return self._loads[machine]
+
+
+def template_of(state: Placements, unit: str) -> str:
+    """Return the name of a unit's template, or an empty string if it is not an instance or has no spec."""
+    spec = state.rules(unit)
+    return spec.name.template if spec is not None else ""
+
+
+def reserved_share(candidate: Candidate, state: Placements) -> float:
+    """Return the larger of the reserved shares of a machine's processors and memory. An unknown size counts as 0."""
+    cpus, memory = state.reserved(candidate.id)
+    shares = [cpus / candidate.cpus if candidate.cpus else 0.0, memory / candidate.memory if candidate.memory else 0.0]
+    return round(max(shares), 3)
