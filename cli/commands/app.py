@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from msgspec import to_builtins
@@ -13,22 +12,26 @@ from msgspec.structs import replace
 
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import DataRollbackArguments
-from fleet.apps.records import KEEP_MAX, KEEP_MIN, RELEASES_KEPT, ROLLBACK_STOPPED
+from fleet.apps.records import KEEP_MAX, KEEP_MIN, RELEASES_KEPT
 
 from ..apps import sites
 from ..apps.data_checks import data_warnings, incompatible_data_option, require_usable_data
-from ..apps.progress import SERVICE_COLUMNS, about_pull, follow, left_down
+from ..apps.progress import SERVICE_COLUMNS, follow, left_down
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, print_json, warn
 from . import complete
+from ._app_options import (
+    adopt_options,
+    clone_option,
+    pop_adopt_options,
+    pop_stored_choices,
+    project_options,
+    pull_option,
+)
+from ._app_output import describe_relapse, follow_release, show_plan, survival_lines
 from .lazy import LazyGroup
 from .options import answers, as_json_option, lists, no_block_option, no_keep_option, pass_session, tests_option
-
-if TYPE_CHECKING:
-    from fleet.apps.choices import Changes
-
-    from ..apps.data import AdoptOptions
 
 _APP_COLUMNS: show.Columns = [
     ("APP", "app"),
@@ -37,7 +40,6 @@ _APP_COLUMNS: show.Columns = [
     ("HEALTHY", lambda row: f"{row['healthy']}/{row['units']}"),
     ("DETAIL", "detail"),
 ]
-_PLAN_COLUMNS: show.Columns = [("UNIT", "unit"), ("CHANGE", "change"), ("MACHINE", "machine"), ("DETAIL", "reason")]
 _SCHEDULE_COLUMNS: show.Columns = [
     ("JOB", "unit"),
     ("SCHEDULE", "schedule"),
@@ -96,134 +98,6 @@ def app() -> None:
     """Deploy applications, and roll them back."""
 
 
-pull_option = click.option("--pull", is_flag=True, help="Pull the latest image for each tag from its registry.")
-
-
-_clone_option = click.option(
-    "--clone",
-    metavar="NAME",
-    help="Use this sealed clone instead of the application; fails unless the clone exists.",
-    shell_complete=complete.applications,
-)
-
-
-def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the argument PATH, and the options that select and adjust a project, to a command that reads one."""
-    text = "The application's name; default: the project's name."
-    command = click.option("--name", default="", help=text, shell_complete=complete.applications)(command)
-    command = click.option("--profile", "profiles", multiple=True, help="A Compose profile to enable.")(command)
-    text = "Create routes from Traefik labels, or remove the routes that were created from them."
-    command = click.option("--adopt-routes/--no-adopt-routes", default=None, help=text)(command)
-    for flag, name, metavar, text in (
-        ("--no-omit", "included", "SERVICE", "Run a service again that --omit has left out."),
-        ("--omit", "omitted", "SERVICE", "Leave out a service, such as Traefik, in this and later deployments."),
-        ("--no-route", "removed_routes", "ROUTE", "Remove a route that --route has stored."),
-        (
-            "--route",
-            "routes",
-            "SERVICE=ROUTE",
-            "Give a service a route, like web=shop.example.com or db=tcp:5432, in this and later deployments.",
-        ),
-    ):
-        command = click.option(flag, name, multiple=True, metavar=metavar, help=text)(command)
-    for names, text in (
-        (("--env-file", "env_files"), "Read the variables for the Compose file from this file instead of .env."),
-        (
-            ("--file", "-f", "files"),
-            "A Compose file to merge into PATH; if PATH is a folder, it is read instead of the default files there.",
-        ),
-    ):
-        file = click.Path(exists=True, dir_okay=False, path_type=Path)
-        command = click.option(*names, multiple=True, type=file, help=text)(command)
-    path = click.Path(exists=True, path_type=Path)
-    return click.argument("path", type=path, required=False, callback=_path_or_here)(command)
-
-
-def _path_or_here(context: click.Context, parameter: click.Parameter, path: Path | None) -> Path | None:
-    """Return the argument PATH, which defaults to the current directory only in a terminal.
-
-    A script whose variable is empty by mistake must not deploy whatever is in its working directory.
-    """
-    if path is not None or context.resilient_parsing:
-        return path
-    from ..apps.compose import FILE_NAMES
-
-    if not _is_for_person():
-        raise click.MissingParameter(ctx=context, param=parameter, param_hint="'PATH'")
-    if not context.params.get("files") and not any(Path(name).is_file() for name in FILE_NAMES):
-        raise click.UsageError(
-            f"there is no {FILE_NAMES[0]} in the current directory; give the project's PATH", context
-        )
-    return Path()
-
-
-def _is_for_person() -> bool:
-    """Return whether the output goes to a terminal, rather than to a script."""
-    return sys.stdout.isatty()
-
-
-def adopt_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the options that control whether and from where a command copies data that the machines already have."""
-    for option in (
-        click.option("--no-adopt", is_flag=True, help="Do not copy data from existing Docker Compose volumes."),
-        click.option("--adopt-project", default="", metavar="NAME", help="Copy the volumes of this Compose project."),
-        click.option(
-            "--adopt-from",
-            multiple=True,
-            metavar="MACHINE",
-            shell_complete=complete.machines,
-            help="Adopt existing data only from this machine; repeatable.",
-        ),
-        click.option(
-            "--adopt-path",
-            multiple=True,
-            metavar="DIR",
-            help="Copy this host path into a volume, and mount that in this and all later releases; repeatable.",
-        ),
-    ):
-        command = option(command)
-    return command
-
-
-def _adopt_choice(choices: dict[str, Any]) -> AdoptOptions:
-    """Remove the options of :func:`adopt_options` from a command's arguments, and return them validated."""
-    from ..apps.data import AdoptOptions
-
-    chosen = AdoptOptions(
-        choices.pop("adopt_from", ()),
-        choices.pop("adopt_project", ""),
-        choices.pop("no_adopt", False),
-        choices.pop("adopt_path", ()),
-    )
-    if chosen.project and chosen.is_declined:
-        die("--adopt-project and --no-adopt exclude each other", USAGE)
-    return chosen
-
-
-def _stored_choices(choices: dict[str, Any]) -> Changes:
-    """Remove the options whose effect is stored with the application from a command's arguments, and return them.
-
-    These are ``--route``, ``--omit`` and their opposites. Exit with an error if two concern the same route or service.
-    """
-    from fleet.apps import stored_routes
-    from fleet.apps.choices import Changes, Choice, ChoiceKey, Kind
-
-    added: list[Choice] = []
-    removed: list[ChoiceKey] = []
-    for option in choices.pop("routes", ()):
-        try:
-            added.append(stored_routes.choice_of(option))
-        except ValueError as error:
-            die(f"--route {show.cell(option[:200])}: {error}", USAGE)
-    removed += map(stored_routes.key_of, choices.pop("removed_routes", ()))
-    added += (Choice(Kind.OMISSION, service) for service in choices.pop("omitted", ()))
-    removed += ((Kind.OMISSION.value, service) for service in choices.pop("included", ()))
-    keys = [*(choice.key for choice in set(added)), *set(removed)]
-    for kind, subject in {key for key in keys if keys.count(key) > 1}:
-        die(f"two options concern the {kind} {subject}; give only one", USAGE)
-    return Changes(tuple(added), tuple(removed))
-
-
 @app.command("convert")
 @project_options
 @click.option(
@@ -244,7 +118,7 @@ def app_convert(path: Path, name: str, out: Path, **choices: Any) -> None:
 
     try:
         conversion.check_target(out)
-        project = compose.read_compose(path, name, origin=out, changes=_stored_choices(choices), **choices)
+        project = compose.read_compose(path, name, origin=out, changes=pop_stored_choices(choices), **choices)
         conversion.write_folder(project, out)
     except ProjectError as error:
         die(str(error), USAGE)
@@ -254,7 +128,7 @@ def app_convert(path: Path, name: str, out: Path, **choices: Any) -> None:
 
 @app.command("plan")
 @project_options
-@_clone_option
+@clone_option
 @adopt_options
 @pull_option
 @click.option("--push", is_flag=True, help="Also push built and local images now, so that `deploy` does not have to.")
@@ -268,11 +142,11 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
     from ..apps import loading
     from ..apps.target import Target
 
-    adopt = _adopt_choice(choices)
+    adopt = pop_adopt_options(choices)
     pushes = choices.pop("push", False)
     try:
         target = Target.of_options(name, choices.pop("clone", None))
-        project, units = target.load(session, path, changes=_stored_choices(choices), **choices)
+        project, units = target.load(session, path, changes=pop_stored_choices(choices), **choices)
         release, imported = loading.prepare(
             session, project, units, bool(target.name), dry_run=True, pull=pull, adopt=adopt, pushes=pushes
         )
@@ -285,14 +159,14 @@ def app_plan(session: ClientSession, /, path: Path, name: str, pull: bool, as_js
     if as_json:
         print_json(plan)
     else:
-        _show_plan(plan)
+        show_plan(plan)
     if plan["changes"]:
         raise SystemExit(FAILED)
 
 
 @app.command("deploy")
 @project_options
-@_clone_option
+@clone_option
 @adopt_options
 @pull_option
 @click.option("--no-snapshot", is_flag=True, help="Do not snapshot replicated volumes before deploying.")
@@ -325,7 +199,7 @@ def app_deploy(
     from ..apps import loading
     from ..apps.target import Target
 
-    adopt = _adopt_choice(choices)
+    adopt = pop_adopt_options(choices)
     no_snapshot = choices.pop("no_snapshot", False)
     backs_up = choices.pop("backup", False)
     is_verbose = choices.pop("verbose", False)
@@ -341,7 +215,7 @@ def app_deploy(
 
         require_windows(session)
     target = Target.of_options(name, choices.pop("clone", None))
-    project, units = target.load(session, path, changes=_stored_choices(choices), **choices)
+    project, units = target.load(session, path, changes=pop_stored_choices(choices), **choices)
     if rehearses:
         from ..apps import rehearsals
 
@@ -359,9 +233,9 @@ def app_deploy(
 
             release = replace(release, backed_up=back_up_now(session, project.name))
         plan = session.call(app_verbs.DEPLOY.of(release))
-    notes = loading.notes(project) if as_json or _is_for_person() else loading.merged_notes(project)
+    notes = loading.notes(project) if as_json or show.is_for_person() else loading.merged_notes(project)
     plan["notes"] = notes + imported + plan.get("notes", [])
-    if _is_for_person() and not as_json:
+    if show.is_for_person() and not as_json:
         from ..apps.seen_notes import without_seen
 
         unseen_notes = without_seen(plan["notes"], session.context, plan["app"])
@@ -369,7 +243,7 @@ def app_deploy(
         is_first = plan["release"] == 1 and plan["changes"]
         if not is_verbose and not is_first:
             plan["notes"] = unseen_notes
-    _follow_release(session, plan, no_block, as_json)
+    follow_release(session, plan, no_block, as_json)
     if has_window and plan["changes"] and not no_block:
         # This waits for the ingresses, so that a script's next request does not get the maintenance page.
         for warning in session.fetch(app_verbs.MAINTENANCE.query(plan["app"])).warnings:
@@ -421,13 +295,13 @@ def app_rollback(
         from ..apps.rollbacks import begin_with_data
 
         request = DataRollbackArguments(name, to, before, leave, no_keep)
-        _follow_release(session, begin_with_data(session, request, yes), no_block, as_json)
+        follow_release(session, begin_with_data(session, request, yes), no_block, as_json)
         return
     if before or leave or no_keep:
         die("--before, --leave and --no-keep need --data", USAGE)
     plan = session.call(app_verbs.ROLLBACK(name, to=to))
     if plan["rows"]:
-        _follow_release(session, plan, no_block, as_json)
+        follow_release(session, plan, no_block, as_json)
         return
     # A plan without rows means that a release in progress was canceled.
     row = {} if no_block else follow(session, name, plan["release"], is_quiet=True)
@@ -435,96 +309,7 @@ def app_rollback(
     outcome = "being rolled back" if no_block else "rolled back"
     Answer(result, f"release {plan['release']} of {name} is {outcome}").print(as_json)
     if row.get("relapse"):
-        die(show.cell(_describe_relapse(row)), FAILED)
-
-
-def _describe_relapse(row: dict[str, Any]) -> str:
-    """Say that the previous release fails too after a rollback, and what the user can do about it."""
-    return f"the old release {row['live']} fails too ({row['relapse']}). {row['way_back']}"
-
-
-def _survival_lines(survival: dict[str, Any]) -> Iterator[str]:
-    """Yield the lines that say whether an application survives the loss of a machine, after any obstacles to that."""
-    is_checked = survival.get("is_capacity_checked")
-    capacity = "the other machines have enough capacity" if is_checked else "spare capacity is not checked"
-    reasons = "; ".join(survival["reasons"]) or capacity
-    for obstacle in survival.get("obstacles", ()):  # Hosts before 0.6.0 do not send this key.
-        yield f"obstacle: {show.cell(obstacle['reason'])}"
-        yield f"  {show.cell(': '.join(filter(None, (obstacle['remedy'], obstacle['fix']))))}"
-    yield show.cell(f"Survives the loss of any one machine: {survival['answer']} ({reasons})")
-
-
-def _show_plan(plan: dict[str, Any]) -> None:
-    """Print a plan: its warnings and notes, a table of the units that change, their diffs, and a summary."""
-    for warning in plan["warnings"]:
-        warn(warning)
-    changed = [row for row in plan["rows"] if row["change"] != "none"]
-    for note in plan.get("notes", ()):
-        click.echo(note)
-    # An empty plan stays short in a pipe, because a script may compare its output.
-    if plan.get("survival") and (changed or _is_for_person()):
-        for line in _survival_lines(plan["survival"]):
-            click.echo(line)
-    if not changed:
-        click.echo(f"nothing to change: {plan['app']} has release {plan['release']}")
-        return
-    show.table(changed, _PLAN_COLUMNS)
-    for row in (row for row in changed if row["diff"]):
-        click.echo(f"{row['unit']}:")
-        show.diff(row["diff"])
-    unchanged = len(plan["rows"]) - len(changed)
-    click.echo(f"release {plan['release']} of {plan['app']}: {len(changed)} to change, {unchanged} as they are")
-
-
-def _is_partly_undone(row: dict[str, Any]) -> bool:
-    """Return whether the rollback of a failed release was stopped before it was complete.
-
-    Hosts before 0.6.0 record no cause, and show this only in the text of the reason.
-    """
-    return bool(row["is_partly_undone"] if row.get("cause") else row["reason"].endswith(ROLLBACK_STOPPED))
-
-
-def _describe_failure(name: str, number: int, row: dict[str, Any]) -> str:
-    """Return the error message for a failed release: why it failed, and what is running now."""
-    reason = row["reason"]
-    if _is_partly_undone(row):
-        return f"release {number} was only partly rolled back: {reason}. {row['way_back']}".removesuffix(". ")
-    if row.get("relapse"):
-        return f"release {number} has failed ({reason}), and {_describe_relapse(row)}"
-    if row.get("undoes"):
-        return f"the rollback has failed: {reason}; 'argosy app status {name}' shows what runs"
-    consequence = f"{name} has release {row['live']}" if row["live"] else "its units were destroyed"
-    way_back = f". {row['way_back']}" if row["restores"] and row["way_back"] else ""  # A rollback has failed.
-    return f"release {number} was rolled back, and {consequence}: {reason}{way_back}"
-
-
-def _follow_release(session: ClientSession, plan: dict[str, Any], no_block: bool, as_json: bool) -> None:
-    """Print the plan of a release that has begun, follow it unless ``no_block`` is set, and print the outcome.
-
-    Exit with status 1 if the release fails.
-    """
-    name = plan["app"]
-    number = plan["release"]
-    if not as_json:
-        _show_plan(plan)
-    row = follow(session, name, number, as_json) if plan["changes"] and not no_block else {}
-    state = row.get("state", "deploying" if plan["changes"] else "current")
-    site_list = sites.of_application(session, name) if state == "current" else []
-    # In a pipe, an empty plan prints no addresses, because a script may read the last line.
-    if not as_json and (plan["changes"] or _is_for_person()):
-        for line in sites.lines(site_list):
-            click.echo(line)
-    if as_json:
-        plan["sites"] = to_builtins(site_list)
-        print_json(plan | {"state": state, "reason": row.get("reason", ""), "relapse": row.get("relapse", "")})
-    if state == "failed":
-        die(show.cell(_describe_failure(name, number, row) + about_pull(row["reason"], row.get("cause"))), FAILED)
-    if row and not as_json and row["ended"]:
-        click.echo(f"release {number} of {name} is live")
-    elif row and not as_json:
-        promote = " and ".join(f"'argosy unit rollout {unit} promote'" for unit in row["canaries"])
-        click.echo(f"release {number} of {name} has healthy canaries: continue with {promote},")
-        click.echo(f"or roll it back with 'argosy app rollback {name}'")
+        die(show.cell(describe_relapse(row)), FAILED)
 
 
 @app.command("list")
@@ -555,7 +340,7 @@ def app_status(session: ClientSession, name: str) -> Answer:
         parts += [Table(status["schedules"], _SCHEDULE_COLUMNS), ""]
     parts.append(Table(status["instances"], show.UNIT_USAGE_COLUMNS))
     if status.get("survival"):
-        parts += ["", *_survival_lines(status["survival"])]
+        parts += ["", *survival_lines(status["survival"])]
     return Answer(status, *parts)
 
 

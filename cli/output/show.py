@@ -76,6 +76,11 @@ class Answer:
             raise SystemExit(self.status)
 
 
+def is_for_person() -> bool:
+    """Return whether the output goes to a terminal, rather than to a script."""
+    return sys.stdout.isatty()
+
+
 def diff(changes: Iterable[str]) -> None:
     """Print the lines of a unified diff, with colours in a terminal."""
     for line in changes:

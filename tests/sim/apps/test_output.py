@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from cli.commands import app
+from cli.output import show
+from cli.session import die
 from fleet.ingress.records import CONFIG, IngressConfig
 from kernel.host_port import host_of
 from runners.sim.processes import SimHandle
@@ -35,7 +36,7 @@ def shell() -> Iterator[Shell]:
 
 @pytest.fixture
 def terminal(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(app, "_is_for_person", lambda: True)
+    monkeypatch.setattr(show, "is_for_person", lambda: True)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
 
 
@@ -109,8 +110,8 @@ def test_only_a_person_gets_the_current_directory_as_the_default(
 ) -> None:
     (tmp_path / "compose.yaml").touch()
     assert "Missing argument 'PATH'" in shell.run("app", "deploy", cwd=tmp_path).stderr
-    monkeypatch.setattr(app, "_is_for_person", lambda: True)
-    monkeypatch.setattr("cli.apps.loading.load", lambda path, *_, **__: app.die(f"read {path.resolve()}", 7))
+    monkeypatch.setattr(show, "is_for_person", lambda: True)
+    monkeypatch.setattr("cli.apps.loading.load", lambda path, *_, **__: die(f"read {path.resolve()}", 7))
     assert f"read {tmp_path}" in shell.run("app", "deploy", cwd=tmp_path).stderr
     assert "no compose.yaml" in shell.run("app", "deploy", cwd=project(tmp_path)).stderr
 
@@ -127,7 +128,7 @@ def test_a_terminal_shows_new_notes_and_all_warnings(
     assert json.loads(shell.ok("app", "deploy", folder, "--json"))["notes"] == notes
     shell.ok("app", "remove", "shop")
     assert "note: old" in shell.ok("app", "deploy", folder), "a first release, perhaps on another cluster"
-    monkeypatch.setattr(app, "_is_for_person", lambda: False)
+    monkeypatch.setattr(show, "is_for_person", lambda: False)
     monkeypatch.setattr("cli.apps.loading.merged_notes", lambda _: ["note: old"])
     assert "note: old" in shell.ok("app", "deploy", folder)
 

@@ -1,0 +1,141 @@
+"""The options that ``app convert``, ``app plan`` and ``app deploy`` share, and their conversion into typed values."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from ..output import show
+from ..session import USAGE, die
+from . import complete
+
+if TYPE_CHECKING:
+    from fleet.apps.choices import Changes
+
+    from ..apps.data import AdoptOptions
+
+
+pull_option = click.option("--pull", is_flag=True, help="Pull the latest image for each tag from its registry.")
+
+
+clone_option = click.option(
+    "--clone",
+    metavar="NAME",
+    help="Use this sealed clone instead of the application; fails unless the clone exists.",
+    shell_complete=complete.applications,
+)
+
+
+def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add the argument PATH, and the options that select and adjust a project, to a command that reads one."""
+    text = "The application's name; default: the project's name."
+    command = click.option("--name", default="", help=text, shell_complete=complete.applications)(command)
+    command = click.option("--profile", "profiles", multiple=True, help="A Compose profile to enable.")(command)
+    text = "Create routes from Traefik labels, or remove the routes that were created from them."
+    command = click.option("--adopt-routes/--no-adopt-routes", default=None, help=text)(command)
+    for flag, name, metavar, text in (
+        ("--no-omit", "included", "SERVICE", "Run a service again that --omit has left out."),
+        ("--omit", "omitted", "SERVICE", "Leave out a service, such as Traefik, in this and later deployments."),
+        ("--no-route", "removed_routes", "ROUTE", "Remove a route that --route has stored."),
+        (
+            "--route",
+            "routes",
+            "SERVICE=ROUTE",
+            "Give a service a route, like web=shop.example.com or db=tcp:5432, in this and later deployments.",
+        ),
+    ):
+        command = click.option(flag, name, multiple=True, metavar=metavar, help=text)(command)
+    for names, text in (
+        (("--env-file", "env_files"), "Read the variables for the Compose file from this file instead of .env."),
+        (
+            ("--file", "-f", "files"),
+            "A Compose file to merge into PATH; if PATH is a folder, it is read instead of the default files there.",
+        ),
+    ):
+        file = click.Path(exists=True, dir_okay=False, path_type=Path)
+        command = click.option(*names, multiple=True, type=file, help=text)(command)
+    path = click.Path(exists=True, path_type=Path)
+    return click.argument("path", type=path, required=False, callback=_path_or_here)(command)
+
+
+def _path_or_here(context: click.Context, parameter: click.Parameter, path: Path | None) -> Path | None:
+    """Return the argument PATH, which defaults to the current directory only in a terminal.
+
+    A script whose variable is empty by mistake must not deploy whatever is in its working directory.
+    """
+    if path is not None or context.resilient_parsing:
+        return path
+    from ..apps.compose import FILE_NAMES
+
+    if not show.is_for_person():
+        raise click.MissingParameter(ctx=context, param=parameter, param_hint="'PATH'")
+    if not context.params.get("files") and not any(Path(name).is_file() for name in FILE_NAMES):
+        raise click.UsageError(
+            f"there is no {FILE_NAMES[0]} in the current directory; give the project's PATH", context
+        )
+    return Path()
+
+
+def adopt_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add the options that control whether and from where a command copies data that the machines already have."""
+    for option in (
+        click.option("--no-adopt", is_flag=True, help="Do not copy data from existing Docker Compose volumes."),
+        click.option("--adopt-project", default="", metavar="NAME", help="Copy the volumes of this Compose project."),
+        click.option(
+            "--adopt-from",
+            multiple=True,
+            metavar="MACHINE",
+            shell_complete=complete.machines,
+            help="Adopt existing data only from this machine; repeatable.",
+        ),
+        click.option(
+            "--adopt-path",
+            multiple=True,
+            metavar="DIR",
+            help="Copy this host path into a volume, and mount that in this and all later releases; repeatable.",
+        ),
+    ):
+        command = option(command)
+    return command
+
+
+def pop_adopt_options(choices: dict[str, Any]) -> AdoptOptions:
+    """Remove the options of :func:`adopt_options` from a command's arguments, and return them validated."""
+    from ..apps.data import AdoptOptions
+
+    chosen = AdoptOptions(
+        choices.pop("adopt_from", ()),
+        choices.pop("adopt_project", ""),
+        choices.pop("no_adopt", False),
+        choices.pop("adopt_path", ()),
+    )
+    if chosen.project and chosen.is_declined:
+        die("--adopt-project and --no-adopt exclude each other", USAGE)
+    return chosen
+
+
+def pop_stored_choices(choices: dict[str, Any]) -> Changes:
+    """Remove the options whose effect is stored with the application from a command's arguments, and return them.
+
+    These are ``--route``, ``--omit`` and their opposites. Exit with an error if two concern the same route or service.
+    """
+    from fleet.apps import stored_routes
+    from fleet.apps.choices import Changes, Choice, ChoiceKey, Kind
+
+    added: list[Choice] = []
+    removed: list[ChoiceKey] = []
+    for option in choices.pop("routes", ()):
+        try:
+            added.append(stored_routes.choice_of(option))
+        except ValueError as error:
+            die(f"--route {show.cell(option[:200])}: {error}", USAGE)
+    removed += map(stored_routes.key_of, choices.pop("removed_routes", ()))
+    added += (Choice(Kind.OMISSION, service) for service in choices.pop("omitted", ()))
+    removed += ((Kind.OMISSION.value, service) for service in choices.pop("included", ()))
+    keys = [*(choice.key for choice in set(added)), *set(removed)]
+    for kind, subject in {key for key in keys if keys.count(key) > 1}:
+        die(f"two options concern the {kind} {subject}; give only one", USAGE)
+    return Changes(tuple(added), tuple(removed))
