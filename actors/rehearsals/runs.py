@@ -11,9 +11,9 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from fleet.apps import failed_images
+from fleet.apps import failed_images, maintenance
 from fleet.apps.backups.catalog import IMAGE, AppBackup
-from fleet.apps.records import Contents, release_key
+from fleet.apps.records import APPS, AppRecord, Contents, release_key
 from fleet.apps.rehearsals import updates
 from fleet.apps.rehearsals.comparison import Subject
 from fleet.apps.rehearsals.records import CANDIDATES, Candidate, DataHold, Outcome, Proof, Purpose, Rehearsals, Verdict
@@ -200,14 +200,24 @@ async def _follow_release(work: RunWork) -> Ended:
         if release is None or (release.ended and not release.reason):
             return Ended(Outcome.LIVE, "", rejects=used_images)
         if release.ended:
-            if status.maintenance_advice:
-                work.note(*status.maintenance_advice.split(". "))  # A note is cut to one line.
+            if status.maintenance is not None:
+                await _note_open_window(work)
             work.run = replace(work.run, relapse=one_line(names.shortened(release.relapse)))
             rejects = used_images if _rejects_images(release) else None
             return Ended(Outcome.ROLLED_BACK, release.reason, rejects=rejects)
         canary = next((row.unit for row in status.services if row.state == "canary"), "")
         if canary:
             await work.step(f"the canaries are healthy; continue with 'argosy unit rollout {canary} promote'")
+
+
+async def _note_open_window(work: RunWork) -> None:
+    """Add to the report why the application is still in maintenance, and what to do about it.
+
+    Each item of the advice gets its own note, because notes are limited in length.
+    """
+    item = await work.read(key_of(APPS, work.name))  # The actor's mirror may not have the end of the release yet.
+    if item is not None:
+        work.note(*maintenance.advice_items(work.name, AppRecord.load(item.value), work.wall()))
 
 
 def _rejects_images(release: ReleaseRow) -> bool:

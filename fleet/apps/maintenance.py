@@ -90,15 +90,28 @@ def off_command(name: str) -> str:
 
 
 def advice(name: str, record: AppRecord, now: float) -> str:
-    """Say why the window is open and how to close it; the text is empty if it is closed."""
-    if (window := record.window) is None:
-        return ""
+    """Say in one text why the window is open and how to close it; the text is empty if it is closed."""
+    return ". ".join(advice_items(name, record, now))
+
+
+def advice_items(name: str, record: AppRecord, now: float) -> list[str]:
+    """Return why the window is open, followed by each thing that the user can do, with its command.
+
+    The items have no final period. The list is empty if the window is closed.
+    """
+    window = record.window
+    if window is None:
+        return []
     if not is_left_open(record):
-        return f"{name} is in maintenance, and its routes answer 503; '{off_command(name)}' ends that"
-    text = f"{name} stays in maintenance, because release {window.migration} may have changed the data"
-    if record.releases[-1].failure:
-        sentence, command = way_back.advice(name, record, now)
-        stop = shlex.join(["argosy", "app", "stop", name])
-        workers = f"Meanwhile the old release's workers run again, unless you run '{stop}'"
-        return f"{text}. {sentence}: '{command}'. Then run '{off_command(name)}'. {workers}"
-    return f"{text}. If the data fits release {record.current}, run '{off_command(name)}'"
+        return [f"{name} is in maintenance, and its routes answer 503; '{off_command(name)}' ends that"]
+    reason = f"{name} stays in maintenance, because release {window.migration} may have changed the data"
+    if not record.releases[-1].failure:
+        return [reason, f"If the data fits release {record.current}, run '{off_command(name)}'"]
+    sentence, command = way_back.advice(name, record, now)
+    stop = shlex.join(["argosy", "app", "stop", name])
+    return [
+        reason,
+        f"{sentence}: '{command}'",
+        f"Then run '{off_command(name)}'",
+        f"Meanwhile the old release's workers run again, unless you run '{stop}'",
+    ]

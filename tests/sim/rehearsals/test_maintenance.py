@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from fleet.apps.records import APPS, AppRecord
+from fleet.apps.rehearsals.records import REHEARSALS, Rehearsals
 
 from .theatre import JOB, TEST, URL, container, theatre
 
@@ -50,3 +51,19 @@ def test_the_plan_says_that_a_backup_precedes_the_window(theatre):
     ]
     plan = theatre.ask("app.plan", {"name": "shop", "files": files, "maintenance": True, "backed_up": "later"})
     assert "run 'argosy app maintenance on shop' before you deploy" in str(plan["notes"])
+
+
+def test_the_advice_of_an_open_window_becomes_notes_that_each_keep_their_command(theatre):
+    theatre.crashes = lambda unit, version: unit == "shop-migrate.service"
+    theatre.write(migrate=container(more=JOB), web=container(more="[Unit]\nAfter=migrate.service\n"))
+    theatre.app("deploy", "--rehearse", "--maintenance", "--no-block")
+    theatre.wait(lambda: window(theatre) is not None, 200)
+    theatre.await_tidy()
+    stored = theatre.fleet.leader().host.raft.view.store.live[REHEARSALS + b"shop"].value
+    assert Rehearsals.load(stored).runs[-1].report.notes[-4:] == (
+        "shop stays in maintenance, because release 2 may have changed the data",
+        "There is no snapshot to return to. Deploy a version that works with the data as it is, or restore a backup: "
+        "'argosy app backups shop'",
+        "Then run 'argosy app maintenance off shop'",
+        "Meanwhile the old release's workers run again, unless you run 'argosy app stop shop'",
+    )
