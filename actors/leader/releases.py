@@ -115,6 +115,8 @@ class Releases(IndexedActor):
         self._unplaced: dict[str, str] = {}
         # The start time of the release whose maintenance page all ingresses have confirmed, by application.
         self._page_confirmed: dict[str, float] = {}
+        # The ingresses that have confirmed so far, by application, the release's start time and the window's state.
+        self._confirmations: dict[tuple[str, float, bool], set[str]] = {}
         # The unplaced units that wait for a machine or a volume to come back. They fail only at their deadline.
         self._stranded: set[str] = set()
         # The units that are still on a machine that they have to leave.
@@ -206,7 +208,9 @@ class Releases(IndexedActor):
         if self._page_confirmed.get(name) == began:
             return
         is_on = record.window is not None  # A person may have closed the window in the meantime.
-        if not await lagging_ingresses(self, self._router, self._machine, name, is_on):
+        self._confirmations.pop((name, began, not is_on), None)
+        confirmed = self._confirmations.setdefault((name, began, is_on), set())
+        if not await lagging_ingresses(self, self._router, self._machine, name, is_on, confirmed):
             self._page_confirmed[name] = began
 
     async def reconcile(self) -> Round:
@@ -214,6 +218,7 @@ class Releases(IndexedActor):
         self._fetches = {key: fetches for key, fetches in self._fetches.items() if key[0] in self._deploying}
         self._troubled_since = {name: units for name, units in self._troubled_since.items() if name in self._deploying}
         self._page_confirmed = {name: began for name, began in self._page_confirmed.items() if name in self._deploying}
+        self._confirmations = {key: ids for key, ids in self._confirmations.items() if key[0] in self._deploying}
         self._check_stopping()
         if self._unchecked:  # No decision is made until it is known which units are stopping.
             return Round(again_s=0.0)

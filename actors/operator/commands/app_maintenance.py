@@ -22,7 +22,7 @@ from ..verbs.ingress import CheckMaintenanceArguments
 from .app_records import catch_up, contents, find_app, unchanged
 from .edits import EDIT_TRIES
 
-#: The most routes that a warning names.
+#: The most routes or machines that a warning names.
 _NAMED_MAX = 5
 #: Seconds for which the command waits for the ingresses, and between two questions to them.
 _FOLLOW_S = 8.0
@@ -50,13 +50,18 @@ async def set_maintenance(call: Call, args: MaintenanceArguments) -> Maintenance
 async def _await_ingresses(call: Call, name: str, is_on: bool) -> list[str]:
     """Wait until the ingresses have followed the window, and warn of those that have not."""
     deadline = call.actor.now() + _FOLLOW_S
-    while lagging := await lagging_ingresses(call.actor, call.host.router, call.host.machine, name, is_on):
+    confirmed: set[str] = set()
+    while True:
+        lagging = await lagging_ingresses(call.actor, call.host.router, call.host.machine, name, is_on, confirmed)
+        if not lagging:
+            return []
         if call.actor.now() > deadline:
             machines = ", ".join(sorted(map(call.fleet.machine_name, lagging))[:_NAMED_MAX])
+            if len(lagging) > _NAMED_MAX:
+                machines += f" and {len(lagging) - _NAMED_MAX} more"
             doing = "pass requests on" if is_on else "answer with the maintenance page"
             return [f"the ingress of {machines} may still {doing}; see 'argosy ingress list'"]
         await call.actor.sleep(_POLL_S)
-    return []
 
 
 async def check_here(call: Call, args: CheckMaintenanceArguments) -> bool:

@@ -9,6 +9,8 @@ from actors.replica.messages import Propose
 from brain import commands
 from fleet.apps.records import APPS, AppRecord
 from fleet.ingress.maintenance_page import PAGE_BYTES_MAX, MaintenancePage
+from fleet.ingress.records import SERVING
+from fleet.records import key_of
 from fleet.troubles import maintenance as troubles
 from kernel.sim import Faults, World
 
@@ -135,6 +137,14 @@ def test_the_command_returns_when_the_ingress_has_followed_or_names_it(site):
     site.stage.proxies["m1"].error = "HAProxy is busy"
     (warning,) = site.stage.ask("app.maintenance", name="shop", is_on=False)["warnings"]
     assert "m1 may still answer with the maintenance page" in warning and not site.record().window
+
+
+def test_the_warning_counts_the_ingresses_that_it_does_not_name(site):
+    for number in range(40):
+        site.fleet.leader().host.raft.ask(Propose(commands.put(key_of(SERVING, f"lost{number}"), b"")), block=False)
+    site.stage.wait(lambda: len(site.stage.stored(SERVING)) > 40)
+    (warning,) = site.stage.ask("app.maintenance", name="shop", is_on=True)["warnings"]
+    assert " and 35 more may still pass requests on" in warning and "m1" not in warning
 
 
 @pytest.mark.parametrize("recovers", [True, False])
