@@ -152,8 +152,8 @@ class Releases(IndexedActor):
                 self._relapsed[name] = record
             self._rests_until.pop(name, None)
             if name not in self._deploying:
-                prefix = f"{name}-"
-                self._verdicts = {unit: run for unit, run in self._verdicts.items() if not unit.startswith(prefix)}
+                app_prefix = f"{name}-"
+                self._verdicts = {unit: run for unit, run in self._verdicts.items() if not unit.startswith(app_prefix)}
         elif key.startswith(UNITS):
             self._on_unit_changed(name_in(UNITS, key))
         elif key.startswith(DONE):

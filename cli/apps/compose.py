@@ -168,10 +168,7 @@ def read_translator(
         (config, warnings), (written, _), (listed, _) = pool.map(lambda run: program.config(options, run), runs)
     known_profiles = listed.decode().split()
     active_profiles = _active_profiles(config)
-    unknown = [profile for profile in profiles if profile not in (*known_profiles, "*")]
-    if unknown:
-        choices = ", ".join(known_profiles) or "none"
-        raise ProjectError(f"{file}: it has no profile {unknown[0]!r}; its profiles are: {choices}")
+    _check_profiles(file, profiles, known_profiles)
     document, variables = _read_missing_from_json(program, config, written)
     services = document.services
     mounts = [(key, mount) for key, service in services.items() for mount in service.volumes]
@@ -181,11 +178,7 @@ def read_translator(
         config,
         LocalDisk(),
         {key: service.extension for key, service in services.items() if service.extension is not None},
-        {
-            (key, os.path.normpath(mount.target)): mount.source
-            for key, mount in mounts
-            if mount.type == "bind" and mount.source[:1] != "/"
-        },
+        _relative_binds(mounts),
         variables,
         sorted({*known_profiles} - active_profiles),
         [*warnings, *(_unread_overrides(file) if len(named_files) == 1 else ())],
@@ -226,6 +219,22 @@ def read_translator(
         )
 
     return translated
+
+
+def _check_profiles(file: Path, requested: Sequence[str], known: list[str]) -> None:
+    """Raise :class:`ProjectError` if the user has asked for a profile that the project does not have."""
+    unknown = [profile for profile in requested if profile not in (*known, "*")]
+    if unknown:
+        raise ProjectError(f"{file}: it has no profile {unknown[0]!r}; its profiles are: {', '.join(known) or 'none'}")
+
+
+def _relative_binds(mounts: list[tuple[str, _Mount]]) -> dict[tuple[str, str], str]:
+    """Return the source of each bind mount that is not written as an absolute path, by service and target."""
+    return {
+        (service, os.path.normpath(mount.target)): mount.source
+        for service, mount in mounts
+        if mount.type == "bind" and mount.source[:1] != "/"
+    }
 
 
 def _default_project_name(program: _Program, options: list[str]) -> str:

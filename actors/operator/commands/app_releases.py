@@ -280,13 +280,7 @@ async def _begin(
         if refusal:
             raise Failed(refusal)
 
-        # Make the entry for the application's history.
-        entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores, backed_up=backed_up)
-        entry = replace(entry, reading=draft.record.reading_of(restores) if draft.record and restores else reading)
-        entry = replace(entry, rehearsal=rehearsal)
-        local_volumes = draft.data.precautions.without_snapshot
-        if local_volumes:
-            entry = replace(entry, before=Moment(local=local_volumes))
+        entry = _history_entry(call, draft, restores, backed_up, reading, rehearsal)
         if request is not None:
             entry = replace(
                 entry,
@@ -326,6 +320,23 @@ async def _begin(
             return answer
         await catch_up(call, name)
     raise Failed(f"too many concurrent changes to {name}; nothing was changed")
+
+
+def _history_entry(
+    call: Call, draft: Draft, restores: int, backed_up: str, reading: Reading | None, rehearsal: int
+) -> Release:
+    """Return the entry for a new release in its application's history. The arguments are those of :func:`_begin`.
+
+    A rollback records how the Compose file of the release that it returns to was read.
+    """
+    entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores, backed_up=backed_up)
+    if draft.record and restores:
+        reading = draft.record.reading_of(restores)
+    entry = replace(entry, reading=reading, rehearsal=rehearsal)
+    local_volumes = draft.data.precautions.without_snapshot
+    if local_volumes:
+        entry = replace(entry, before=Moment(local=local_volumes))
+    return entry
 
 
 def _with_release(fleet: FleetMirror, draft: Draft, entry: Release, answer: AppPlan) -> AppRecord:
