@@ -54,6 +54,10 @@ class ClientTimeout(Exception):
     """The endpoint did not answer in time."""
 
 
+class _HandshakeDropped(ConnectionError):
+    """The host closed the connection during the TLS handshake, without an alert that gives a reason."""
+
+
 @dataclass(frozen=True, slots=True)
 class Credentials:
     """Files of a client; all None for a cluster without TLS."""
@@ -162,7 +166,14 @@ class Client:
             left = max(wait, deadline - time.monotonic())
             wait = left if self._route.may_prompt else min(left, OPEN_S)
         try:
-            self._open(endpoint, wait, deadline)
+            try:
+                self._open(endpoint, wait, deadline)
+            except _HandshakeDropped:
+                if tunnel is not None or self._is_abandoned:
+                    raise
+                # A busy host drops connections that look abandoned.  No request was sent yet, so another is safe.
+                self.close()
+                self._open(endpoint, _connect_s(deadline), deadline)
         except (OSError, FrameError, ValueError) as error:
             is_broken = not isinstance(error, ssl.SSLCertVerificationError | FrameError | TimeoutError)
             reason = (self._ssh.complaint() if self._ssh is not None and is_broken else "") or _reason(error)
@@ -284,7 +295,10 @@ class Client:
             raw.getpeername()  # raises for a link that is reset already, which the next line would leave open
             wrapped = context.wrap_socket(raw, do_handshake_on_connect=False)
             self._socket = wrapped
-            wrapped.do_handshake()
+            try:
+                wrapped.do_handshake()
+            except (ssl.SSLEOFError, ssl.SSLZeroReturnError, ConnectionResetError, BrokenPipeError):
+                raise _HandshakeDropped("the host closed the connection during the TLS handshake") from None
             subject = subject_of(wrapped.getpeercert())
             if subject is None or subject.is_of_cluster:
                 identity = identity_of(wrapped.getpeercert())

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import ssl
 import threading
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +17,7 @@ from kernel.actor import Actor
 from kernel.dispatch import LoopDispatcher
 from kernel.mailbox import Promise
 from kernel.system import System
-from transport import tls
+from transport import tcp, tls
 from transport.client import Client, ClientTimeout, Credentials, UnreachableError
 from transport.errors import RemoteError
 from transport.router import FromClient, Router
@@ -221,6 +223,33 @@ def test_a_cluster_without_tls_works_without_files() -> None:
         client.close()
     finally:
         listener.close()
+
+
+@pytest.mark.parametrize("drops", [1, 2])
+def test_a_connection_that_the_host_drops_before_the_handshake_is_opened_once_more(
+    listener: Listener, cluster: Cluster, monkeypatch: pytest.MonkeyPatch, drops: int
+) -> None:
+    """A host drops a connection that it takes for abandoned, as when the client's machine is too busy to go on."""
+    client, limit_s = Client([listener.endpoint], credentials(cluster)), tcp.HANDSHAKE_S_MAX
+    context, dropped = client._context(), []
+    monkeypatch.setattr("transport.client.CONNECT_S_MAX", PATIENCE_S)
+    monkeypatch.setattr(tcp, "HANDSHAKE_S_MAX", 0)
+
+    def stall_until_dropped() -> ssl.SSLContext | None:
+        if len(dropped) < drops:
+            dropped.append(client._socket.recv(1))
+        if len(dropped) == drops:
+            monkeypatch.setattr(tcp, "HANDSHAKE_S_MAX", limit_s)
+        return context
+
+    monkeypatch.setattr(client, "_context", stall_until_dropped)
+    with closing(client):
+        if drops == 1:
+            assert client.ask("x", PATIENCE_S) == ["client", "x"]
+        else:
+            with pytest.raises(UnreachableError, match="closed the connection during the TLS handshake"):
+                client.ask("x", PATIENCE_S)
+    assert dropped == [b""] * drops
 
 
 def test_no_handshake_outlives_the_choice_of_an_endpoint(listener: Listener, cluster: Cluster) -> None:
