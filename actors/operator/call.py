@@ -11,6 +11,7 @@ It may run on any host; ``actors/operator/table.py`` lists all of them.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
@@ -25,12 +26,13 @@ from fleet.apps.rehearsals.records import Sponsor
 from fleet.records import Access, Role
 from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Missing
+from kernel.question import AskTimeout
 from kernel.task import Wait
 from transport.router import Router
 
 from ..pace import Pace
 from ..ports import Ports
-from ..replica.messages import TIMED_OUT, Propose, Query, ReplicaError, ReplicaStatus, Status
+from ..replica.messages import NO_LEADER, TIMED_OUT, Propose, Query, ReplicaError, ReplicaStatus, Status
 from ..store_client import StoreClient
 from .access import ADMINISTRATOR, Forbidden, Principal
 from .arguments import Arguments
@@ -40,6 +42,8 @@ from .command import Command
 from .fleet_mirror import FleetMirror
 
 T = TypeVar("T")
+#: Seconds before a read is repeated that no quorum has confirmed.
+_REPEAT_READ_S = 0.2
 
 
 class Authority(Protocol):
@@ -102,6 +106,7 @@ class Call:
         self._who = who  # None: another host
         self.logged = logged  # None: the command is not logged, or is a part of one that is
         self._authorize = authorize  # without it, only administrators and hosts change the store
+        self._reads_deadline = -math.inf
 
     @property
     def keeps_rights(self) -> bool:
@@ -154,8 +159,23 @@ class Call:
 
     async def read(self, function: Callable[[Store], T], linearizable: bool = True) -> T:
         """What ``function`` returns for the store as it is now; not linearizable: as this host knows it."""
-        answer: T = await self.ask(self.actor.raft_ref, Query(function, linearizable))
-        return answer
+        while True:
+            try:
+                answer: T = await self.ask(self.actor.raft_ref, Query(function, linearizable))
+                return answer
+            except (ReplicaError, AskTimeout) as error:
+                is_transient = isinstance(error, AskTimeout) or error.code == NO_LEADER
+                if not is_transient or self.actor.now() >= self._reads_deadline:
+                    raise
+            await self.actor.sleep(_REPEAT_READ_S)
+
+    def repeat_reads_until(self, deadline: float) -> None:
+        """Repeat this command's further reads until ``deadline`` if no quorum confirms them in time.
+
+        A command calls this once it has recorded its change and only waits for the cluster to carry it out.  That work
+        continues through a stall or an election, so one slow read must not report it as failed.
+        """
+        self._reads_deadline = deadline
 
     async def until(self, condition: Callable[[], T | None], seconds: float) -> T | None:
         """As :meth:`FleetMirror.until`, but None when the time is up: the reason may take several turns to find."""

@@ -210,6 +210,7 @@ async def authority(call: Call, args: AuthorityArguments) -> AuthorityRecord:
         raise Failed("the ingress is not enabled, so it has no certificate authority yet; run: argosy ingress enable")
     if args.replace:
         await _commit(call, [stored.unchanged(AUTHORITY)], [commands.delete(AUTHORITY), delete_secret(AUTHORITY_KEY)])
+    call.repeat_reads_until(deadline)
     while (item := await call.read(lambda store: store.live.get(AUTHORITY))) is None:
         if call.actor.now() > deadline:
             raise Failed("the leader has not created the certificate authority yet; check its log")

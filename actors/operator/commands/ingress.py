@@ -66,6 +66,7 @@ async def enable(call: Call, args: EnableArguments) -> list[ProxyRow]:
     call.fleet.require(HAS_INGRESS)
     args = await _with_token(call, args)
     config, deadline = await _store(call, args), call.actor.now() + args.within
+    call.repeat_reads_until(deadline)
     last, since = list[ProxyRow](), call.actor.now()
     while True:
         rows, now = (

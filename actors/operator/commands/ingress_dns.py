@@ -90,6 +90,7 @@ async def _hand_over(call: Call, stored: Steering, job: DnsJob, state: DnsState)
     if not await call.transaction(guards, [*steps, await secret_step(call, DNS_SECRET, job.credentials)]):
         raise Failed("the ingress was changed at the same time; try again")
     deadline = call.actor.now() + dns.FIRST_UPDATE_S
+    call.repeat_reads_until(deadline)
     while not (state := (await call.read(Steering)).dns_state).published:
         if state.problem or call.actor.now() > deadline:
             problem = state.problem or "the records have not been updated yet"

@@ -130,6 +130,7 @@ async def enable(call: Call, args: EnableArguments) -> list[NetworkRow]:
         guard = commands.modified_at(CONFIG, item.mod if item is not None else 0)
         if not await call.transaction([guard], [commands.put(CONFIG, config.dump())]):
             raise Failed("another command is changing the network; try again")
+    call.repeat_reads_until(deadline)
     settled = min(call.actor.now() + SETTLE_S, deadline)
     while True:
         rows = await status(call, args)

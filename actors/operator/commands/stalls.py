@@ -54,6 +54,7 @@ async def end_grace(call: Call, args: EndGraceArguments) -> EndedGrace:
         if not record.is_canceled:
             cancel = commands.put_leased(key, replace(record, is_canceled=True).dump(), lease)
             await call.transaction([commands.modified_at(key, item.mod)], [cancel])
+            call.repeat_reads_until(deadline)
         elif call.actor.now() >= deadline:
             raise Failed(f"the lease of {name} has not run out yet; it ends unless the host renews it first")
         await call.actor.sleep(_POLL_S)

@@ -318,6 +318,7 @@ async def _store(
 
 async def _settled(call: Call, seconds: float) -> StorageReport:
     deadline = call.actor.now() + seconds
+    call.repeat_reads_until(deadline)
     while (cluster := cluster_of(await _stored(call))) is not None and membership.is_changing(cluster):
         if call.actor.now() >= deadline:
             reason = (await status(call, Arguments())).reason or "the machines have not finished"
