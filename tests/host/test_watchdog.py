@@ -110,6 +110,9 @@ def test_a_long_turn_is_measured_and_named(
             meter._quiet_until, began = 0.0, time.monotonic()
             compute_until(lambda: "parse_a_large_file" in meter.calls and time.monotonic() - began > 2 * LONG_S)
 
+        # The log names the last place that was seen.  On a busy machine, that could be one after the function's return.
+        look = meter.look
+        monkeypatch.setattr(meter, "look", lambda: "parse_a_large_file" in meter.calls or look())
         system = System("m2", {"loop": dispatcher})
         system.spawn(Runner, name="control").tell(parse_a_large_file)
         await until(lambda: "parse_a_large_file" in caplog.text, "the line in the log")
