@@ -6,7 +6,8 @@ import errno
 import os
 import signal
 import subprocess
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -41,7 +42,16 @@ def assert_guarded(path: Path) -> None:
     assert subprocess.run(["mkdir", "-p", path], capture_output=True, check=False).returncode
 
 
-def test_a_volume_is_adopted_moved_and_deleted(machine, volume, tmp_path) -> None:
+@contextmanager
+def copied_mounts() -> Iterator[None]:
+    """Keep a private copy of all present mounts, as each machine does that another test starts at this moment."""
+    command = ["unshare", "--mount", "sh", "-c", "echo; cat"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        holder.stdout.readline()
+        yield
+
+
+def test_a_volume_is_adopted_moved_and_deleted(machine, volume, tmp_path, monkeypatch) -> None:
     first, second = machine("a"), machine("b")
     assert first.missing() == ""
     assert_guarded(Path(first.path(volume)))
@@ -60,7 +70,16 @@ def test_a_volume_is_adopted_moved_and_deleted(machine, volume, tmp_path) -> Non
     assert restarted.attach(volume) == client
     with pytest.raises(StorageError, match="still attached"):
         second.delete(volume)
-    restarted.detach(volume)
+    with copied_mounts(), monkeypatch.context() as patch:
+        drop_copies = Place.drop_copies
+
+        def drop_all_copies(place: Place) -> None:
+            """Argosy removes only its own mount points.  A copy at that of the test would keep the client running."""
+            (tmp_path / "bound here").rmdir()  # fails unless it was unmounted here
+            drop_copies(place)
+
+        patch.setattr(Place, "drop_copies", drop_all_copies)
+        restarted.detach(volume)
     assert restarted.attachments() == []
     assert mount_at(tmp_path / "bound here") is None
     assert_guarded(path)
@@ -98,8 +117,7 @@ def test_a_volume_that_a_container_holds_is_not_called_detached(machine, volume,
     (tmp_path / "inside").mkdir()
     apart = ["unshare", "--mount", "sh", "-c"]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-    with subprocess.Popen([*apart, "echo; cat"], **pipes) as bystander:
-        bystander.stdout.readline()
+    with copied_mounts():
         holding = [*apart, 'mount --bind "$0" "$1"; echo; cat', path, tmp_path / "inside"]
         with subprocess.Popen(holding, **pipes) as container, monkeypatch.context() as patch:
             container.stdout.readline()
