@@ -1,4 +1,4 @@
-"""The program ``etcd`` compacts as it is told, and works with data and members of the previous version."""
+"""The program ``etcd`` compacts as it is told, and works with the data of version 0.2.0."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ..previous import FORMAT_0_2, unpack_previous
 from ..real.cluster import port_offset
 from ..waiting import wait_until
 from .environment import etcd_under_test
-from .members import Member, b64, initial_cluster
+from .members import Member, b64
 
 pytestmark = pytest.mark.thorough
 
@@ -73,7 +73,7 @@ def test_a_store_that_is_full_of_keys_recovers_after_one_deletion(program: Path,
 
 @pytest.fixture(scope="module")
 def previous(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
-    """The command of the previous version's ``etcd``."""
+    """The command of ``etcd`` in version 0.2.0, which always compacted."""
     source = unpack_previous(tmp_path_factory.mktemp("previous"), FORMAT_0_2)
     return [sys.executable, "-c", f"import sys; sys.path.insert(0, '{source}'); import cli.etcd; cli.etcd.main()"]
 
@@ -92,28 +92,3 @@ def test_an_upgraded_store_still_compacts_by_itself(previous: list[str], tmp_pat
     with member.started(*previous, *member.flags, quota):
         member.await_health()
         assert member.put("k", "rolled back") == last + 1
-
-
-def test_long_transactions_wait_for_the_last_upgrade(previous: list[str], tmp_path: Path, offset: int) -> None:
-    """A member that is downgraded afterwards skips them, and must stop serving although nobody writes any more."""
-    members = first, second, third = [Member(tmp_path, offset, number) for number in (1, 2, 3)]
-    flags = [initial_cluster(members), "--max-txn-ops=200"]
-    puts = [{"request_put": {"key": b64(f"k{number}")}} for number in range(200)]
-    with (
-        first.started(etcd_under_test(), *first.flags, *flags),
-        second.started(etcd_under_test(), *second.flags, *flags),
-    ):
-        with third.started(*previous, *third.flags, *flags):
-            for member in members:
-                member.await_health()
-            assert all("too many operations" in member.attempt("kv/txn", success=puts).text for member in members)
-            first.call("kv/txn", success=puts[:128])
-        with third.running(etcd_under_test(), *flags):
-            wait_until("a long transaction", lambda: first.attempt("kv/txn", success=puts).status == 200)
-            assert third.everything()["count"] == "200"
-        with third.started(*previous, *third.flags, *flags):
-            wait_until("its quarantine", lambda: "differs from the others" in third.log.read_text())
-            assert third.attempt("kv/range", key=b64("k0")).status != 200
-            assert "too many operations" in first.attempt("kv/txn", success=puts).text
-        with third.running(etcd_under_test(), *flags):
-            assert third.everything() == first.everything()

@@ -1,9 +1,8 @@
-"""Hosts of the previous version in a cluster whose snapshots have the compact format, which they cannot read."""
+"""A cluster leaves the compact format of snapshots, so that version 0.2.0 can read its data again."""
 
 from __future__ import annotations
 
 import json
-import subprocess
 
 import pytest
 
@@ -14,9 +13,10 @@ from brain.restore import replay
 from fleet.records import UNITS, Desired, UnitRecord, key_of
 from host.repair import _ReadOnlyDisk
 
-from ...waiting import PATIENCE_S, wait_until
-from ..cluster import argosy_command, environment, request, run_argosy
-from .test_upgrade import VOTERS, MixedCluster, mixed
+from ...previous import FORMAT_0_2
+from ...waiting import wait_until
+from ..cluster import request, run_argosy
+from .test_upgrade import AGENT, VOTERS, MixedCluster, mixed
 
 __all__ = ["mixed"]
 
@@ -46,31 +46,27 @@ def is_compact(cluster: MixedCluster, voter: str) -> bool:
 
 
 @pytest.mark.thorough
-def test_a_host_that_was_downgraded_too_early_is_repaired_and_the_next_is_prepared(mixed: MixedCluster) -> None:
-    def has_key(number: int) -> bool:
-        return request(mixed.client_port(number), "GET", "/v2/keys/kept?quorum=true").status == 200
+@pytest.mark.parametrize("mixed", [FORMAT_0_2], ids=["0.2.0"], indirect=True)
+def test_a_downgrade_is_refused_until_the_snapshots_are_plain_again(mixed: MixedCluster) -> None:
+    def has_key(voter: str) -> bool:
+        return request(mixed.client_port(int(voter[1:])), "GET", "/v2/keys/kept?quorum=true").status == 200
 
     assert mixed.http(1, "PUT", "/v2/keys/kept", {"value": "1"}).status == 201
+    mixed.stop_host(AGENT)
     make_compact(mixed)
-    for voter in ("m1", "m2"):
+    settings = str(mixed.dir / "m3" / "host.toml")
+    refused = run_argosy(mixed.home, "start", "--config", settings, PYTHONPATH=str(mixed.previous))
+    assert refused.returncode == 1 and "one of another version" in refused.stderr
+
+    for voter in VOTERS:
         mixed.local("boot", voter)
     wait_until("the compact format", lambda: mixed.ask("cluster.format")["format"] == "compact")
-    start, previous = ["start", "--config", str(mixed.dir / "m3" / "host.toml")], str(mixed.previous)
-    refused = run_argosy(mixed.home, *start, PYTHONPATH=previous)
-    assert refused.returncode == 1 and "one of another version" in refused.stderr
-    with (mixed.dir / "m3" / "host.log").open("ab") as log:
-        variables = environment(mixed.home, PYTHONPATH=previous, DOCKER_HOST=f"unix://{mixed.home}/no-engine")
-        host = subprocess.Popen([argosy_command(), *start, "--resync"], env=variables, cwd=mixed.home, stderr=log)
-    try:
-        wait_until("the keys", lambda: has_key(3))
-        wait_until(
-            "its vote",
-            lambda: [one["role"] != "learner" for one in mixed.ask("cluster.status")["members"]] == [True] * 3,
-        )
-        assert [is_compact(mixed, voter) for voter in VOTERS] == [True, True, False]
-        wait_until("plain files", lambda: mixed.ask("cluster.format", to="plain")["rewriting"] == [])
-        mixed.roll_back("m2")
-        wait_until("the keys", lambda: has_key(2))
-    finally:
-        host.terminate()
-        host.wait(PATIENCE_S)
+    assert [is_compact(mixed, voter) for voter in VOTERS] == [True] * 3
+    wait_until("plain files", lambda: mixed.ask("cluster.format", to="plain")["rewriting"] == [])
+    assert [is_compact(mixed, voter) for voter in VOTERS] == [False] * 3
+
+    for voter in VOTERS:
+        mixed.stop_host(voter)
+    for voter in VOTERS:
+        mixed.by_previous("local", "boot", voter, "--dir", str(mixed.dir))
+    wait_until("the key on every voter", lambda: all(map(has_key, VOTERS)))

@@ -1,11 +1,14 @@
-"""A cluster of the previous version is upgraded machine by machine, with its units running."""
+"""A cluster of the previous version is upgraded machine by machine, with its units running.
+
+Only two successive versions are promised to work together, so hosts of older releases never run beside this version.
+Their clusters are stopped as a whole, and this version must read their data.
+"""
 
 from __future__ import annotations
 
 import json
 import signal
 from collections.abc import Callable, Iterator
-from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
@@ -13,17 +16,7 @@ import pytest
 from cli.session import ClientSession
 from fleet.version import VERSION
 
-from ...previous import (
-    FORMAT_0_1,
-    FORMAT_0_2,
-    FORMAT_0_3,
-    FORMAT_0_4,
-    LAST_OF_0_1,
-    PREVIOUS,
-    UNTYPED,
-    install_previous,
-    version_of,
-)
+from ...previous import FORMAT_0_1, FORMAT_0_2, FORMAT_0_3, FORMAT_0_4, PREVIOUS, UNTYPED, install_previous, version_of
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, alive, port_offset, run_argosy, signal_process
 
@@ -96,6 +89,16 @@ class MixedCluster(Cluster):
         self.upgraded.add(machine)
         self.await_started(machine, VERSION)
 
+    def upgrade_at_once(self) -> None:
+        """Stop all hosts, and then start them in this version."""
+        for machine in self.names():
+            self.stop_host(machine)
+        for machine in self.names():
+            self.local("boot", machine)
+            self.upgraded.add(machine)
+        for machine in self.names():
+            self.await_started(machine, VERSION)
+
     def roll_back(self, machine: str) -> None:
         """Start a machine's host again, in the previous version."""
         self.stop_host(machine)
@@ -130,9 +133,9 @@ class MixedCluster(Cluster):
 
 @pytest.fixture
 def mixed(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[MixedCluster]:
-    """``indirect`` parameter: the commit whose version founds the cluster; by default 0.2.0."""
+    """``indirect`` parameter: the commit whose version founds the cluster; by default the previous release."""
     with port_offset(4) as offset:
-        made = MixedCluster(tmp_path, offset, getattr(request, "param", FORMAT_0_2))
+        made = MixedCluster(tmp_path, offset, getattr(request, "param", PREVIOUS))
         try:
             made.up()
             yield made
@@ -180,24 +183,6 @@ def start_with_a_secret(cluster: MixedCluster, name: str, machine: str) -> Calla
     return check
 
 
-def read_by_name(port: int) -> int:
-    """Read a key under a host name that only the clients know; returns the HTTP status."""
-    connection = HTTPConnection("127.0.0.1", port, timeout=10)
-    connection.request("GET", "/v2/keys/kept", headers={"Host": "brain.example"})
-    status = connection.getresponse().status
-    connection.close()
-    return status
-
-
-def join(cluster: MixedCluster, machine: str, **variables: str) -> str:
-    """Why a machine is not admitted by a voter of the other version."""
-    where = ("--join", cluster.transport(int(machine[1:])), "--token", cluster.ok("cluster", "token").strip())
-    here = ("--name", "m5", "--data-dir", str(cluster.home / "m5"), "--transport", "127.0.0.1:7999")
-    done = run_argosy(cluster.home, "start", *here, *where, **variables)
-    assert done.returncode == 1
-    return done.stderr
-
-
 def operate(cluster: MixedCluster, name: str, machine: str) -> None:
     """Commands of both versions, about a unit that runs on one machine."""
     file = cluster.write_unit(f"{name}.service", UNIT % machine)
@@ -208,13 +193,31 @@ def operate(cluster: MixedCluster, name: str, machine: str) -> None:
         assert cluster.http(number, "PUT", f"/v2/keys/{name}", {"value": machine}).status in (200, 201)
 
 
+def assert_has_keys(cluster: MixedCluster) -> None:
+    """The secret of :func:`fill` can be encrypted anew, and every voter can sign certificates."""
+    assert "1 secrets encrypted" in cluster.ok("secret", "rotate")
+    wait_until(
+        "every voter to have the authority's key",
+        lambda: all((cluster.dir / voter / "identity" / "ca.key").exists() for voter in VOTERS),
+    )
+
+
+def start_talker(cluster: MixedCluster) -> None:
+    """Start the unit whose log :data:`LISTINGS` reads."""
+    talks = UNIT.replace("/bin/sleep 100000", "/bin/sh -c 'echo good morning; exec sleep 100000'") % AGENT
+    cluster.by_previous("unit", "start", str(cluster.write_unit("talks.service", talks)))
+    wait_until(
+        "the unit to have written its line", lambda: "good morning" in cluster.by_previous("unit", "logs", "talks")
+    )
+
+
+def assert_listings(run: Callable[..., str]) -> None:
+    for words, expected in LISTINGS.items():
+        assert expected in run(*words.split()), words
+
+
 @pytest.mark.thorough
-@pytest.mark.parametrize(
-    "mixed",
-    [PREVIOUS, FORMAT_0_4, FORMAT_0_3, FORMAT_0_2, LAST_OF_0_1],
-    ids=["previous", "0.4.0", "0.3.0", "0.2.0", "0.1.0"],
-    indirect=True,
-)
+@pytest.mark.parametrize("mixed", [PREVIOUS], ids=["previous"], indirect=True)
 def test_a_cluster_of_an_earlier_version_is_upgraded_machine_by_machine(mixed: MixedCluster) -> None:
     """No unit is restarted, no acknowledged write lost; an old leader works with new hosts, and the reverse."""
     check = fill(mixed)
@@ -227,21 +230,15 @@ def test_a_cluster_of_an_earlier_version_is_upgraded_machine_by_machine(mixed: M
         check()
         mixed.upgrade("m1")
         mixed.upgrade("m3")
-        if version_of(mixed.previous) == "0.1.0":  # its agents do not check the name, and pass it on to the voters
-            assert read_by_name(mixed.client_port(4)) == 200
         mixed.upgrade(AGENT)
         writer.await_more(10)
     mixed.assert_kept(writer, "/during")
     check()
-    assert "1 secrets encrypted" in mixed.ok("secret", "rotate")
-    wait_until(
-        "every voter to have the authority's key",
-        lambda: all((mixed.dir / voter / "identity" / "ca.key").exists() for voter in VOTERS),
-    )
+    assert_has_keys(mixed)
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("mixed", [PREVIOUS, FORMAT_0_2], ids=["previous", "0.2.0"], indirect=True)
+@pytest.mark.parametrize("mixed", [PREVIOUS], ids=["previous"], indirect=True)
 def test_an_upgrade_can_be_rolled_back_halfway_and_when_it_is_complete(mixed: MixedCluster) -> None:
     """The previous version takes over the units that this one has started, and reads what this one has stored."""
     check = fill(mixed)
@@ -271,84 +268,38 @@ def test_an_upgrade_can_be_rolled_back_halfway_and_when_it_is_complete(mixed: Mi
 
 
 @pytest.mark.thorough
-def test_an_agent_announces_through_older_voters_and_adds_its_endpoints_later(mixed: MixedCluster) -> None:
-    """Voters of 0.2.0 refuse endpoint records; once there are some, hosts that roll back ignore them."""
-    mixed.upgrade(AGENT)
-    text = UNIT % AGENT + "Port=http\nAnnounce=/services/web\n"
-    mixed.ok("unit", "start", str(mixed.write_unit("web.service", text)))
-    pids = mixed.pids()
-
-    def announced() -> str:
-        return str(mixed.http(1, "GET", "/v2/keys/services/web/web").json().get("node", {}).get("value", ""))
-
-    address = wait_until("the announcement", announced)
-    for machine in VOTERS:
-        mixed.upgrade(machine)
-    wait_until("the record", lambda: mixed.ask("unit.status", unit="web")["rows"][0]["endpoints"] == {"http": address})
-    for machine in ("m1", AGENT):
-        mixed.roll_back(machine)
-    wait_until("the same announcement", lambda: announced() == address)
-    assert mixed.pids() == pids
-
-
-@pytest.mark.thorough
-@pytest.mark.parametrize("mixed", [PREVIOUS, FORMAT_0_2], ids=["previous", "0.2.0"], indirect=True)
+@pytest.mark.parametrize("mixed", [PREVIOUS], ids=["previous"], indirect=True)
 def test_the_commands_of_each_version_show_a_cluster_of_the_other(mixed: MixedCluster) -> None:
     """Operators upgrade their own machines before or after the hosts."""
     fill(mixed)
-    talks = UNIT.replace("/bin/sleep 100000", "/bin/sh -c 'echo good morning; exec sleep 100000'") % AGENT
-    mixed.by_previous("unit", "start", str(mixed.write_unit("talks.service", talks)))
-    wait_until(
-        "the unit to have written its line", lambda: "good morning" in mixed.by_previous("unit", "logs", "talks")
-    )
-    for words, expected in LISTINGS.items():
-        assert expected in mixed.ok(*words.split()), words
-    has_doctor = version_of(mixed.previous) != "0.2.0"
-    assert has_doctor != ("the cluster has Argosy 0.2.0" in mixed.argosy("doctor").stdout)
+    start_talker(mixed)
+    assert_listings(mixed.ok)
     mixed.upgrade("m3")
-    report = json.loads(mixed.argosy("doctor", "--json").stdout)  # it finds the one voter that knows the command
-    assert report["checks"]["versions"] == "problem" and (has_doctor or report["checks"]["clocks"] == "unchecked")
+    assert json.loads(mixed.argosy("doctor", "--json").stdout)["checks"]["versions"] == "problem"
     for machine in ("m1", "m2", AGENT):
         mixed.upgrade(machine)
-    for words, expected in LISTINGS.items():
-        assert expected in mixed.by_previous(*words.split()), words
+    assert_listings(mixed.by_previous)
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("mixed", [LAST_OF_0_1], ids=["0.1.0"], indirect=True)
-def test_an_upgrade_from_the_first_version_can_be_rolled_back_halfway(mixed: MixedCluster) -> None:
-    """Until secrets are encrypted, which waits for the last voter, a host can return to version 0.1.0."""
+@pytest.mark.parametrize("mixed", [FORMAT_0_2], ids=["0.2.0"], indirect=True)
+def test_the_data_and_the_client_of_0_2_0_work_with_this_version(mixed: MixedCluster) -> None:
+    """Its client is the oldest that can read today's context files."""
     check = fill(mixed)
-    first = mixed.leader()
-    others = [machine for machine in VOTERS if machine != first]
-    with mixed.writer("/during") as writer:
-        for machine in (AGENT, first, others[0]):
-            mixed.upgrade(machine)
-        mixed.lead(first)
-        mixed.submit("begun-by-new", UNIT % first)
-        mixed.start("begun-by-new")
-        begun = mixed.row("begun-by-new")["pid_or_container"]
-        operate(mixed, "on-old", others[1])
-        assert "upgrade all voters first" in join(mixed, others[1])
-        assert "install its version on the new machine first" in join(mixed, first, PYTHONPATH=str(mixed.previous))
-        refused = mixed.argosy("secret", "set", "other", "--file", str(mixed.home / "secret"))
-        assert f"needs Argosy 0.2.0 on every machine that may vote; upgrade {others[1]}" in refused.stderr
-        check()
-        for machine in (first, others[0], AGENT):
-            mixed.roll_back(machine)
-            check()
-            assert mixed.row("begun-by-new")["pid_or_container"] == begun
-        operate(mixed, "on-old-again", first)
-        for machine in (*VOTERS, AGENT):
-            mixed.upgrade(machine)
-        check()
-    mixed.assert_kept(writer, "/during")
-    mixed.ok("secret", "set", "other", "--file", str(mixed.home / "secret"))
+    start_talker(mixed)
+    assert_listings(mixed.ok)
+    assert "the cluster has Argosy 0.2.0" in mixed.argosy("doctor").stdout
+    mixed.upgrade_at_once()
+    assert_listings(mixed.by_previous)
+    check()
+    assert_has_keys(mixed)
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("mixed", [FORMAT_0_1, UNTYPED], ids=["0.1.0", "untyped"], indirect=True)
-def test_data_directories_from_before_typed_records_are_read(mixed: MixedCluster) -> None:
+@pytest.mark.parametrize(
+    "mixed", [FORMAT_0_4, FORMAT_0_3, UNTYPED, FORMAT_0_1], ids=["0.4.0", "0.3.0", "untyped", "0.1.0"], indirect=True
+)
+def test_the_data_of_an_older_release_is_read(mixed: MixedCluster) -> None:
     """Orders and a rollout survive as well; the units keep their processes."""
     check = fill(mixed)
     web = mixed.write_unit("web@.service", "[Service]\nExecStart=/bin/sleep 100000\n")
@@ -359,9 +310,9 @@ def test_data_directories_from_before_typed_records_are_read(mixed: MixedCluster
     mixed.by_previous("machine", "drain", "--no-block", "--reason", "a new disk", "m3")
     mixed.by_previous("machine", "undrain", "m3")
     mixed.by_previous("machine", "metadata", "m2", "zone=b")
-    for machine in (*VOTERS, AGENT):
-        mixed.upgrade(machine)
+    mixed.upgrade_at_once()
     about = {row["name"]: row for row in mixed.ask("machine.list")}
     assert about["m2"]["metadata"]["zone"] == "b"
     wait_until("the rollout to end", lambda: mixed.ask("unit.rollout", unit="web@")["phase"] == "done")
     check()
+    assert_has_keys(mixed)
