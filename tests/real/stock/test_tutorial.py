@@ -3,15 +3,19 @@
 The tests are the steps of one story, in order.  The workstation has its downloads and the example's base image
 beforehand, since it has no route out.  Replicated storage needs one release of Debian on all machines, so it is left to
 ``test_rented_server.py``.
+
+`make test-all` installs WordPress only once, in ``install/test_wordpress.py``.  Here the tutorial's commands deploy
+``small_blog/`` in its place, except in the variant of `make test-os`.
 """
 
 from __future__ import annotations
 
 import os
+import shutil
 import signal
 import ssl
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
@@ -46,7 +50,9 @@ def tutorial(part: str) -> str:
 class Story:
     site: StockSite
     checkout: Path
-    post: blog.Post | None = None
+    has_wordpress: bool
+    #: whether a machine serves the post that was written after the deployment
+    serves_post: Callable[[blog.Blog], object] | None = None
 
     def shell(self, text: str) -> tuple[str, ...]:
         return ("env", "-C", str(self.checkout), "bash", "-c", text)
@@ -65,20 +71,20 @@ class Story:
         return [blog.Blog(machine.address, trust) for machine in self.site.machines.values()]
 
     def await_post(self) -> None:
-        assert self.post is not None, "the deployment has failed"
+        assert self.serves_post is not None, "the deployment has failed"
         with self.site.on_workstation():
             for one in self.blogs():
-                wait_until("the post is served", lambda: one.read_page(self.post) and one.read_picture(self.post))
+                wait_until("the post is served", lambda: self.serves_post(one))
 
 
 @pytest.fixture(scope="module", params=["containers", pytest.param("guest", marks=pytest.mark.boots)])
 def story(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Story]:
-    """In the second variant, the machine with Debian 13 has its own kernel."""
+    """In the second variant, the machine with Debian 13 has its own kernel, and the site is WordPress."""
     if reason := missing("pipx"):
         pytest.skip(reason)
     folder, guests = tmp_path_factory.mktemp("tutorial"), ["bravo"] if request.param == "guest" else []
     with stock_site(folder, SUITES, guests=guests) as site, patch.object(blog, "HOST", "blog.example.com"):
-        yield Story(site, site.install_client(tutorial("pipx install")))
+        yield Story(site, site.install_client(tutorial("pipx install")), has_wordpress=bool(guests))
 
 
 def test_no_machine_is_changed_while_one_is_unfit(story: Story) -> None:
@@ -130,9 +136,8 @@ def test_the_packages_python_follows_the_machine(story: Story) -> None:
     assert story.on_each("/opt/argosy/bin/python3", "-Bc", script) == ["/opt/argosy"] * 3
 
 
-def test_wordpress_is_deployed_and_served_by_every_machine(story: Story) -> None:
-    site, example = story.site, story.checkout / "examples/wordpress"
-    site.workstation.start_docker()
+def deploy_wordpress(story: Story, example: Path) -> None:
+    site = story.site
     with patch.dict(os.environ, XDG_CACHE_HOME=str(packages.CACHE_HOME)), closing(site.workstation.engine()) as engine:
         base = base_images.archive([name for service in SERVICES for name in packages_of(example / service)])
         engine.import_image_from_file(str(base), repository="debian", tag="12-slim")
@@ -141,7 +146,30 @@ def test_wordpress_is_deployed_and_served_by_every_machine(story: Story) -> None
     with site.on_workstation():
         wait_until("the route", lambda: all(one.request("/wp-admin/install.php") for one in (first, second)))
         first.install("the-authors-password")
-        story.post = second.write("the-authors-password")
+        post = second.write("the-authors-password")
+    story.serves_post = lambda visited: visited.read_page(post) and visited.read_picture(post)
+
+
+def deploy_small_blog(story: Story, example: Path) -> None:
+    """Its post is a random text, which the service ``db`` writes into its empty volume."""
+
+    def read_post(visited: blog.Blog) -> bytes:
+        return visited.request("/cgi-bin/post")[1]
+
+    shutil.rmtree(example)
+    shutil.copytree(Path(__file__).with_name("small_blog"), example)
+    shutil.copy("/bin/busybox", example)
+    story.type(f"{tutorial('export')}; {tutorial('app deploy')}")
+    first = story.blogs()[0]
+    with story.site.on_workstation():
+        post = wait_until("the post", lambda: read_post(first))
+    story.serves_post = lambda visited: read_post(visited) == post
+
+
+def test_the_site_is_deployed_and_served_by_every_machine(story: Story) -> None:
+    story.site.workstation.start_docker()
+    deploy = deploy_wordpress if story.has_wordpress else deploy_small_blog
+    deploy(story, story.checkout / "examples/wordpress")
     story.await_post()
 
 

@@ -1,0 +1,3 @@
+FROM scratch
+COPY busybox /bin/
+COPY post /www/cgi-bin/
