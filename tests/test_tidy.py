@@ -75,6 +75,8 @@ ADAPTERS = {
     "kernel/unix_http.py",
 }
 PURE_KERNEL = {"_aliases", "backups", "findings", "cbor", "documents", "errors", "host_port", "replicated", "text"}
+#: The names of variables and functions that are booleans by convention.
+CONDITION_NAME = re.compile(r"_?(is|has|can|may|must|no|with)_\w+|bool|any|all|isinstance|startswith|endswith")
 LINES_MAX = 1000
 FUNCTION_LINES_MAX = 90
 TEST_LINES_MAX = 800
@@ -209,6 +211,53 @@ def test_files_and_functions_stay_readable(package: str) -> None:
             if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
                 length = (node.end_lineno or node.lineno) - node.lineno + 1
                 assert length <= FUNCTION_LINES_MAX, f"{path}:{node.lineno} {node.name}: {length} lines"
+
+
+def is_condition(node: ast.expr, flags: set[str]) -> bool:
+    """Whether an expression is recognisably a boolean; ``flags`` are the names that its file declares as such."""
+    match node:
+        case ast.Compare() | ast.UnaryOp(op=ast.Not()) | ast.Constant(value=bool()):
+            return True
+        case ast.BoolOp(values=values):
+            return any(is_condition(value, flags) for value in values)
+        case ast.Call(func=inner) | ast.Await(value=inner):
+            return is_condition(inner, flags)
+        case ast.Name(id=name) | ast.Attribute(attr=name):
+            return name in flags or bool(CONDITION_NAME.fullmatch(name))
+    return False
+
+
+def boolean_factors(tree: ast.Module) -> Iterator[int]:
+    """Yield the lines that multiply by a boolean."""
+    flags, factors = set(), []
+    for node in nodes(tree):
+        match node:
+            case (
+                ast.arg(arg=name, annotation=ast.Name(id="bool"))
+                | ast.AnnAssign(target=ast.Name(id=name), annotation=ast.Name(id="bool"))
+                | ast.FunctionDef(name=name, returns=ast.Name(id="bool"))
+            ):
+                flags.add(name)
+            case (
+                ast.BinOp(op=ast.Mult(), left=left, right=right)
+                | ast.AugAssign(op=ast.Mult(), target=left, value=right)
+            ):
+                factors += [left, right]
+    return (factor.lineno for factor in factors if is_condition(factor, flags))
+
+
+@pytest.mark.parametrize("package", [*sorted(PACKAGES), "bench", "docs"])
+def test_no_multiplication_stands_in_for_a_condition(package: str) -> None:
+    """Write ``text if is_shown else ""`` instead of ``text * is_shown``."""
+    found = [f"{path.relative_to(ROOT)}:{line}" for path, tree in modules(package) for line in boolean_factors(tree)]
+    assert not found, "\n".join(found)
+
+
+def test_the_usual_multiplications_by_booleans_are_recognised() -> None:
+    tricks = ['"s" * (n != 1)', "[x] * bool(x)", "n * a.is_big", "force * 2", "n *= not a", '"/" * a.startswith("/")']
+    arithmetic = ["[x] * count", "(age or default) * 1000", '"=" * (-len(text) % 4)']
+    tree = ast.parse("\n".join([*tricks, *arithmetic, "force: bool"]))
+    assert sorted(boolean_factors(tree)) == list(range(1, len(tricks) + 1))
 
 
 def test_files_of_tests_stay_readable() -> None:
