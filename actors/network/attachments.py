@@ -23,6 +23,7 @@ from fleet.network.port import MachineNetwork, NetworkError, NetworkState, Table
 from fleet.network.seal import VirtualAddresses
 from fleet.workloads import Containers
 from kernel.actor import Timer, handles
+from kernel.mailbox import Promise
 
 from ..store_client import StoreClient
 from .members import NetworkMembers
@@ -32,8 +33,8 @@ logger = logging.getLogger("argosy.network")
 
 #: The actor's name, which is also the source of its problem.
 ATTACHMENTS = "attachments"
-#: Seconds that a request waits for the store and the kernel, and between two checks meanwhile.
-ATTACH_S_MAX, CHECK_S = 3.0, 0.01
+#: Seconds that a request waits for the store and the kernel.
+ATTACH_S_MAX = 3.0
 #: Seconds until a step that failed is repeated, and between two searches for the addresses of units that are gone.
 RETRY_S, SWEEP_S = 0.5, 30.0
 #: Records in one transaction.
@@ -80,6 +81,7 @@ class Attachments(StoreClient):
         self._saved: SavedAttachments | None = None if self._attached or self._unread else bridge.saved
         self._script = ""  # as the kernel has it
         self._admitted: dict[str, Attachment] = {}  # the containers that it accounts for
+        self._waiting: dict[Promise, Attachment] = {}  # the requests for containers that are not admitted yet
         self._errors: dict[str, str] = {}  # by step
         self._running: dict[str, bool] = {}  # the steps in progress, and whether each must be repeated
         self._virtual = VirtualAddresses({})
@@ -124,12 +126,25 @@ class Attachments(StoreClient):
         if self._attached.get(attachment.unit) != attachment:
             self._attached[attachment.unit] = attachment
             self._changed()
-        deadline = self.now() + ATTACH_S_MAX
-        while self._admitted.get(attachment.unit) != attachment or not self._is_saved(attachment):
-            if self.now() > deadline:
-                raise NetworkError(next(iter(self._errors.values()), "the members of its networks are not known yet"))
-            await self.sleep(CHECK_S)
+        admission = Promise()
+        self._waiting[admission] = attachment
+        deadline = self.after(ATTACH_S_MAX, partial(self._give_up, admission))
+        self._answer_admitted()
+        await admission
+        deadline.cancel()
         return attachment.address
+
+    def _answer_admitted(self) -> None:
+        """Let the containers start whose addresses are on the disk and in the kernel's rules."""
+        for admission, attachment in list(self._waiting.items()):
+            if self._admitted.get(attachment.unit) == attachment and self._is_saved(attachment):
+                del self._waiting[admission]
+                admission.reply()
+
+    def _give_up(self, admission: Promise) -> None:
+        if self._waiting.pop(admission, None) is not None:
+            reason = next(iter(self._errors.values()), "the members of its networks are not known yet")
+            admission.fail(NetworkError(reason))
 
     def _address_for(self, wanted: Attachment) -> str:
         """A unit keeps its address for as long as it stays in the same networks."""
@@ -225,6 +240,7 @@ class Attachments(StoreClient):
         if saved != self._saved:
             await self.outcome(partial(self._bridge.save, saved))
             self._saved = saved
+            self._answer_admitted()
         writes = self._writes(saved)
         if writes:
             await self.change(commands.txn([], writes[:WRITES_MAX]))
@@ -292,6 +308,7 @@ class Attachments(StoreClient):
             await self.outcome(partial(self._network.nft, isolation.TABLE, script))
             self._script = script
         self._admitted = admitted
+        self._answer_admitted()
 
     def _peers(self, attachment: Attachment, members: dict[str, tuple[str, ...]]) -> frozenset[str]:
         """The containers and the services in the networks of a sealed container."""
