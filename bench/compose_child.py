@@ -11,11 +11,16 @@ import os
 import sys
 from collections.abc import Callable
 from dataclasses import replace
+from functools import lru_cache
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
+from actors.agent import agent, followers
+from actors.agent.messages import unpacked
 from actors.ports import Ports
+from brain.store import Item
 from fleet.container.arguments import ContainerRun
 from fleet.ingress import proxy, records
 from fleet.network.lookup import Found
@@ -42,6 +47,8 @@ SURVEY = b"survey"
 _HEALTHY_S = 1.0
 #: The number from which the voters' simulated addresses are derived; those of the machines are lower.
 _FIRST_VOTER = 60_000
+#: The number of recent records that the machines of a process share.
+_SHARED_MAX = 65_536
 
 
 class Survey(msgspec.Struct):
@@ -149,10 +156,23 @@ class _Proxy:
         self.wanted = None
 
 
+@lru_cache(_SHARED_MAX)
+def _shared(key: bytes, *fields: Any) -> tuple[bytes, Item | None]:
+    return unpacked([key, list(fields) or None])
+
+
+def _unpacked_once(change: list[Any]) -> tuple[bytes, Item | None]:
+    """Let the machines of a process share the records that they all receive; their copies would not fit in memory."""
+    key, fields = change
+    return _shared(key, *(fields or ()))
+
+
 class _Machines(hollow_child.Machines):
     def __init__(self, folder: Path, journal: str) -> None:
         super().__init__(folder, journal)
         self._books.everywhere.add(records.UNIT)
+        for module in (agent, followers):
+            module.unpacked = _unpacked_once  # type: ignore[attr-defined]
         self._survey_file = survey_file(Path(journal))
         self._ingresses = range(FIRST_INGRESS, FIRST_INGRESS + int(os.environ[INGRESSES_VARIABLE]))
         self._parts: dict[int, tuple[SimBridge, _Names, _Proxy]] = {}

@@ -23,6 +23,9 @@ from .waiting import until
 _LOOK_S = 0.1
 #: Seconds that a voter has for one command.
 _COMMAND_S = 120.0
+#: No further deployment begins while those in progress have so many containers.  The machines share two processors, and
+#: would otherwise spend them on reloading their rules for a trickle of starts.
+_STARTING_MAX = 500
 
 
 class Application(NamedTuple):
@@ -87,7 +90,8 @@ class ComposeFleet(HollowFleet):
                 raise RuntimeError(f"a release has failed: {self._failure(self.journals.failed_releases[0])}")
             running[:] = [name for name in running if not has_ended(name)]
             self.progress(f"{len(applications) - len(waiting) - len(running):,} applications are deployed")
-            if waiting and len(running) < OPERATORS:
+            starting = sum(applications[name].containers for name in running)
+            if waiting and len(running) < OPERATORS and starting < _STARTING_MAX:
                 running.append(name := waiting.popleft())
                 arguments = deploy_arguments(name, applications[name])
                 command = partial(self.ask, "app.deploy", voter, _COMMAND_S, **arguments)

@@ -169,6 +169,8 @@ NAMES = {
     "actors.leader.view:CHECKS_MAX": "actors.leader.view_index:CHECKS_MAX",
     "actors.leader.view:Places": "actors.leader.view_index:Places",
     "actors.local.store:unmodified": "brain.commands:modified_at",
+    "actors.network.attachments:CHECK_S": "actors.network._retired:CHECK_S",
+    "actors.network.attachments:RECORDS_MAX": "actors.network._retired:RECORDS_MAX",
     "actors.network.service_records:RETRY_S": "actors.leader.leader_actor:REPEAT_S",
     "actors.network.subnets:RETRY_S": "actors.leader.leader_actor:REPEAT_S",
     "actors.operator.call:Host": "actors.operator.call:HostInfo",

@@ -6,8 +6,6 @@ request confirms the answer, so a lost answer is repeated.  See docs/decisions/1
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
@@ -36,13 +34,15 @@ VOTER_RANGES_MAX = 80_000
 _EXAMINED_MAX = 2_000
 #: Streams that are answered in one turn, if their events cannot wait.
 _PROMPT_PER_TURN = 50
-#: The most streams that are answered after each pause, if their events can wait.
+#: Streams that are answered after each pause, if their events can wait.
 _PACED_PER_TURN = 10
-#: Below that limit, answering every stream once takes this many pauses.  Each answer makes a machine reload its rules,
-#: so a burst of starts must reach it in few answers.
-_PAUSES_PER_CYCLE = 100
 #: The length of that pause in seconds.  It ends late on a busy voter, which then sends fewer and larger answers.
 _PACE_S = 0.01
+#: After an answer with events, those that can wait are collected for this many seconds for each stream of the voter.
+#: Every answer makes a machine reload its rules, so a burst of starts must reach it in few answers.
+_COLLECT_S_PER_STREAM = 0.015
+#: The limit of that time.
+_COLLECT_S_MAX = 1.0
 
 #: When a stream is due: not at all, at the voter's pace, in one of the next turns, or at once.
 _IDLE: Final = 0
@@ -77,6 +77,8 @@ class _Stream:
         self.seen_at = 0.0
         self.answered = 0  # the request that got the last answer, until that is confirmed
         self.sent: dict[_Reader, int] = {}  # where each reader continues after that answer
+        self.collects_until = 0.0  # before then, it gets no answer for events that can wait
+        self.is_collecting = False  # a timer is set for that time
 
 
 class Streams:
@@ -91,8 +93,8 @@ class Streams:
         self._store_watch = 0
         self._readers: dict[RangeLog, dict[_Reader, None]] = {}
         self._swept_revisions = [0, 0]  # the next revision at each of the last two sweeps
-        self._prompt = _Queue(self, owner, 0.0, lambda: _PROMPT_PER_TURN)
-        self._paced = _Queue(self, owner, _PACE_S, self._paced_per_turn)
+        self._prompt = _Queue(self, owner, 0.0, _PROMPT_PER_TURN)
+        self._paced = _Queue(self, owner, _PACE_S, _PACED_PER_TURN)
 
     def __len__(self) -> int:
         return len(self._streams)
@@ -274,9 +276,6 @@ class Streams:
 
     # -- answers ----------------------------------------------------------------------------------
 
-    def _paced_per_turn(self) -> int:
-        return min(math.ceil(len(self._streams) / _PAUSES_PER_CYCLE), _PACED_PER_TURN)
-
     def _schedule(self, stream: _Stream) -> None:
         if stream.asker is None:
             return
@@ -286,8 +285,19 @@ class Streams:
             self.answer(stream)
         elif stream.due == _PROMPT:
             self._prompt.add(stream)
-        else:
-            self._paced.add(stream)
+        elif not stream.is_collecting:
+            remaining_s = stream.collects_until - self._owner.now()
+            if remaining_s > 0:
+                stream.is_collecting = True
+                self._owner.after(remaining_s, partial(self._end_collecting, stream))
+            else:
+                self._paced.add(stream)
+
+    def _end_collecting(self, stream: _Stream) -> None:
+        stream.is_collecting = False
+        if stream.collects_until - self._owner.now() < _PACE_S:  # a timer may fire a little early
+            stream.collects_until = 0.0
+        self._schedule(stream)
 
     def answer(self, stream: _Stream) -> None:
         """Answer the waiting request of a stream with the events that it lacks."""
@@ -321,6 +331,9 @@ class Streams:
                 stream.sent[reader] = event.revision + 1
             if events:
                 parts.append([reader.watch, events])
+        if parts:
+            collect_s = min(len(self._streams) * _COLLECT_S_PER_STREAM, _COLLECT_S_MAX)
+            stream.collects_until = self._owner.now() + collect_s
         asker.reply([stream.number, complete, accepted, parts, ended])
 
     def _release(self, stream: _Stream) -> None:
@@ -387,7 +400,7 @@ class Streams:
 class _Queue:
     """Answers streams in the order in which they became due, a few after each pause."""
 
-    def __init__(self, streams: Streams, owner: StoreClient, pause_s: float, per_turn: Callable[[], int]) -> None:
+    def __init__(self, streams: Streams, owner: StoreClient, pause_s: float, per_turn: int) -> None:
         self._streams = streams
         self._owner = owner
         self._pause_s = pause_s
@@ -409,7 +422,7 @@ class _Queue:
 
     def _answer_some(self) -> None:
         self._is_due = False
-        for _ in range(min(self._per_turn(), len(self._waiting))):
+        for _ in range(min(self._per_turn, len(self._waiting))):
             stream = next(iter(self._waiting))
             del self._waiting[stream]
             self._streams.answer(stream)

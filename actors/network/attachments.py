@@ -22,6 +22,7 @@ from fleet.network.attachments import Attached, Attachment, Bridge, SavedAttachm
 from fleet.network.port import MachineNetwork, NetworkError, NetworkState, TableLost
 from fleet.network.seal import VirtualAddresses
 from fleet.workloads import Containers
+from kernel._aliases import keep_old_names
 from kernel.actor import Timer, handles
 from kernel.mailbox import Promise
 
@@ -319,3 +320,6 @@ class Attachments(StoreClient):
         """Whether the copy of each of its networks has come as far as the container's own record."""
         records = self._records_of(attachment)
         return all(self._followed[network].own.get(key) == value for network, key, value in records)
+
+
+keep_old_names(globals())

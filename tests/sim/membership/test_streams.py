@@ -283,6 +283,21 @@ def test_a_busy_voter_holds_back_only_new_endpoints_and_the_members_of_other_mac
     assert sum(len(watch.changes) for watch in watches) == 3
 
 
+def test_a_burst_of_new_members_reaches_an_agent_in_few_answers(world, monkeypatch):
+    monkeypatch.setattr(streams, "_COLLECT_S_PER_STREAM", 1.0)
+    site = Site(world)
+    watch = site.watch(MEMBERS)
+    world.run(1.1)
+    counts = set()
+    for number in range(20):
+        site.write(key_of(MEMBERS, "net", "m1", f"web@{number}.service"))
+        world.run(0.04)
+        counts.add(len(watch.changes))
+    assert counts == {1}
+    world.run(0.3)
+    assert len(watch.changes) == 20
+
+
 def test_a_stop_overtakes_a_backlog_of_other_events(world, monkeypatch):
     site = Site(world)
     site.put(web=ON_A1)
