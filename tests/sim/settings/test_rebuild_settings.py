@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 import yaml
 
+from fleet.apps.choices import Choice, Kind
+
 from ..rebuild.disaster import PASSWORD, REPOSITORY, Backups, open_site
 
 SHOP = "[Container]\nImage=r.example/app:1\nNetwork=none\nVolume=shop.data:/data\n[X-Argosy]\nApplication=shop\n"
@@ -32,3 +34,24 @@ def test_a_rebuild_applies_the_edited_settings(tmp_path):
         settings = yaml.safe_load(new.shell.ok("cluster", "export"))
         assert settings == yaml.safe_load(file.read_text())
         assert settings["applications"]["shop"]["backup"]["keep-daily"] == 21 and "ops" in settings["notifications"]
+
+
+@pytest.mark.thorough
+def test_a_rebuild_keeps_a_route_that_is_newer_than_the_backup_of_the_cluster(tmp_path):
+    def with_routes(*hosts):
+        lines = (f"{Choice(Kind.ROUTE, host, 'db', host).line}\nRoute={host},port=80\n" for host in hosts)
+        return {"db.container": SHOP + "".join(lines)}
+
+    backups = Backups(tmp_path)
+    with open_site("old", backups) as old:
+        old.ask("secret.set", name="restic-password", value=PASSWORD)
+        old.deploy("shop", **with_routes("a.test"))
+        old.back_up_cluster()
+        old.save_recovery_key()
+        old.world.run(5)
+        old.deploy("shop", **with_routes("a.test", "b.test"))
+        old.back_up_application("shop")
+    with open_site("new", backups) as new:
+        new.rebuild("--old-machines-are-off")
+        settings = yaml.safe_load(new.shell.ok("cluster", "export"))
+        assert settings["applications"]["shop"]["routes"] == ["db=a.test", "db=b.test"]

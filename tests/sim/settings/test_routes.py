@@ -120,3 +120,26 @@ def test_the_route_of_a_shared_network_namespace_is_pending(shop):
     shop.run(0, "deploy")
     output = apply(shop, ["web=shop.test"], *CONSENT)
     assert "argosy app deploy PATH --name shop --route web=shop.test" in output and "0 applied, 1 pending" in output
+
+
+@pytest.mark.thorough
+def test_an_interrupted_change_is_followed_again_and_a_canceled_one_fails(shop, monkeypatch):
+    def interrupt(*_, **__):
+        raise KeyboardInterrupt
+
+    def cancel(*arguments, **options):
+        shop.yard.ask("app.rollback", {"name": "shop"})
+        return follow(*arguments, **options)
+
+    follow = applying.progress.follow
+    shop.enable_ingress()
+    shop.write(web={"ports": ["8080:80"]})
+    shop.run(0, "deploy")
+    monkeypatch.setattr(applying.progress, "follow", cancel)
+    assert "release 2 of shop has failed, and was rolled back" in apply(shop, ["web=shop.test"], *CONSENT, status=1)
+    assert shop.published() == []
+    monkeypatch.setattr(applying.progress, "follow", interrupt)
+    assert "repeating the command continues" in apply(shop, ["web=shop.test"], *CONSENT, status=1)
+    monkeypatch.setattr(applying.progress, "follow", follow)
+    assert "1 applied" in apply(shop, ["web=shop.test"], *CONSENT)
+    assert shop.published() == ["shop.test"] and shop.yard.ask("app.status", {"name": "shop"})["release"] == 3
