@@ -45,7 +45,7 @@ def machine_reboot(session: ClientSession, names: tuple[str, ...], all_: bool, c
     """Drain and reboot machines, one at a time.
 
     Each machine holds the reboot lock until it and its units are healthy again. If a machine does not come back, no
-    others are rebooted. The blockers of `release policy` apply, but its maintenance windows do not. The cluster
+    others are rebooted. The blockers of `release policy` apply, but its update windows do not. The cluster
     continues if you interrupt the command.
     """
     if bool(names) + all_ + cancel != 1:

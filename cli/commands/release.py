@@ -305,7 +305,7 @@ for _name, _verb, _help in (
     "--window",
     "windows",
     multiple=True,
-    help="A maintenance window as 'CALENDAR for TIME', like 'Mon..Fri 22:00 Europe/Berlin for 4h'; repeatable. '' "
+    help="An update window as 'CALENDAR for TIME', like 'Mon..Fri 22:00 Europe/Berlin for 4h'; repeatable. '' "
     "for none.",
 )
 @click.option(
