@@ -190,8 +190,8 @@ class UnitManager(Actor):
     def _obeys_lease(self) -> bool:
         """Whether the unit must stop when the machine loses its lease.
 
-        Only a unit with ``OnPartition=keep`` and without replicated volumes is exempt. A unit whose file or placement
-        is unknown must stop, because that is the safe choice.
+        A unit without replicated volumes is exempt if its file has ``OnPartition=keep``, or if the scheduler has chosen
+        that as its default. A unit whose file or placement is unknown must stop, because that is the safe choice.
         """
         if self._spec is None or self.placement is None or self.placement.mounts:
             return True
@@ -361,7 +361,7 @@ class UnitManager(Actor):
         if is_released:
             self.workload.link = Link.ENDING
             if self.service is not None:
-                self._executor.hooks.clean_up(self.service.spec, False)
+                self._executor.hooks.clean_up(self.service.spec, is_restarting=False)
             self._owner.offer(Gone(self.unit))
 
     @handles(Halt)

@@ -209,7 +209,7 @@ class ContainerDriver(Driver):
         """Send the container its reload signal if it has one, and otherwise run the reload commands."""
         if not self._container.reload_signal:
             return service.reload()
-        workload.handle.kill(self._container.reload_signal, False)  # A `Kill` action would end the exec sessions.
+        workload.handle.kill(self._container.reload_signal, whole=False)  # A `Kill` action would end exec sessions.
         return []
 
     def on_health(self, service: Service, status: str, workload: Workload) -> list[Action]:
