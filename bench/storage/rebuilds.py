@@ -34,7 +34,8 @@ def rebuild(lab: Lab) -> list[Row]:
     with production(Path(tempfile.mkdtemp(dir=lab.folder)), "7G") as old:
         for name in _APPLICATIONS:
             old.deploy(name, _SIZE // len(_APPLICATIONS), _FILES // len(_APPLICATIONS))
-        old.back_up("--check-days", "0")
+        old.back_up_applications("--check-days", "0")
+        old.back_up_cluster()
         old.lose()
         with new_machines(old) as new:
             lab.say("rebuilding the cluster")

@@ -78,12 +78,15 @@ class Production:
         machine.ok("sh", "-ec", f"echo {name} > {mount}/index.html; sync -f {mount}", seconds=3600)
         self.applications.append(name)
 
-    def back_up(self, *options: str) -> None:
-        """Back up each application, and then follow the guide.  No schedule is due during a test."""
+    def back_up_applications(self, *options: str) -> None:
+        """Back up each application.  No schedule is due during a test."""
         for name in self.applications:
             argosy(self.site, "app", "backup", name, str(self.repository), "--every", "2099-01-01", *options)
+
+    def back_up_cluster(self) -> str:
+        """Follow the guide, and return the output of its last command."""
         (self.safe / "recovery.key").write_text(self.follow_guide(self.site, "secret recovery-key"))
-        self.follow_guide(self.site, "cluster backup ")
+        return self.follow_guide(self.site, "cluster backup ")
 
     def follow_guide(self, site: Site, command: str, option: str = "") -> str:
         """Run the guide's first such command that has this option."""

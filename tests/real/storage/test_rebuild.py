@@ -9,8 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from ... import restic
 from ...recipients import Webhook, webhook
 from ...waiting import wait_until
+from .. import s3
+from ..hosts import Hosts
 from ..network.site import Site
 from .album import argosy
 from .disaster import FLOATING_ADDRESS, Production, mount_of, new_machines, production
@@ -33,9 +36,9 @@ def story(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Story]:
         old.site.ok("access", "grant", "ci", "--role", "operator", "--app", "wiki")
         old.deploy("wiki")
         old.deploy("shop")
-        old.back_up("--keep-daily", "14")
+        old.back_up_applications("--keep-daily", "14")
         old.site.ok("app", "backup", "wiki", "--verify", "2099-01-01")
-        old.site.ok("cluster", "backup")
+        print(old.back_up_cluster())
         new = stack.enter_context(new_machines(old))
         new.found(3)
         yield old, new, hook
@@ -80,7 +83,7 @@ def test_a_lost_cluster_comes_back_with_its_settings_and_survives_a_power_cut(st
     print(output)
     assert "argosy access grant ci --role operator" in output and "DNS records" in output
     old.await_answers()
-    assert new.ok("cluster", "export") == settings
+    assert new.ok("cluster", "export") == settings and settings.count("storage: block") == len(old.applications)
     wait_until("a backup of the new cluster", lambda: any(row["own"] for row in new.json("cluster", "backups")))
     print(new.argosy("doctor").stdout, new.ok("cluster", "backups"))
 
@@ -89,3 +92,38 @@ def test_a_lost_cluster_comes_back_with_its_settings_and_survives_a_power_cut(st
     new.cut_power(int(machine.name.removeprefix("h")))
     old.await_answers()
     wait_until("the notification", lambda: any(machine.name in post.body.decode() for post in hook.posts))
+
+
+@pytest.mark.thorough
+def test_one_machine_is_rebuilt_from_s3_with_a_service_that_is_no_container(tmp_path: Path) -> None:
+    credentials = {"restic-password": "made-up", "s3-access-key-id": s3.KEY, "s3-secret-access-key": s3.SECRET}
+    for name, value in {**credentials, "wrong": "guess"}.items():
+        (tmp_path / name).write_text(f"{value}\n")
+    for folder in ("old", "new", "clock"):
+        (tmp_path / folder).mkdir()
+    (tmp_path / "clock/tick.service").write_text("[Service]\nExecStart=/bin/sleep 3600\n")
+    own_cache = f'{restic.mount_command()} && mount -t tmpfs none /var/cache && exec "$@"'
+    machine = "unshare", "--mount", "--propagation=slave", "sh", "-c", own_cache, "sh"
+    with s3.s3_server(tmp_path / "s3") as server:
+        repository = f"s3:{server}/bucket"
+        with Hosts.at_free_ports(tmp_path / "old", 1, *machine) as old:
+            old.found()
+            for name in credentials:
+                old.ok("secret", "set", name, "--file", str(tmp_path / name))
+            old.ok("app", "deploy", str(tmp_path / "clock"))
+            old.ok("app", "backup", "clock", repository, "--every", "2099-01-01")
+            (tmp_path / "recovery.key").write_text(old.ok("secret", "recovery-key"))
+            old.ok("cluster", "backup", repository, "--every", "2099-01-01")
+            settings = old.ok("cluster", "export")
+        with Hosts.at_free_ports(tmp_path / "new", 1, *machine) as new:
+            new.found()
+            command = ["cluster", "rebuild", repository, f"--recovery-key={tmp_path}/recovery.key"]
+            command += [f"--s3-access-key-id={s3.KEY}", f"--s3-secret-file={tmp_path}/s3-secret-access-key"]
+            refused = new.argosy(*command, f"--password-file={tmp_path}/wrong")
+            assert refused.returncode == 1 and "wrong password" in refused.stderr and not new.json("secret", "list")
+            new.ok(*command, f"--password-file={tmp_path}/restic-password", "--old-machines-are-off")
+            assert new.ok("cluster", "export") == settings
+            assert [(row["app"], row["state"]) for row in new.json("app", "list")] == [("clock", "running")]
+            logs = (new.folder / "h1.log").read_text() + new.ok("access", "log")
+            key = (tmp_path / "recovery.key").read_text().split()[-1]
+            assert not any(secret in logs for secret in ("made-up", s3.SECRET, key))
