@@ -67,15 +67,13 @@ class _System(ABC):
 
 class _Argosy(_System):
     def deploy(self, name: str) -> None:
-        self.site.ok(
-            "--timeout", f"{_PATIENCE_S:g}", "app", "deploy", "--name", name, str(self.file), seconds=_PATIENCE_S
-        )
+        self.site.ok("--timeout", f"{_PATIENCE_S:g}", "app", "deploy", "--name", name, str(self.file))
 
     def status(self, name: str) -> str:
         return self.site.ok("app", "status", name)
 
     def remove(self, name: str) -> None:
-        self.site.ok("--timeout", f"{_PATIENCE_S:g}", "app", "remove", name, seconds=_PATIENCE_S)
+        self.site.ok("--timeout", f"{_PATIENCE_S:g}", "app", "remove", name)
 
 
 class _Swarm(_System):
