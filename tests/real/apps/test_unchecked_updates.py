@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from ...waiting import wait_until
 from ..network.site import missing
 from .project import Project
 from .unchecked import PAGE, STRICT_PAGE, WebApp, site_with_registry
@@ -55,3 +56,20 @@ def test_visitors_get_the_maintenance_page_exactly_while_the_commands_say_so(clu
     app.publish(page=f"{PAGE}; echo second")
     assert "opens a maintenance window" in app.project.deploy("--pull", "--maintenance")
     assert "second" in visit()
+
+
+@pytest.mark.thorough
+def test_a_file_of_settings_renames_a_route_and_keeps_the_image(cluster):
+    site, _ = cluster
+    app, file = WebApp(*cluster, "wiki"), site.folder / "cluster.yaml"
+
+    def visit(host):
+        return site.client.ok("curl", "-si", "--noproxy", "*", "-H", f"Host: {host}", f"http://{site[1].address}/")
+
+    app.publish(page=f"{PAGE}; echo second")
+    file.write_text("applications: {wiki: {routes: ['web=docs.test,tls=none']}}")
+    assert "docs.test leads to port 8080" in site.ok("cluster", "apply", str(file), "--allow", "takeover")
+    wait_until("the new name", lambda: "welcome" in visit("docs.test"))
+    wait_until("the end of the old name", lambda: "welcome" not in visit("wiki.test"))
+    assert app.live_version() == 1
+    assert "nothing to change" in site.ok("cluster", "apply", str(file), "--dry-run")
