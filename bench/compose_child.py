@@ -32,6 +32,7 @@ from runners.sim.network import SimBridge, SimNetwork
 from runners.sim.processes import SimContainers, SimHandle, SimProcesses, SimRunner
 
 from . import hollow_child
+from .pacing import PacedMachine
 
 #: The label of the machines that run an ingress.
 EDGE = "edge"
@@ -49,6 +50,8 @@ _HEALTHY_S = 1.0
 _FIRST_VOTER = 60_000
 #: The number of recent records that the machines of a process share.
 _SHARED_MAX = 65_536
+#: The machines that take their placements together.  Each gets few, because a service is spread over many machines.
+_PLACEMENTS_AT_ONCE = 25
 
 
 class Survey(msgspec.Struct):
@@ -171,6 +174,7 @@ class _Machines(hollow_child.Machines):
     def __init__(self, folder: Path, journal: str) -> None:
         super().__init__(folder, journal)
         self._books.everywhere.add(records.UNIT)
+        PacedMachine.pacer.per_iteration = _PLACEMENTS_AT_ONCE
         for module in (agent, followers):
             module.unpacked = _unpacked_once  # type: ignore[attr-defined]
         self._survey_file = survey_file(Path(journal))

@@ -28,6 +28,8 @@ class Pacer:
         self._loop = loop
         self._dispatcher = dispatcher
         self._actions: deque[Callable[[], Any]] = deque()
+        #: The most actions in one iteration of the event loop.  One suffices if each brings hundreds of units.
+        self.per_iteration = 1
 
     def add(self, action: Callable[[], Any]) -> None:
         """Call soon."""
@@ -37,7 +39,8 @@ class Pacer:
 
     def _next(self) -> None:
         if len(self._dispatcher._ready) < WAITING_MAX:
-            self._actions.popleft()()
+            for _ in range(min(self.per_iteration, len(self._actions))):
+                self._actions.popleft()()
         if self._actions:
             self._loop.call_soon(self._next)
 
