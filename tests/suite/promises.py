@@ -75,6 +75,9 @@ GUARANTEES = {
     "a maintenance window shows its page": (
         "real/apps/test_unchecked_updates.py::test_visitors_get_the_maintenance_page_exactly_while_the_commands_say_so"
     ),
+    "settings are exported and applied": (
+        "real/security/test_administrators.py::test_settings_are_exported_edited_and_applied"
+    ),
     "a backup restores a volume": "real/units/test_volumes.py::test_a_volume_is_backed_up_and_restored",
     "secrets are encrypted on disk": "real/security/test_secrets.py::test_no_file_of_a_machine_holds_a_secret_in_plain_text",
     "etcd can keep the log": "real/external_store/test_external_store.py::test_units_outlive_a_loss_of_etcd",
