@@ -78,6 +78,12 @@ GUARANTEES = {
     "settings are exported and applied": (
         "real/security/test_administrators.py::test_settings_are_exported_edited_and_applied"
     ),
+    "a lost cluster is rebuilt from its backups": (
+        "real/storage/test_rebuild.py::test_a_lost_cluster_comes_back_with_its_settings_and_survives_a_power_cut"
+    ),
+    "a rebuilt copy leaves the original alone": (
+        "real/storage/test_rebuild.py::test_a_copy_beside_the_running_cluster_proves_the_backups_and_touches_nothing"
+    ),
     "a backup restores a volume": "real/units/test_volumes.py::test_a_volume_is_backed_up_and_restored",
     "secrets are encrypted on disk": "real/security/test_secrets.py::test_no_file_of_a_machine_holds_a_secret_in_plain_text",
     "etcd can keep the log": "real/external_store/test_external_store.py::test_units_outlive_a_loss_of_etcd",
