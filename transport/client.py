@@ -306,6 +306,8 @@ class Client:
                 raise ValueError(refusal)
         self._reader = FrameReader()
         self._socket.sendall(frame(self._hello.encode()))
+        # The time so far may have been lost on this machine, so the host gets its full time to answer the greeting.
+        deadline = max(deadline, min(time.monotonic() + wait, latest))
         payload = self._next_frame(deadline)
         hello = decode(payload)
         cluster = hello[3] if type(hello) is list and len(hello) == 8 else ""

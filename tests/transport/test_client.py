@@ -6,9 +6,11 @@ import asyncio
 import socket
 import ssl
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -250,6 +252,20 @@ def test_a_connection_that_the_host_drops_before_the_handshake_is_opened_once_mo
             with pytest.raises(UnreachableError, match="closed the connection during the TLS handshake"):
                 client.ask("x", PATIENCE_S)
     assert dropped == [b""] * drops
+
+
+def test_a_client_that_is_held_up_while_it_connects_does_not_blame_the_host(
+    listener: Listener, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its clock jumps past the limit for connecting while it loads its certificate, as on an overloaded machine."""
+    client, delays = Client([listener.endpoint], credentials(cluster)), []
+    context = client._context()
+    monkeypatch.setattr("transport.client.CONNECT_S_MAX", PATIENCE_S)
+    monkeypatch.setattr("transport.client.time", SimpleNamespace(monotonic=lambda: time.monotonic() + sum(delays)))
+    monkeypatch.setattr(client, "_context", lambda: delays.append(2 * PATIENCE_S) or context)
+    with closing(client):
+        assert client.ask("x", 4 * PATIENCE_S) == ["client", "x"]
+    assert len(delays) == 1
 
 
 def test_no_handshake_outlives_the_choice_of_an_endpoint(listener: Listener, cluster: Cluster) -> None:
