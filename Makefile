@@ -155,7 +155,7 @@ test: test-setup
 	$(PYTEST) $(SUITE) -m '$(QUICK)'
 
 # The rest of the merge check: the real tests that need an expensive cluster, and the longer simulations.
-# Several of them run Ceph, and more than three such clusters starve each other's commands.
+# Two lanes run Ceph, which leaves time for only one more.
 test-slow: LANES = 3
 test-slow: test-setup
 	$(PYTEST) $(SUITE) -m slow

@@ -37,6 +37,14 @@ SHARING_FILES = (
 )
 #: The files that share the cluster in this run, in their order.
 SHARERS = pytest.StashKey[list[str]]()
+#: The groups of the merge check that run Ceph take turns in two lanes.  On two cores, three such clusters starve each
+#: other until none makes progress.
+_CEPH_LANES = {
+    "tests/real/apps/test_projects.py": "Ceph 1",
+    "tests/real/storage/test_half_dead.py": "Ceph 1",
+    "tests/real/apps/real_files": "Ceph 2",
+    "tests/real/storage/test_rebuild.py": "Ceph 2",
+}
 
 
 def add_options(parser: pytest.Parser) -> None:
@@ -81,6 +89,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items.sort(key=lambda item: sharers.index(_file(item)) if _file(item) in sharers else -1)
     for item in items:
         group = "the shared cluster" if _file(item) in sharers and _uses_cluster(item) else _group(item)
+        group = _CEPH_LANES.get(group, group)
         if group:
             item.add_marker(pytest.mark.xdist_group(group))
         groups[group or item.nodeid].append(item)
