@@ -118,6 +118,7 @@ class Voters:
     failovers: int = 0  # how often another one was chosen because that one failed
     status: ReplicaStatus | None = None  # the last that one of them sent
     is_large: bool = False  # the fleet, according to that status
+    has_stream: bool = True  # False while the voter has an earlier version, so that each watch takes a request
 
     def names(self) -> dict[str, str]:
         """Names of the members, by id."""
@@ -138,7 +139,6 @@ class Agent(Actor):
         self._follows = Followers(self, self._on_watch_refused)
         link = VoterLink(lambda: self._voters.asked, self._ask_voter, self._next_pause_s, self._begin_polling)
         self._stream = StreamClient(self, self._follows, link)
-        self._is_polling = False  # because the voter has no streams
         self._next_search_at = 0.0  # for a voter with room for more watches
         self._status_due = 0.0
         self._status_paused_until = 0.0  # by a failure; applies while the lease rests, even after a change of voters
@@ -151,6 +151,10 @@ class Agent(Actor):
         self._reads = ReadWindow(self)
         self._probed = ""  # the voter whose kernel is asked
         self._refused_at: dict[str, float] = {}  # voters that say this machine is not an agent
+
+    @property
+    def _is_polling(self) -> bool:
+        return not self._voters.has_stream
 
     def metrics(self) -> Iterator[Sample]:
         """The voters, and how often the one that gets requests failed."""
@@ -200,7 +204,7 @@ class Agent(Actor):
         """
         self._has_failed_over = False
         if self._is_polling:  # the new voter may have streams
-            self._is_polling = False
+            self._voters.has_stream = True
             for watch, follower in self._follows.items():
                 self._end_poll(watch, follower)
         self._stream.move()
@@ -438,7 +442,7 @@ class Agent(Actor):
     # -- watches at a voter before 0.6.0 -----------------------------------------------------------
 
     def _begin_polling(self) -> None:
-        self._is_polling = True
+        self._voters.has_stream = False
         for watch in list(self._follows):
             self._follow(watch)
 

@@ -23,6 +23,7 @@ from fleet.records import key_of, name_in
 from kernel.actor import Ref, handles
 from metrics.sample import Sample
 
+from ..agent.agent import Voters
 from ..ports import Ports
 from ..replica.messages import Range
 from ..store_client import Mirror, StoreClient
@@ -35,6 +36,8 @@ from .translator import Translator
 FOLLOWED_MAX, SOUGHT_MAX = 4_096, 256
 #: Services that have watches of their own; a machine that uses more watches all at once, as an ingress does.
 SINGLY_FOLLOWED_MAX = 128
+#: That limit on an agent with a stream.  Its watches are cheap, whereas the endpoints of a whole fleet are not.
+_STREAMED_MAX = 512
 #: Services that are brought up to date in one turn.
 BATCH_MAX = 256
 #: In a cluster with at most so many services, voters follow all: a first lookup then needs no host process.
@@ -181,9 +184,14 @@ class ServiceNames(StoreClient):
                 return
             is_new = name not in self._table.services
             self._services[name] = FollowedService(self, is_new, partial(self._mark, self._stale_services, name))
-            if self._every is None and len(self._services) - len(self._sought) > SINGLY_FOLLOWED_MAX:
+            if self._every is None and len(self._services) - len(self._sought) > self._singly_followed_max():
                 self._every = EveryService(self, self._on_every_reset, self._on_any_change)
         self._mark(self._stale_services, name)
+
+    def _singly_followed_max(self) -> int:
+        voters = self.raft_ref.view
+        has_stream = isinstance(voters, Voters) and voters.has_stream
+        return _STREAMED_MAX if has_stream else SINGLY_FOLLOWED_MAX
 
     def _on_every_reset(self) -> None:
         self._stale_services.update(self._services)

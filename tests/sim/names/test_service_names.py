@@ -343,9 +343,22 @@ def test_a_packet_for_an_address_makes_a_machine_follow_its_service(world: World
 
 
 @pytest.mark.usefixtures("large")
+def test_an_agent_with_a_stream_does_not_follow_the_endpoints_of_the_whole_fleet(world: World, monkeypatch) -> None:
+    monkeypatch.setattr(service_names, "SINGLY_FOLLOWED_MAX", 1)
+    site = Site(world)
+    site.put(**{f"s{number}": on("m1") for number in range(3)})
+    for number in range(3):
+        site.resolve("a1", f"s{number}")
+    watches = site.machine("a1").host.raft.actor_inbox.actor._follows.values()
+    followed_endpoints = [watch.message.key for watch in watches if watch.message.key.startswith(ENDPOINTS)]
+    assert len(followed_endpoints) == 3
+    assert ENDPOINTS not in followed_endpoints
+
+
+@pytest.mark.usefixtures("large")
 def test_a_machine_that_uses_many_services_needs_few_watches(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Thousands of reads and watches at once, as after a restart, would cost an agent its lease."""
-    monkeypatch.setattr(service_names, "SINGLY_FOLLOWED_MAX", 4)
+    monkeypatch.setattr(service_names, "_STREAMED_MAX", 4)
     site, agent = Site(world), "a1"
 
     def watches() -> int:
