@@ -53,7 +53,9 @@ def add_to_deployed(unit: Unit, added: list[Choice], kept: list[routes.Route], u
 
     ``kept`` has the stored routes that stay, and ``unpublished`` the ports that its stored routes have replaced.
     """
-    published, replaced, written = unit.service.ports, list[Port](), list(kept)
+    published = unit.service.ports
+    replaced = list[Port]()
+    written = list(kept)
     unit.service.ports = [*published, *unpublished]
     for choice in added:
         router = _Router(unit, unit, choice, live_port=0)

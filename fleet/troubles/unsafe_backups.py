@@ -46,7 +46,9 @@ def trouble(copy: Copy, content: str, state: StateRecord) -> Trouble | None:
     if (problem := judge(copy.unit, content, [state])) is None:
         return None
     if (task := BackupTask.of_unit(content)) is None:
-        subject, name, app = Subject.VOLUME, _volumes(content)[0], copy.app
+        subject = Subject.VOLUME
+        name = _volumes(content)[0]
+        app = copy.app
     elif task.is_of_cluster:
         subject, name, app = Subject.CLUSTER, "cluster", ""
     else:

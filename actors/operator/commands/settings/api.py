@@ -54,7 +54,9 @@ async def plan(call: Call, args: PlanArguments) -> SettingsPlan:
     current = stored.without_applications()
     await _plan_cluster(planner, current, wanted)
     has_storage = current.storage is not None or wanted.storage is not None
-    volumes, known, pace = {name for name, _ in all_copies(call.fleet)}, {*stored.application_names()}, Pace(call.actor)
+    volumes = {name for name, _ in all_copies(call.fleet)}
+    known = {*stored.application_names()}
+    pace = Pace(call.actor)
     enables_ingress = current.ingress is None and wanted.ingress is not None
     await planner.section("applications", refuse_shared_routes(wanted.applications))
     for name, app in wanted.applications.items():

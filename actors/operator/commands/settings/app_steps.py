@@ -64,7 +64,9 @@ class AppPlanner:
             await section(f"{subject}.updates", self._plan_schedule(self._current.updates, wanted.updates))
 
     async def _plan_own(self, wanted: model.AppSettings) -> None:
-        planner, name, current = self._planner, check_name(self._name), self._current
+        planner = self._planner
+        name = check_name(self._name)
+        current = self._current
         if problem := problem_of(MaintenancePage(wanted.maintenance_page or "")):
             raise BadRequest(problem)
         for schedule in (wanted.backup, wanted.verify, wanted.updates):

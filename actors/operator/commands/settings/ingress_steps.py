@@ -76,7 +76,9 @@ async def machines_leaving(planner: Planner, current: model.Settings, wanted: mo
     old = current.ingress or model.IngressSettings()
     before = IngressConfig(machine_metadata=old.machine_metadata or ())
     after = IngressConfig(machine_metadata=merged(old, wanted.ingress or old).machine_metadata or ())
-    fleet, selected, staying = planner.call.fleet, set(), set()
+    fleet = planner.call.fleet
+    selected = set()
+    staying = set()
     for machine, record in fleet.machines().items():
         metadata = fleet.orders(machine).merged(record.metadata)
         if current.ingress is not None and is_selected(before, metadata):
