@@ -37,13 +37,18 @@ SHARING_FILES = (
 )
 #: The files that share the cluster in this run, in their order.
 SHARERS = pytest.StashKey[list[str]]()
-#: The groups of the merge check that run Ceph take turns in two lanes.  On two cores, three such clusters starve each
-#: other until none makes progress.
+#: The tests that run a Ceph cluster take turns in two lanes, by the first matching prefix.  On two cores, three such
+#: clusters starve each other until none makes progress.
 _CEPH_LANES = {
     "tests/real/apps/test_projects.py": "Ceph 1",
     "tests/real/storage/test_half_dead.py": "Ceph 1",
-    "tests/real/apps/real_files": "Ceph 2",
-    "tests/real/storage/test_rebuild.py": "Ceph 2",
+    "tests/real/storage/test_operations.py": "Ceph 1",
+    "tests/real/storage/test_service.py": "Ceph 1",
+    "tests/real/storage/test_systemd.py": "Ceph 1",
+    "tests/real/storage/test_volumes.py": "Ceph 1",
+    "tests/real/apps/real_files/": "Ceph 2",
+    "tests/real/stock/test_rented_server.py": "Ceph 2",
+    "tests/real/storage/": "Ceph 2",
 }
 
 
@@ -89,13 +94,18 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items.sort(key=lambda item: sharers.index(_file(item)) if _file(item) in sharers else -1)
     for item in items:
         group = "the shared cluster" if _file(item) in sharers and _uses_cluster(item) else _group(item)
-        group = _CEPH_LANES.get(group, group)
+        group = ceph_lane(item.nodeid) or group
         if group:
             item.add_marker(pytest.mark.xdist_group(group))
         groups[group or item.nodeid].append(item)
     measured = durations.read()
     ordered = sorted(groups.values(), key=lambda group: -expected_s((item.nodeid for item in group), measured))
     items[:] = [item for group in ordered for item in group]
+
+
+def ceph_lane(test: str) -> str:
+    """Return the lane of a test that runs a Ceph cluster, and an empty string for any other test."""
+    return next((lane for prefix, lane in _CEPH_LANES.items() if test.startswith(prefix)), "")
 
 
 def is_in_area(test: str, area: str) -> bool:

@@ -15,7 +15,7 @@ from ..sim.seeds import few_of
 from . import durations
 from .promises import CLAIMS, PROOFS
 from .results import Result
-from .selection import is_in_area
+from .selection import ceph_lane, is_in_area
 from .targets import REAL, Target, names_of, target_of
 
 
@@ -70,6 +70,12 @@ def test_a_test_is_slow_by_its_own_cpu_time_in_a_run_that_it_passed(tmp_path: Pa
     durations.update([record], table)
     moved = [test for test, duration in durations.read(table).items() if duration.target is not Target.QUICK]
     assert moved == [found[0].test]
+
+
+def test_the_files_that_enable_storage_share_two_lanes() -> None:
+    enables_storage = re.compile(r'"storage", "enable"|"storage enable"|storage_site\(|await_storage\(')
+    files = [file for file in (ROOT / "tests/real").rglob("test_*.py") if enables_storage.search(file.read_text())]
+    assert {ceph_lane(str(file.relative_to(ROOT))) for file in files} == {"Ceph 1", "Ceph 2"}
 
 
 def test_an_area_is_a_folder_or_a_word_in_the_name_of_a_file() -> None:
