@@ -86,23 +86,24 @@ def whole_table(subnet: str, service_range: str, services: Iterable[Service]) ->
 
 
 def changes(before: Mapping[str, Service], after: Mapping[str, Service]) -> str:
-    """The script that replaces some services with others, both by virtual address; empty if no rule differs."""
+    """The script that replaces some services with others, both by virtual address; empty if none differs."""
     lines: list[str] = []
     for address in sorted(before.keys() - after.keys()):
         lines += [f"delete element {_TABLE} {name} {{ {IPv4Address(address)} }}" for name in ("services", "known")]
         lines += [f"{verb} chain {_TABLE} {_chain(address)}" for verb in ("flush", "delete")]
     for address, service in after.items():
-        chain, rules = _chain(address), list(_rules(service.serving))
+        chain, serving = _chain(address), service.serving
         if address not in before:
             lines.append(f"add chain {_TABLE} {chain}")
             lines.append(f"add element {_TABLE} services {{ {address} : goto {chain} }}")
             lines.append(f"add element {_TABLE} known {{ {address} }}")
-        elif rules == list(_rules(before[address].serving)):
+        elif serving == before[address].serving:
             continue
         else:
             lines.append(f"flush chain {_TABLE} {chain}")
-        lines += [f"add rule {_TABLE} {chain} {rule}" for rule in rules]
-    return "".join(f"{line}\n" for line in lines)
+        command = f"add rule {_TABLE} {chain} "
+        lines += [command + rule for rule in _rules(serving)]
+    return "\n".join([*lines, ""])
 
 
 def _chain(address: str) -> str:
@@ -133,5 +134,10 @@ def _checked(address: str) -> str:
 def _in_turn(match: str, targets: list[str]) -> Iterator[str]:
     """Round robin: of n targets, the first takes every nth connection, and leaves the rest to the others."""
     for position, target in enumerate(targets):
-        left = len(targets) - position
-        yield f"{match}{f'numgen inc mod {left} == 0 ' if left > 1 else ''}dnat to {target}"
+        yield f"{match}{_every_nth(len(targets) - position)}dnat to {target}"
+
+
+@lru_cache(1_024)
+def _every_nth(count: int) -> str:
+    """Return the condition that selects one of so many connections."""
+    return f"numgen inc mod {count} == 0 " if count > 1 else ""
