@@ -80,9 +80,11 @@ class Loss:
     containers: int
     running_s: float
     routed_s: float
+    cost: Cost | None = None  # for each container
 
     def __str__(self) -> str:
-        return f"{self.containers:,} containers run after {self.running_s:.1f} s, routed after {self.routed_s:.1f} s"
+        times = f"{self.containers:,} containers run after {self.running_s:.1f} s, routed after {self.routed_s:.1f} s"
+        return times if self.cost is None else f"{times}; for each: {self.cost}"
 
 
 @dataclass(slots=True)
@@ -247,21 +249,25 @@ class _Run:
         names = {f"hollow{number}" for number in numbers}
         journals.read()
         lost = [unit for unit in journals.running if journals.home[unit] in names]
-        count, begun = len(lost), time.monotonic()
+        loss = Loss(len(lost), 0.0, 0.0)
 
         def have_moved() -> bool:
             while lost and journals.home[lost[-1]] not in names:
                 lost.pop()
             return not lost
 
-        with fleet.profile():
+        def recover() -> None:
+            begun = time.monotonic()
             fleet.lose(numbers)
             self._await("the lost containers", have_moved)
-        running_s = max(0.0, journals.last_run - begun)
-        fleet.await_traffic(self._patience_s)
-        routed_s = time.monotonic() - begun
+            loss.running_s = max(0.0, journals.last_run - begun)
+            fleet.await_traffic(self._patience_s)
+            loss.routed_s = time.monotonic() - begun
+
+        loss.cost = self._cost(max(1, loss.containers), recover)
+        fleet.say(str(loss))
         fleet.await_health(self._patience_s)
-        return Loss(count, running_s, routed_s)
+        return loss
 
     def _lose_leader(self) -> float:
         fleet, journals = self._fleet, self._fleet.journals
@@ -275,6 +281,7 @@ class _Run:
         time.sleep(3 * renewal_s(fleet.hollow) * fleet.slower)  # a lease that is no longer renewed ends meanwhile
         fleet.await_health(self._patience_s)
         fleet.start_voter(victim)
+        self._idle[victim], self._idle[self._leader] = self._idle[self._leader], self._idle[victim]
         until("the voter's return", lambda: fleet.ask("raft.status", victim)["is_current"], self._patience_s, 1.0)
         return seconds
 

@@ -17,6 +17,7 @@ from typing import Any
 
 import msgspec
 
+from actors import host_actors
 from actors.agent import agent, followers
 from actors.agent.messages import unpacked
 from actors.ports import Ports
@@ -32,7 +33,7 @@ from runners.sim.network import SimBridge, SimNetwork
 from runners.sim.processes import SimContainers, SimHandle, SimProcesses, SimRunner
 
 from . import hollow_child
-from .pacing import PacedMachine
+from .pacing import PacedMachine, PacedNames, Pacer
 
 #: The label of the machines that run an ingress.
 EDGE = "edge"
@@ -175,6 +176,8 @@ class _Machines(hollow_child.Machines):
         super().__init__(folder, journal)
         self._books.everywhere.add(records.UNIT)
         PacedMachine.pacer.per_iteration = _PLACEMENTS_AT_ONCE
+        PacedNames.pacer = Pacer(self._loop, self._dispatcher)
+        host_actors.ServiceNames = PacedNames  # type: ignore[attr-defined]  # boot_agent has no other way in
         for module in (agent, followers):
             module.unpacked = _unpacked_once  # type: ignore[attr-defined]
         self._survey_file = survey_file(Path(journal))
@@ -197,7 +200,7 @@ class _Machines(hollow_child.Machines):
 
     def obey(self, order: bytes) -> None:
         if order == SURVEY:
-            self._write_survey()
+            PacedNames.pacer.add(self._write_survey)  # after the updates of names that are waiting
         else:
             super().obey(order)
             del self._parts[int(order)]

@@ -2,6 +2,7 @@
 
 A real machine has its own processor to renew its lease.  Hollow ones share one: if hundreds started their units at
 once, a renewal would wait behind all of them, and leases would end.  So they take their placements in turn.
+Likewise, the loss of one machine changes the services of all others at once, so they update their names in turn.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from functools import partial
 from typing import Any, ClassVar
 
 from actors.machine import Machine
+from actors.network.service_names import ServiceNames
 from actors.replica.messages import Watched
 from kernel.actor import handles
 from kernel.dispatch import LoopDispatcher
@@ -53,3 +55,13 @@ class PacedMachine(Machine):
     @handles(Watched)
     def _on_watched(self, message: Watched) -> None:
         self.pacer.add(partial(self.in_turn(super()._on_watched), message))
+
+
+class PacedNames(ServiceNames):
+    """The names of a machine, which it updates in turn with the others of its process."""
+
+    pacer: ClassVar[Pacer]
+
+    async def _apply(self) -> None:
+        await self.outcome(lambda done: self.pacer.add(partial(done, None, None)))
+        await super()._apply()
