@@ -402,7 +402,10 @@ class LockManager(StoreClient):
             # The mirror may lag. Absence means removal only once it has reached the revision that queued the machine.
             removed = [promise for promise, revision in callers if self._groups.revision >= revision]
             remaining = [(promise, revision) for promise, revision in callers if promise not in removed]
-            self._waiting[group, machine] = remaining
+            if remaining:
+                self._waiting[group, machine] = remaining
+            else:
+                del self._waiting[group, machine]
             for promise in removed:
                 self.refusals["removed"] += 1
                 promise.fail(ReplicaError("failed", f"{machine} was removed from the queue of lock {group}"))

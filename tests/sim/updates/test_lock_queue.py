@@ -55,3 +55,15 @@ def test_a_caller_that_gives_up_while_it_is_cut_off_leaves_the_queue_later(relea
         assert asked.error is not None
         world.cut = set()
         stage.wait(lambda: not _waiters(stage) and all(one["machine"] != "b" for one in _group(stage)["holders"]))
+
+
+def test_a_caller_whose_machine_is_removed_from_the_queue_is_told_and_forgotten() -> None:
+    with World(5, Faults()) as world:
+        stage = Stage(world, 5)
+        stage.fleet.do("lock.acquire", machine="a")
+        asked = _ask(stage, "b", 20.0)
+        stage.wait(lambda: _waiters(stage) == ["b"])
+        stage.fleet.do("lock.release", machine="b")
+        stage.wait(lambda: asked.done)
+        assert "b was removed from the queue" in str(asked.error)
+        assert stage.machine("m3").host.lock_manager.actor_inbox.actor._waiting == {}
