@@ -22,6 +22,7 @@ from kernel.task import Resume, Wait
 from kernel.weak import weakly
 
 from .replica.messages import (
+    PEER_S,
     WATCH_REFUSED,
     WATCH_S,
     Propose,
@@ -212,7 +213,7 @@ class Mirror(Follower[dict[bytes, Item]]):
             # linearizable: a peer that has just restarted holds an old store until it has heard from the
             # leader, and a stale copy would miss placements on this machine, or show removed ones
             request = Range(key, self._end, revision, page, linearizable=self.ready or not self._may_start_stale)
-            current, found = await self._owner.ask(self._owner.raft_ref, request, 6.0)
+            current, found = await self._owner.ask(self._owner.raft_ref, request, PEER_S)
             revision = revision or current
             items.update(found)
             if len(found) < page:

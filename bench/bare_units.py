@@ -36,6 +36,15 @@ class BareMachine(PacedMachine):
 
     books: ClassVar[ProcessLedger]
 
+    def on_start(self) -> None:
+        self._without_lease: list[str] = []  # the units that wait for the lease, as supervisors do
+        super().on_start()
+
+    def _lease_changed(self) -> None:
+        super()._lease_changed()
+        while self._lease.held and self._without_lease:
+            self.start_task(self._start(self._without_lease.pop()))
+
     def _supervise(self, unit: str) -> None:
         self._units[unit] = _Unit(self, unit)  # type: ignore[assignment]
         self.start_task(self._start(unit))
@@ -43,6 +52,9 @@ class BareMachine(PacedMachine):
     async def _start(self, unit: str) -> None:
         token_hash = self._ports.rng.token() + self._ports.rng.token()
         while (placement := self._placements.get(unit)) is not None:
+            if not self._lease.held:
+                self._without_lease.append(unit)
+                return
             now = self._ports.clock.wall()
             try:
                 may_start = await self._states.claim(placement, token_hash, now)

@@ -20,6 +20,8 @@ from dataclasses import asdict, dataclass, field
 from functools import partial
 from pathlib import Path
 
+from brain.retention import OWN_KEPT_MS
+
 from .hollow_child import machine_id
 from .hollow_fleet import PATIENCE_S, START_S, UNIT, VOTERS, HollowFleet, Use, slower_for
 from .lab import percentile
@@ -35,7 +37,7 @@ IDLE_S, LOOK_S = 10.0, 0.1
 REST_S = 60.0
 #: Seconds of the hosts' clocks between two looks at the size of the store.
 SIZE_S = 10.0
-#: Units from which the store has enough history to compact, which it does half a minute after the units have started.
+#: Units from which the store has enough history to compact, which it does some time after the units have started.
 COMPACTED_FROM = 35_000
 #: Of the machines, one in so many is lost.
 LOST_SHARE = 10
@@ -266,13 +268,15 @@ def _rest(fleet: HollowFleet, result: Result, leader: int, empty: Use, patience_
     pause_s = SIZE_S * fleet.slower if is_large else IDLE_S
     calm = deque([fleet.use()], maxlen=round(REST_S / SIZE_S) + 1 if is_large else 2)
     size = fleet.metric(leader, "argosy_store_bytes")
+    # A calm period that begins earlier could end before the last history is compacted.
+    earliest = begun + (OWN_KEPT_MS / 1000 - REST_S / 2) * fleet.slower if is_large else begun
     with fleet.profile():
         while len(calm) != calm.maxlen:
             if time.monotonic() - begun > patience_s:
                 raise OverdueError(f"the voters were not at rest within {patience_s:g} s")
             time.sleep(pause_s)  # the measurement itself
             before, size = size, fleet.metric(leader, "argosy_store_bytes")
-            if size < before or fleet.saving():
+            if size < before or fleet.saving() or time.monotonic() < earliest:
                 calm.clear()
             calm.append(fleet.use())
             fleet.progress(f"waiting for rest: the store has {size / 1e6:,.0f} MB")

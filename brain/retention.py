@@ -23,8 +23,9 @@ KEPT_REVISIONS = HISTORY_REVISIONS
 #: Argosy's own keys from which a fleet is large.
 OWN_KEYS_MIN = 100_000
 #: It keeps revisions that change only such keys for so long (ms), apart from the last so many changes.  An
-#: agent continues its watches at another voter from a revision that is up to 20 s old.
-OWN_KEPT_MS, OWN_KEPT_CHANGES = 30_000, 5_000
+#: agent continues its watches at another voter from a revision that is up to 20 s old, or older if busy voters
+#: have refused its requests for their status.
+OWN_KEPT_MS, OWN_KEPT_CHANGES = 120_000, 5_000
 #: Changes that one compaction of those drops: at least, and about at most.
 OWN_DROPPED_MIN, OWN_DROPPED_MAX = 2_000, 20_000
 #: Retained revisions at which a host raises the limit of a new store, long before it is reached.

@@ -11,6 +11,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from msgspec import ValidationError, convert
@@ -75,6 +76,10 @@ SLACK = 3.0
 #: While the machine's lease rests: the seconds that a voter has at least, and the share of a longer time that is left
 #: after a quick answer.
 _RESTING_S, _DECAY = 2.0, 0.9
+#: Seconds for which a machine whose lease rests waits for a follower's answer to anything but a renewal.
+_RESTING_WAIT_S = 20.0
+#: Followers that such a machine tries without getting an answer, before it also chooses the leader.
+_SPARING_CHOICES = 2
 #: Seconds that a request for events may wait, and that its answer may take beyond that.
 FOLLOW_S, FOLLOW_GRACE_S = 600.0, 3.0
 #: Seconds that it waits at most at a voter before 0.5.0, whose status lacks the progress of watches.
@@ -99,6 +104,8 @@ _ELSEWHERE = frozenset({NO_LEADER, CORRUPT, OVERLOADED, UnknownAgent.code, "not_
 _LATE = frozenset({NO_LEADER, TIMED_OUT, "AskTimeout", "MailboxFullError"})
 #: Refusals of the voter's Raft peer; other codes are the store's.
 _OF_PEER = frozenset({BUSY, TIMED_OUT, TOO_LARGE, NO_SPACE, NotAllowed.code})
+#: The requests for which a machine whose lease rests waits at a slow follower.
+_Patient = AgentPropose | AgentRange | AgentStatus
 
 
 class _NoAnswer(Exception):
@@ -145,16 +152,23 @@ class Agent(Actor):
         self._voter_s = VOTER_S
         self._lease_s = LEASE_S  # longer in a large fleet, where voters get more time in proportion
         self._has_failed_over = False  # and the new voter has not answered yet
+        self._unanswered_choices = 0  # of voters, since the last answer
         self._is_resting = False  # the machine's lease
         self._read_pause_s = 0.0  # 0 while reads are answered
         self._next_read_at = 0.0
         self._reads = ReadWindow(self)
+        self._awaited: dict[Promise, None] = {}  # the answers for which it waits only while it stays with the voter
         self._probed = ""  # the voter whose kernel is asked
         self._refused_at: dict[str, float] = {}  # voters that say this machine is not an agent
 
     @property
     def _is_polling(self) -> bool:
         return not self._voters.has_stream
+
+    @property
+    def _leader(self) -> str:
+        """The leader according to the last status, or an empty string."""
+        return self._voters.status.leader if self._voters.status is not None else ""
 
     def metrics(self) -> Iterator[Sample]:
         """The voters, and how often the one that gets requests failed."""
@@ -174,11 +188,20 @@ class Agent(Actor):
     # -- one voter after the other ---------------------------------------------------------------
 
     def _choose(self) -> None:
-        """Switch to another voter, chosen at random so that agents spread over all of them."""
-        self._status_due, self._has_failed_over = 0.0, bool(self._follows)
+        """Switch to another voter, chosen at random so that agents spread over all of them.
+
+        In a large fleet, every request waits for the leader.  So an agent whose lease rests spares it, for as
+        long as it gets answers from followers.
+        """
         others = sorted(set(self._voters.addresses) - {self._voters.asked}) or sorted(self._voters.addresses)
+        if self._is_resting and self._unanswered_choices < _SPARING_CHOICES:
+            others = [voter for voter in others if voter != self._leader] or others
+        self._unanswered_choices += 1
+        self._status_due, self._has_failed_over = 0.0, bool(self._follows)
         if others:
             self._voters.asked = others[self._ports.rng.below(len(others))]
+        for answer in self._awaited:
+            self.after(0.0, partial(answer.fail, ReplicaError(NO_LEADER, "this machine has left the voter")))
 
     def _fail_over(self) -> None:
         if self._is_resting and self._ports.net.silent_s(self._voters.asked) >= _RESTING_S:  # dead rather than slow
@@ -248,9 +271,14 @@ class Agent(Actor):
         """
         voter = self._voters.asked
         try:
-            answer = await self.ask(self._router.ref(voter, "desk"), message, seconds)
+            if self._is_resting and voter != self._leader and isinstance(message, _Patient):
+                answer = await self._ask_patiently(voter, message)
+            else:
+                answer = await self.ask(self._router.ref(voter, "desk"), message, seconds)
         except Exception as error:
             code = error.code if isinstance(error, RemoteError) else ""
+            if code in _LATE and self._is_resting and voter == self._leader == self._voters.asked:
+                self._fail_over()  # a busy leader should serve no agents
             if code and code not in _ELSEWHERE:
                 raise (ReplicaError if code in _OF_PEER else StoreError)(code, str(error)) from None
             if code == UnknownAgent.code:
@@ -259,12 +287,33 @@ class Agent(Actor):
                 self._fail_over()
             raise _NoAnswer(error, bool(code) or isinstance(error, NoLinkError)) from None
         self._refused_at.clear()
+        self._unanswered_choices = 0
         if self._has_failed_over and voter == self._voters.asked:
             if type(message) is KeepAlive:  # the stand-in of an overloaded voter answers these, too
                 self.start_task(self._poll())
             else:
                 self._move_watches()
         return answer
+
+    async def _ask_patiently(self, voter: str, message: _Patient) -> Any:
+        """Wait for a slow voter, until the agent leaves it for another reason.
+
+        If thousands of agents gave up and asked elsewhere, busy voters would compute only answers that nobody awaits.
+        """
+        answer = Promise()
+
+        def settle(value: Any, error: BaseException | None) -> None:
+            if error is None:
+                answer.reply(value)
+            else:
+                answer.fail(error)
+
+        self._awaited[answer] = None
+        self.ask_then(self._router.ref(voter, "desk"), message, _RESTING_WAIT_S, settle)
+        try:
+            return await answer
+        finally:
+            del self._awaited[answer]
 
     def _note_refusal(self, voter: str) -> None:
         first = self._refused_at.setdefault(voter, self.now())
@@ -276,7 +325,7 @@ class Agent(Actor):
         if self.now() < self._status_due or (self._is_resting and self.now() < self._status_paused_until):
             return
         sent, patience = self.now(), max(STATUS_S, self._voter_s)
-        self._status_due = sent + patience
+        self._status_due = sent + (_RESTING_WAIT_S if self._is_resting else patience)
         try:
             status = convert(await self._ask(AgentStatus(), patience), VoterStatus)
         except (ReplicaError, StoreError, ValidationError) as error:

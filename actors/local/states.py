@@ -40,6 +40,8 @@ logger = logging.getLogger("argosy.machine")
 WRITE_DELAY_S = 0.01
 #: The seconds before a failed read or write is retried.
 RETRY_S = 0.2
+#: The longest pause after a write that a busy voter has refused. The pause doubles with each refusal in a row.
+_REFUSED_PAUSE_S_MAX = 8.0
 #: The longest pause between two polls of a waiting claim or withdrawal. Hundreds of them must not keep the host busy.
 CLAIM_PAUSE_S_MAX = 0.5
 #: The maximum number of units in one write.
@@ -113,7 +115,11 @@ class UnitStates:
         self._revisions: dict[bytes, int] = {}
         self._revisions_known = False
         self._reading = False
-        self._awaiting_read: list[Promise] = []
+        # The pause after the last refusal by a busy voter, or 0 if a write has succeeded since.
+        self._refused_pause_s = 0.0
+        self._are_claims_paused = False
+        # The claims that wait for the end of a read or of a pause.
+        self._waiting_claims: list[Promise] = []
         # The queue of units whose records must be written, as an ordered set.
         self._changed: dict[str, None] = {}
         self._write_due = False
@@ -221,10 +227,10 @@ class UnitStates:
         # The first attempt is batched with other claims. The second is made alone, after the revisions were read again.
         for writer in (self._claims, self._store):
             while self._may_claim(placement, state) and (
-                not self._revisions_known or unit in self._claiming or unit in self._in_write
+                self._are_claims_paused or not self._revisions_known or unit in self._claiming or unit in self._in_write
             ):
-                if self._reading:
-                    await self._end_of_read()
+                if self._reading or self._are_claims_paused:
+                    await self._next_wake_up()
                 else:
                     await self._turns.sleep(pause_s)
                 pause_s = min(2 * pause_s, CLAIM_PAUSE_S_MAX)
@@ -242,13 +248,16 @@ class UnitStates:
                 if is_not_allowed(error) and writer is self._claims:  # Another claim in the batch may be the cause.
                     self._endpoints.defer()
                     continue
-                if not _is_busy(error):
+                if _is_busy(error):
+                    self._pause_claims()
+                else:
                     self._read_revisions()
                 raise
             finally:
                 self._claiming.discard(unit)
                 self._schedule_write()
             if revision:
+                self._refused_pause_s = 0.0
                 self._announced.pop(unit, None)
                 self._note_written(changes, revision)
                 self._endpoints.confirm(endpoints, lease)
@@ -260,6 +269,24 @@ class UnitStates:
         """Return whether a claim may still be written: it and its placement are current, and the lease is held."""
         is_current = self._placements.get(placement.unit) == placement and self._last_claims.get(claim.unit) is claim
         return is_current and self._lease.held and not self._stopped
+
+    def _pause_claims(self) -> None:
+        """Hold back all claims for a while, unless they are paused already.
+
+        Even a refusal costs a voter time, so thousands of machines that retried at once would keep it overloaded.
+        """
+        if not self._are_claims_paused:
+            self._are_claims_paused = True
+            self._turns.after(self._next_pause_s(), self._resume_claims)
+
+    def _resume_claims(self) -> None:
+        self._are_claims_paused = False
+        self._wake_claims()
+
+    def _next_pause_s(self) -> float:
+        """Count a refusal by a busy voter, and return the seconds to wait before the write is repeated."""
+        self._refused_pause_s = min(max(2 * self._refused_pause_s, RETRY_S), _REFUSED_PAUSE_S_MAX)
+        return self._refused_pause_s
 
     # -- permission to stop ---------------------------------------------------------------------
 
@@ -318,18 +345,18 @@ class UnitStates:
         self._wake_claims()
         self._schedule_write()
 
-    def _end_of_read(self) -> Promise:
-        """Return a promise that is fulfilled when the current attempt to read the states has ended.
+    def _next_wake_up(self) -> Promise:
+        """Return a promise that is fulfilled when an attempt to read the states, or a pause of the claims, has ended.
 
         Claims that wait for it need not poll, and continue at the same time, so that they share one write.
         """
         promise = Promise()
-        self._awaiting_read.append(promise)
+        self._waiting_claims.append(promise)
         return promise
 
     def _wake_claims(self) -> None:
-        waiting = self._awaiting_read
-        self._awaiting_read = []
+        waiting = self._waiting_claims
+        self._waiting_claims = []
         for promise in waiting:
             promise.reply()
 
@@ -381,6 +408,7 @@ class UnitStates:
         self._in_write = frozenset()
         if revision:
             self._batch_size = UNITS_PER_WRITE
+            self._refused_pause_s = 0.0
             for unit, values in write.announced.items():
                 self._announced[unit] = set(values)
                 if not values:
@@ -392,7 +420,7 @@ class UnitStates:
             self._changed |= dict.fromkeys(write.units)
         elif _is_busy(error):
             self._changed |= dict.fromkeys(write.units)
-            await self._turns.sleep(RETRY_S)
+            await self._turns.sleep(self._next_pause_s())  # A new change, such as a stop, does not wait for this.
         else:
             await self._recover(write.units, error)
         self._schedule_write()

@@ -12,7 +12,7 @@ from kernel._aliases import keep_old_names
 from kernel.mailbox import Promise
 from kernel.turns import Turns
 
-from ..replica.messages import KeepAlive, Propose, Range
+from ..replica.messages import PEER_S, KeepAlive, Propose, Range
 from ..store_client import PAGE_KEYS
 
 #: Seconds that a write may take to be committed.
@@ -35,7 +35,7 @@ class StoreAccess:
         self._peer = peer
 
     async def _commit(self, command: Command) -> Any:
-        return await self._turns.ask(self._peer, Propose(command, WRITE_S), ANSWER_S)
+        return await self._turns.ask(self._peer, Propose(command, WRITE_S), PEER_S)
 
     async def write(self, steps: list[Operation], conditions: list[Compare] | None = None) -> int:
         """Apply all steps in one transaction; its revision, or 0 if a condition does not hold."""
@@ -58,7 +58,7 @@ class StoreAccess:
     async def list(self, prefix: bytes) -> dict[bytes, Item]:
         """The current items with a prefix."""
         request = Range(prefix, prefix_end(prefix), linearizable=True)
-        _, found = await self._turns.ask(self._peer, request, ANSWER_S)
+        _, found = await self._turns.ask(self._peer, request, PEER_S)
         return dict(found)
 
     async def keys(self, prefix: bytes) -> Collection[bytes]:

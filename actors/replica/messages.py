@@ -33,6 +33,8 @@ WATCH_REFUSED = "watch_refused"  # by the voter of an agent
 
 #: Seconds for which an agent waits for a voter to accept a watch.
 WATCH_S = 60.0
+#: Seconds to wait for a read or a write whose deadline is left to the Raft peer or the agent, which keep a shorter one.
+PEER_S = 40.0
 
 
 class Propose(Struct, frozen=True):

@@ -105,13 +105,19 @@ class Presence:
             if (is_accepted := outcomes.get(machine.address)) is not None:
                 machine.is_refused |= not is_accepted
                 machine.answered_at = now if is_accepted else machine.answered_at
-        quiet = [machine for machine in self._machines.values() if machine.heard_at <= since or machine.late_at <= now]
+        machines, is_crowd = self._machines.values(), self._is_crowd(self._late)
+        # Asking for each late machine at every look would take a third of an overloaded leader's time.
+        quiet = [one for one in machines if one.heard_at <= since or (one.late_at <= now and not is_crowd)]
         self._suspects = [machine for machine in quiet if self._listen(machine) <= since]
-        self._late = [machine for machine in quiet if machine.late_at <= now]
+        self._late = [machine for machine in (machines if is_crowd else quiet) if machine.late_at <= now]
         unrefused = [machine for machine in self._suspects if not machine.is_refused]
         for machine in heapq.nsmallest(_KNOCKS_MAX, unrefused, key=lambda one: one.knocked_at):
             self._knock(machine)
         return True
+
+    def _is_crowd(self, late: list[_Machine]) -> bool:
+        """Return whether so many machines are late that the voters are the likely cause."""
+        return self._is_large and len(late) > _LATE_MAX
 
     def end(self) -> None:
         """The term is over."""
@@ -214,7 +220,7 @@ class Presence:
 
     def _defers_reading(self, machine: _Machine) -> bool:
         """Overloaded voters make all machines late.  Their units are then read a few at a time, and once per stall."""
-        is_crowd = self._is_large and len(self._late) > _LATE_MAX
+        is_crowd = self._is_crowd(self._late)
         return is_crowd and (self._places_read >= _PLACES_MAX or machine.units_read_at > machine.renewed_at)
 
     def _is_enabled(self) -> bool:
@@ -253,8 +259,7 @@ class Presence:
 
     def _verdicts(self, late: list[_Machine]) -> list[Operation]:
         """Overloaded voters make a crowd late, and miss reports as well, so a guard's silence means nothing then."""
-        is_crowd = self._is_large and len(late) > _LATE_MAX
-        listened_s = 0.0 if is_crowd else self._now - self._listening_since
+        listened_s = 0.0 if self._is_crowd(late) else self._now - self._listening_since
         verdicts = (
             self._grace.judge(machine.id, stall, self._now - machine.renewed_at, listened_s)
             for machine in late

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from actors.agent import read_window, server, writes
-from actors.agent.messages import AgentRange
+from actors.agent.messages import AgentPropose, AgentRange, AgentStatus
 from actors.replica.messages import Propose, Range
 from brain import commands
 from fleet.ingress.records import SERVING, confirmation_key, confirmations_prefix
@@ -15,7 +15,7 @@ from kernel.sim import Faults, World
 from kernel.task import Wait
 
 from ..stalls import large_fleet
-from .test_streams import ON_A1, Site
+from .test_streams import ON_A1, PLAIN, Site
 
 
 @pytest.fixture
@@ -117,3 +117,87 @@ def test_the_reads_of_a_lease_or_a_withdrawal_are_neither_queued_nor_refused(sit
     assert [answer.error for answer in urgent] == [None] * len(keys)
     site.wait(lambda: backlog[-1].done)
     assert backlog[-1].error is not None
+
+
+def test_refused_writes_are_repeated_with_backoff(site, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(writes, "_WAIT_S_MAX", -1)
+        site.do("unit.start", "web@{1..5}", no_block=True)
+        site.world.run(10)
+        before = site.requests()
+        site.world.run(16)
+        assert 1 <= (site.requests() - before)["AgentPropose"] <= 4
+    site.wait(lambda: len(site.running()) == 6, 10)
+
+
+@pytest.fixture
+def three_voters():
+    """The agent's lease rests, and it asks a follower."""
+    with large_fleet(0), World(1, Faults()) as world:
+        site = Site(world, voters=3)
+        agent = site.machine("a1").host.raft.actor_inbox.actor
+        site.wait(lambda: agent._is_resting)
+        agent._choose()
+        world.run(1)
+        yield site
+
+
+def _voters(site):
+    return site.machine("a1").host.raft.view
+
+
+def _delay(monkeypatch, kind, seconds):
+    serve = server._SERVES[kind]
+
+    async def slowly(desk, machine, message):
+        await desk.sleep(seconds)
+        return await serve(desk, machine, message)
+
+    monkeypatch.setitem(server._SERVES, kind, slowly)
+
+
+def test_an_agent_whose_lease_rests_waits_for_a_slow_follower(three_voters, monkeypatch):
+    site = three_voters
+    site.put(web_=ON_A1)
+    for kind in (AgentRange, AgentPropose, AgentStatus):
+        _delay(monkeypatch, kind, 9)
+    before, failovers = site.requests(), _voters(site).failovers
+    [mirror] = site.mirrors([PLAIN])
+    site.do("unit.start", "web@0", no_block=True)
+    site.wait(lambda: mirror.ready, 10)
+    assert (site.requests() - before)["AgentRange"] == 1
+    site.wait(site.running, 30)
+    assert _voters(site).failovers == failovers
+
+
+def test_it_stops_waiting_when_that_follower_loses_power(three_voters, monkeypatch):
+    site = three_voters
+    with monkeypatch.context() as patch:
+        _delay(patch, AgentRange, 9)
+        read = _ask(site, Range(PLAIN))
+        site.world.run(0.1)
+    site.machine(_voters(site).asked).crash()
+    assert site.world.run_until(lambda: read.done, 5)
+    assert read.error is None
+
+
+def test_it_leaves_a_busy_leader_and_does_not_return(three_voters, monkeypatch):
+    site, leader = three_voters, three_voters.fleet.leader().name
+    _voters(site).asked = leader
+    monkeypatch.setattr(server, "_QUEUED_S_MAX", -1)
+    refused = _ask(site, Range(PLAIN))
+    site.wait(lambda: refused.done)
+    for _ in range(10):
+        assert _voters(site).asked != leader
+        site.machine("a1").host.raft.actor_inbox.actor._fail_over()
+        site.world.run(4)
+
+
+def test_it_turns_to_the_leader_if_it_reaches_no_follower(three_voters):
+    site, leader = three_voters, three_voters.fleet.leader().name
+    followers = [voter.name for voter in site.voters if voter.name != leader]
+    site.world.cut = {pair for name in followers for pair in (("a1", name), (name, "a1"))}
+    site.put(web_=ON_A1)
+    site.wait(lambda: _voters(site).asked == leader, 15)
+    site.do("unit.start", "web@0", no_block=True)
+    site.wait(site.running, 30)
