@@ -166,9 +166,10 @@ class Agent(Actor):
         return not self._voters.has_stream
 
     @property
-    def _leader(self) -> str:
-        """The leader according to the last status, or an empty string."""
-        return self._voters.status.leader if self._voters.status is not None else ""
+    def _spared_leader(self) -> str:
+        """The leader according to the last status; empty if there is none, or no other voter to turn to."""
+        status = self._voters.status
+        return status.leader if status is not None and len(self._voters.addresses) > 1 else ""
 
     def metrics(self) -> Iterator[Sample]:
         """The voters, and how often the one that gets requests failed."""
@@ -195,7 +196,7 @@ class Agent(Actor):
         """
         others = sorted(set(self._voters.addresses) - {self._voters.asked}) or sorted(self._voters.addresses)
         if self._is_resting and self._unanswered_choices < _SPARING_CHOICES:
-            others = [voter for voter in others if voter != self._leader] or others
+            others = [voter for voter in others if voter != self._spared_leader] or others
         self._unanswered_choices += 1
         self._status_due, self._has_failed_over = 0.0, bool(self._follows)
         if others:
@@ -271,13 +272,13 @@ class Agent(Actor):
         """
         voter = self._voters.asked
         try:
-            if self._is_resting and voter != self._leader and isinstance(message, _Patient):
+            if self._is_resting and voter != self._spared_leader and isinstance(message, _Patient):
                 answer = await self._ask_patiently(voter, message)
             else:
                 answer = await self.ask(self._router.ref(voter, "desk"), message, seconds)
         except Exception as error:
             code = error.code if isinstance(error, RemoteError) else ""
-            if code in _LATE and self._is_resting and voter == self._leader == self._voters.asked:
+            if code in _LATE and self._is_resting and voter == self._spared_leader == self._voters.asked:
                 self._fail_over()  # a busy leader should serve no agents
             if code and code not in _ELSEWHERE:
                 raise (ReplicaError if code in _OF_PEER else StoreError)(code, str(error)) from None

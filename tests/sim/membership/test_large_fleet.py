@@ -188,6 +188,8 @@ def _failing(error):
 
 @pytest.mark.thorough
 def test_a_voter_that_is_behind_refuses_reads_but_keeps_leases_and_watches(for_events, stage, monkeypatch) -> None:
+    stage.machine("a1").host.raft.actor_inbox.actor._choose()  # a follower: it would leave a leader that is behind
+    stage.world.run(2 * agent.POLL_S)
     with monkeypatch.context() as patch:
         patch.setattr(server, "_QUEUED_S_MAX", -1, raising=False)
         with pytest.raises(ReplicaError, match="too many requests"):
@@ -242,7 +244,8 @@ def test_the_leader_knocks_at_a_machine_that_has_just_joined(stage, monkeypatch)
 
 
 def _read(stage, seconds):
-    answer = stage.machine("a1").host.raft.ask(Range(key_of(ALIVE, "a1")), block=False)
+    """Read the lease of another machine; that of its own would be urgent."""
+    answer = stage.machine("a1").host.raft.ask(Range(key_of(ALIVE, "a2")), block=False)
     stage.world.run(seconds)
     return answer
 

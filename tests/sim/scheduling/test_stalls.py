@@ -200,7 +200,7 @@ def test_the_simulator_notices_a_long_lease_that_ends_before_its_fence(
 @pytest.mark.parametrize(
     ("target", "name", "defect", "seeds", "complaint"),
     [
-        (Presence, "spares", lambda *_: False, (2, 4, 5, 7), "without need"),
+        (Presence, "spares", lambda *_: False, (6, 14, 16, 17), "without need"),
         (Presence, "_is_dead", lambda *_: False, (2, 4, 5, 7), "have not moved"),
         (Grace, "seconds", 1000.0, (9,), "have not moved"),
     ],
