@@ -157,7 +157,7 @@ class Agent(Actor):
         self._read_pause_s = 0.0  # 0 while reads are answered
         self._next_read_at = 0.0
         self._reads = ReadWindow(self)
-        self._awaited: dict[Promise, None] = {}  # the answers for which it waits only while it stays with the voter
+        self._awaited: dict[Promise, str] = {}  # answers for which it waits only while it stays with their voter
         self._probed = ""  # the voter whose kernel is asked
         self._refused_at: dict[str, float] = {}  # voters that say this machine is not an agent
 
@@ -201,8 +201,9 @@ class Agent(Actor):
         self._status_due, self._has_failed_over = 0.0, bool(self._follows)
         if others:
             self._voters.asked = others[self._ports.rng.below(len(others))]
-        for answer in self._awaited:
-            self.after(0.0, partial(answer.fail, ReplicaError(NO_LEADER, "this machine has left the voter")))
+        for answer, voter in self._awaited.items():
+            if voter != self._voters.asked:
+                self.after(0.0, partial(answer.fail, ReplicaError(NO_LEADER, "this machine has left the voter")))
 
     def _fail_over(self) -> None:
         if self._is_resting and self._ports.net.silent_s(self._voters.asked) >= _RESTING_S:  # dead rather than slow
@@ -309,7 +310,7 @@ class Agent(Actor):
             else:
                 answer.fail(error)
 
-        self._awaited[answer] = None
+        self._awaited[answer] = voter
         self.ask_then(self._router.ref(voter, "desk"), message, _RESTING_WAIT_S, settle)
         try:
             return await answer

@@ -7,7 +7,7 @@ from kernel.turns import Turns
 
 from .messages import MayStart, Placement
 
-#: Seconds to wait for the machine's answer.  It outlasts an agent's wait for a slow voter, or no claim would ever count.
+#: Seconds to wait for the machine's answer.  It outlasts an agent's wait for a slow voter, so a late claim counts.
 ANSWER_S = 25.0
 #: Seconds between two requests for permission to start.
 ASK_AGAIN_S = 0.5
