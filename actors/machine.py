@@ -158,7 +158,9 @@ class Machine(StoreClient):
             self._on_disk_error,
             self._check_rest,
         )
-        self._states = UnitStates(self, self._store, self._lease, identity.id, self._placements, self._units)
+        self._states = UnitStates(
+            self, self._store, self._lease, identity.id, self._placements, self._units, self._check_rest
+        )
         self._predecessors = Predecessors(self._units, self._placements, self._states.of)
         self._pod_withdrawals = PodWithdrawals(self)
         self._shutdown = Shutdown(self, self._placements, self._units)
@@ -475,7 +477,8 @@ class Machine(StoreClient):
             return False
         if self._predecessors.must_wait(placement, self.now()):
             return False
-        return await self._states.claim(placement, message.token_hash, self._ports.clock.wall())
+        is_claimed = await self._states.claim(placement, message.token_hash, self._ports.clock.wall())
+        return is_claimed and not self._shutdown.has_begun  # A shutdown may have begun while the claim was written.
 
     @handles(ReadSpecifiers)
     def _on_read_specifiers(self, message: ReadSpecifiers) -> MachineSpecifiers | None:

@@ -279,8 +279,10 @@ class Agent(Actor):
                 answer = await self.ask(self._router.ref(voter, "desk"), message, seconds)
         except Exception as error:
             code = error.code if isinstance(error, RemoteError) else ""
-            if code in _LATE and self._is_resting and voter == self._spared_leader == self._voters.asked:
-                self._fail_over()  # a busy leader should serve no agents
+            # A busy leader should serve no agents, and a voter with a full disk learns of no placements.
+            is_unfit = code == NO_SPACE or (code in _LATE and voter == self._spared_leader)
+            if is_unfit and self._is_resting and voter == self._voters.asked:
+                self._fail_over()
             if code and code not in _ELSEWHERE:
                 raise (ReplicaError if code in _OF_PEER else StoreError)(code, str(error)) from None
             if code == UnknownAgent.code:
@@ -423,7 +425,7 @@ class Agent(Actor):
                 raise ReplicaError(NO_LEADER, "no voter has answered the last read of this machine; try again later")
             await self.sleep(VOTER_S)
         if pause_s := self._read_pause_s:
-            self._next_read_at = self.now() + _READ_S
+            self._next_read_at = self.now() + _RESTING_WAIT_S
         try:
             answer = await self._ask(request, _READ_S)
         except (ReplicaError, StoreError) as error:

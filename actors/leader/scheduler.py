@@ -90,7 +90,7 @@ PASS_UNITS_MAX = 500
 UNCONFIRMED_MAX = 2_000
 #: Seconds after which the scheduler stops waiting for a placement to be confirmed.
 UNCONFIRMED_S = LEASE_S
-#: Replaces ``UNCONFIRMED_S`` in a large fleet. It covers several attempts to claim a unit; with a shorter time, the
+#: Replaces ``UNCONFIRMED_S`` in a large fleet. It covers a slow claim of a unit; with a shorter time, the
 #: scheduler would keep adding work for voters that are already overloaded.
 _UNCONFIRMED_LARGE_S = 20.0
 #: The number of machines on which one pass aims to place units. Each machine sends the voters three requests, however

@@ -15,7 +15,7 @@ before a unit starts, on the condition that the unit is still placed on this mac
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
 from brain import commands
@@ -92,8 +92,12 @@ class UnitStates:
         machine: str,
         placements: Mapping[str, Placement],
         supervised: Collection[str],
+        is_resting: Callable[[], bool] = lambda: False,
     ) -> None:
-        """``placements`` and ``supervised`` are live views of this machine's units, which the machine actor updates."""
+        """``placements`` and ``supervised`` are live views of this machine's units, which the machine actor updates.
+
+        ``is_resting`` returns whether the machine's lease rests. Only then are refused writes repeated with backoff.
+        """
         self._turns = turns
         self._store = store
         self._claims = BatchWriter(turns, store, UNITS_PER_WRITE)
@@ -102,6 +106,7 @@ class UnitStates:
         self._places = key_of(PLACES, machine) + b"/"
         self._placements = placements
         self._supervised = supervised
+        self._is_resting = is_resting
         # The last report of each unit.
         self._states: dict[str, StateRecord] = {}
         # The keys of the announcements that are stored for each unit.
@@ -226,10 +231,8 @@ class UnitStates:
         )
         # The first attempt is batched with other claims. The second is made alone, after the revisions were read again.
         for writer in (self._claims, self._store):
-            while self._may_claim(placement, state) and (
-                self._are_claims_paused or not self._revisions_known or unit in self._claiming or unit in self._in_write
-            ):
-                if self._reading or self._are_claims_paused:
+            while self._may_claim(placement, state) and self._must_wait(placement):
+                if self._reading or self._is_paused(placement):
                     await self._next_wake_up()
                 else:
                     await self._turns.sleep(pause_s)
@@ -270,12 +273,21 @@ class UnitStates:
         is_current = self._placements.get(placement.unit) == placement and self._last_claims.get(claim.unit) is claim
         return is_current and self._lease.held and not self._stopped
 
+    def _must_wait(self, placement: Placement) -> bool:
+        """Return whether a claim cannot be written yet."""
+        is_being_written = placement.unit in self._claiming or placement.unit in self._in_write
+        return is_being_written or not self._revisions_known or self._is_paused(placement)
+
+    def _is_paused(self, placement: Placement) -> bool:
+        """Return whether a claim waits for the end of a pause. That of an exclusive unit never does."""
+        return self._are_claims_paused and placement.keeps_running
+
     def _pause_claims(self) -> None:
         """Hold back all claims for a while, unless they are paused already.
 
         Even a refusal costs a voter time, so thousands of machines that retried at once would keep it overloaded.
         """
-        if not self._are_claims_paused:
+        if not self._are_claims_paused and self._is_resting():
             self._are_claims_paused = True
             self._turns.after(self._next_pause_s(), self._resume_claims)
 
@@ -420,10 +432,18 @@ class UnitStates:
             self._changed |= dict.fromkeys(write.units)
         elif _is_busy(error):
             self._changed |= dict.fromkeys(write.units)
-            await self._turns.sleep(self._next_pause_s())  # A new change, such as a stop, does not wait for this.
+            may_back_off = self._is_resting() and not any(self._is_stopping(unit) for unit in self._changed)
+            await self._turns.sleep(self._next_pause_s() if may_back_off else RETRY_S)
         else:
             await self._recover(write.units, error)
         self._schedule_write()
+
+    def _is_stopping(self, unit: str) -> bool:
+        """Return whether a unit has left this machine, or is being withdrawn from service."""
+        state = self._states.get(unit)
+        if state is None:
+            return unit not in self._supervised
+        return state.endpoint is not None and state.endpoint.withdrawal != 0
 
     def _next_write(self, lease: int) -> _Write:
         """Take as many changed units from the queue as fit into a transaction."""

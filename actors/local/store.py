@@ -17,7 +17,7 @@ from ..store_client import PAGE_KEYS
 
 #: Seconds that a write may take to be committed.
 WRITE_S = 5.0
-#: Seconds to wait for an answer.
+#: Seconds to wait for the answer to a report, which a shutdown awaits.
 ANSWER_S = 6.0
 
 
@@ -52,7 +52,7 @@ class StoreAccess:
 
     async def get(self, key: bytes) -> Item | None:
         """The current item of a key."""
-        _, found = await self._turns.ask(self._peer, Range(key, linearizable=True), ANSWER_S)
+        _, found = await self._turns.ask(self._peer, Range(key, linearizable=True), PEER_S)
         return found[0][1] if found else None
 
     async def list(self, prefix: bytes) -> dict[bytes, Item]:
@@ -66,7 +66,7 @@ class StoreAccess:
         keys = [prefix]
         while True:
             request = Range(keys[-1] + b"\0", prefix_end(prefix), limit=PAGE_KEYS, linearizable=True)
-            _, found = await self._turns.ask(self._peer, request, ANSWER_S)
+            _, found = await self._turns.ask(self._peer, request, PEER_S)
             keys += [key for key, _ in found]
             if len(found) < PAGE_KEYS:
                 return keys[1:]

@@ -18,8 +18,8 @@ from fleet.workloads import Process
 from ..messages import IsOutdated, ReadPiece
 from .hook import Hook, Waiter
 
-#: The seconds to wait for an answer from the machine actor.
-READ_TIMEOUT_S = 10.0
+#: The seconds to wait for an answer from the machine actor, which may itself be waiting for a slow voter.
+READ_TIMEOUT_S = 25.0
 
 
 class FilesHook(Hook):

@@ -13,8 +13,8 @@ from ..drivers import ContainerDriver, ProcessDriver
 from ..messages import ReadSecrets
 from .hook import Hook, Waiter
 
-#: The seconds to wait for an answer from the machine actor.
-READ_TIMEOUT_S = 10.0
+#: The seconds to wait for an answer from the machine actor, which may itself be waiting for a slow voter.
+READ_TIMEOUT_S = 25.0
 
 
 class ProcessSecretsHook(Hook):

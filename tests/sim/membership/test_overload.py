@@ -6,7 +6,7 @@ import pytest
 
 from actors.agent import read_window, server, writes
 from actors.agent.messages import AgentPropose, AgentRange, AgentStatus
-from actors.replica.messages import Propose, Range
+from actors.replica.messages import NO_SPACE, Propose, Range, ReplicaError
 from brain import commands
 from fleet.ingress.records import SERVING, confirmation_key, confirmations_prefix
 from fleet.network.records import MEMBERS
@@ -130,6 +130,27 @@ def test_refused_writes_are_repeated_with_backoff(site, monkeypatch):
     site.wait(lambda: len(site.running()) == 6, 10)
 
 
+def test_the_end_of_a_unit_does_not_wait_for_that_backoff(site, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(writes, "_WAIT_S_MAX", -1)
+        site.do("unit.start", "web@1", no_block=True)
+        site.world.run(20)
+        site.do("unit.destroy", "web@0", no_block=True)
+        site.world.run(1)
+    site.wait(lambda: key_of(STATES, "a1", "web@0.service") not in site.store.live, 1)
+
+
+def test_the_machines_of_a_small_cluster_do_not_back_off(monkeypatch):
+    with World(1, Faults()) as world:
+        site = Site(world)
+        site.put(web_=ON_A1)
+        with monkeypatch.context() as patch:
+            patch.setattr(writes, "_WAIT_S_MAX", -1)
+            site.do("unit.start", "web@0", no_block=True)
+            world.run(20)
+        site.wait(site.running, 1)
+
+
 @pytest.fixture
 def three_voters():
     """The agent's lease rests, and it asks a follower."""
@@ -191,6 +212,18 @@ def test_it_leaves_a_busy_leader_and_does_not_return(three_voters, monkeypatch):
         assert _voters(site).asked != leader
         site.machine("a1").host.raft.actor_inbox.actor._fail_over()
         site.world.run(4)
+
+
+def test_it_leaves_a_follower_whose_disk_is_full(three_voters, monkeypatch):
+    site, full = three_voters, _voters(three_voters).asked
+
+    async def refuse(*_):
+        raise ReplicaError(NO_SPACE, "the disk is full")
+
+    monkeypatch.setitem(server._SERVES, AgentRange, refuse)
+    refused = _ask(site, Range(PLAIN))
+    site.wait(lambda: refused.done)
+    assert _voters(site).asked != full
 
 
 def test_it_turns_to_the_leader_if_it_reaches_no_follower(three_voters):

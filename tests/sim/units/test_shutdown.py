@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from actors.local.store import StoreAccess
 from actors.machine import ShutDown
 from kernel.sim import Faults, World
 
@@ -63,3 +64,20 @@ def test_without_a_quorum_no_unit_waits_for_its_withdrawal() -> None:
         stage.machine("m1").crash(power=True)
         shut_down(stage)
         assert not stage.running()
+
+
+def test_a_unit_whose_claim_is_still_being_written_does_not_start(monkeypatch) -> None:
+    with World(1, Faults()) as world:
+        stage, write = Stage(world, 1, size=1, agents=1), StoreAccess.write
+        stage.put(web=ON_AGENT)
+
+        async def slowly(store, *arguments):
+            await store._turns.sleep(3)
+            return await write(store, *arguments)
+
+        monkeypatch.setattr(StoreAccess, "write", slowly)
+        stage.do("unit.start", "web", no_block=True)
+        world.run(1)
+        shut_down(stage)
+        world.run(10)
+        assert stage.log() == []
