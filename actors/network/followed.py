@@ -20,7 +20,8 @@ from ..store_client import Mirror, StoreClient
 
 #: Instances of one service that a machine sends connections to.
 INSTANCES_MAX = 1_000
-#: The number of records of each kind that are kept decoded, because a change makes a whole service or network stale.
+#: The number of recent records of each kind that need not be decoded when a machine follows them again.  A machine may
+#: follow far more, so each service and network also keeps its own records decoded.
 _DECODED_MAX = 8_192
 
 
@@ -107,8 +108,20 @@ class EveryService:
         self._on_change(service.lower())
 
 
+class _Endpoint(NamedTuple):
+    """A decoded endpoint record: its instance, or else the machine at whose bridge that instance is reached."""
+
+    instance: Instance | None
+    bridged_at: str
+
+
 class FollowedService(_Followed):
     """The record and the endpoints of a service."""
+
+    def __init__(self, owner: StoreClient, is_new: bool, on_change: Callable[[], None]) -> None:
+        super().__init__(owner, is_new, on_change)
+        self._endpoints: dict[bytes, _Endpoint] = {}  # by their stored form
+        self._container_range = ""  # for which they were decoded
 
     def entry(self, name: str, config: NetworkConfig | None, every: EveryService | None) -> Service | None:
         """The service as the table must have it; None if it does not exist.  Raises :class:`NotRead`.
@@ -136,23 +149,28 @@ class FollowedService(_Followed):
                 return None
             record = ServiceRecord.load(stored[0])
         (endpoints,) = values(endpoints_prefix(record.service))
-        bridged = [_machine_to_bridge(value) if config is not None else "" for value in endpoints]
-        machines = sorted(set(bridged) - {""})
+        containers = config.container_range if config is not None else ""
+        known = self._endpoints if containers == self._container_range else {}
+        self._endpoints = {value: known.get(value) or _endpoint(value, containers) for value in endpoints}
+        self._container_range = containers
+        machines = sorted({one.bridged_at for one in self._endpoints.values() if one.bridged_at})
         subnets = zip(machines, values(*(key_of(SUBNETS, machine) for machine in machines)), strict=True)
         bridges = {machine: str(IPv4Network(SubnetRecord.load(one[0]).subnet)[1]) for machine, one in subnets if one}
         self._keep_only(needed)
-        containers = config.container_range if config is not None else ""
-        pairs = zip(endpoints, bridged, strict=True)
-        found = (_instance(value, containers, bridges.get(machine, "")) for value, machine in pairs)
+        found = [
+            _instance(value, containers, bridges.get(one.bridged_at, "")) if one.bridged_at else one.instance
+            for value, one in self._endpoints.items()
+        ]
         instances = tuple(instance for instance in found if instance is not None)
         return Service(record.address, instances) if record.address or instances else None
 
 
 @lru_cache(_DECODED_MAX)
-def _machine_to_bridge(endpoint: bytes) -> str:
-    """Return the machine of an endpoint that is reached at that machine's bridge, or else an empty string."""
-    record = EndpointRecord.load(endpoint)
-    return record.machine if needs_bridge(record) else ""
+def _endpoint(value: bytes, container_range: str) -> _Endpoint:
+    record = EndpointRecord.load(value)
+    if container_range and needs_bridge(record):
+        return _Endpoint(None, record.machine)
+    return _Endpoint(instance_of(record, IPv4Network(container_range) if container_range else None), "")
 
 
 @lru_cache(_DECODED_MAX)
@@ -167,17 +185,22 @@ class _Member(NamedTuple):
     unit: str
     application: str
     record: MemberRecord
+    stored: bytes
 
 
 @lru_cache(_DECODED_MAX)
 def _member(key: bytes, value: bytes) -> _Member:
     record = MemberRecord.load(value)
     unit = names_in_member_key(key).unit
-    return _Member(unit, application_of(unit, record.aliases), record)
+    return _Member(unit, application_of(unit, record.aliases), record, value)
 
 
 class FollowedNetwork(_Followed):
     """The aliases and the members of a network."""
+
+    def __init__(self, owner: StoreClient, is_new: bool, on_change: Callable[[], None]) -> None:
+        super().__init__(owner, is_new, on_change)
+        self._members: dict[bytes, _Member] = {}  # by key
 
     def entry(self, network: str) -> NetworkNames:
         """The names as the table must have them; raises :class:`NotRead`."""
@@ -191,8 +214,14 @@ class FollowedNetwork(_Followed):
         oldest_first = sorted(members.items.items(), key=lambda pair: pair[1].mod)
         newest: dict[tuple[str, str], str] = {}  # by alias and unit; a global unit may have an alias for each machine
         owners: dict[str, str] = {}  # by unit
+        known = self._members
+        self._members = {}
         for key, item in oldest_first:
-            unit, application, record = _member(key, item.value)
+            member = known.get(key)
+            if member is None or member.stored != item.value:
+                member = _member(key, item.value)
+            self._members[key] = member
+            unit, application, record, _ = member
             owners[unit] = application
             for alias in record.aliases:
                 newest[alias, unit] = record.address

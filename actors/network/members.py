@@ -14,7 +14,7 @@ from fleet.records import key_of
 
 from ..store_client import StoreClient
 
-#: The number of member records that are kept decoded.
+#: The number of recent member records that need not be decoded when their network is read again.
 _DECODED_MAX = 8_192
 
 
@@ -27,6 +27,7 @@ class NetworkMembers:
         self.own: dict[bytes, bytes] = {}
         self._own_prefix = key_of(MEMBERS, network, machine, "")
         self._on_change = on_change
+        self._stored: dict[bytes, str] = {}  # the address in each record, by key
         self._addresses: tuple[str, ...] = ()
         self._computed_for: tuple[str, list[str]] | None = None
         self.mirror = owner.mirror(key_of(MEMBERS, network, ""), self._on_reset, self._on_record)
@@ -38,14 +39,14 @@ class NetworkMembers:
         """
         if self._computed_for != (subnet, local):
             prefix = subnet.rpartition(".")[0] + "."
-            stored = (_address_in(item.value) for item in self.mirror.items.values())
-            remote = {address for address in stored if address and not address.startswith(prefix)}
+            remote = {address for address in self._stored.values() if address and not address.startswith(prefix)}
             self._addresses = tuple(sorted(remote.union(local)))
             self._computed_for = (subnet, local)
         return self._addresses
 
     def _on_reset(self, items: Mapping[bytes, Item]) -> None:
         self.own = {key: item.value for key, item in items.items() if key.startswith(self._own_prefix)}
+        self._stored = {key: _address_in(item.value) for key, item in items.items()}
         self._computed_for = None
         self._on_change(True)
 
@@ -53,8 +54,11 @@ class NetworkMembers:
         is_own = key.startswith(self._own_prefix)
         if item is None:
             self.own.pop(key, None)
-        elif is_own:
-            self.own[key] = item.value
+            self._stored.pop(key, None)
+        else:
+            self._stored[key] = _address_in(item.value)
+            if is_own:
+                self.own[key] = item.value
         self._computed_for = None
         self._on_change(is_own)
 

@@ -6,6 +6,7 @@ however many there are.  Only addresses and numbers reach a script, never a name
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network
@@ -19,6 +20,9 @@ LOG_GROUP = 5300
 #: The engine's default bridge.
 ENGINE_BRIDGE = "docker0"
 _TABLE = f"ip {TABLE}"
+_OCTET = "(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
+#: Matches a valid IPv4 address much faster than ``ipaddress`` parses it.
+_ADDRESS = re.compile(rf"{_OCTET}(?:\.{_OCTET}){{3}}")
 
 # A packet that still has a virtual address after the translation has no instance.  It is refused, except the first for
 # an unknown address: that is reported to the host process, and its retransmission finds the service.
@@ -125,10 +129,9 @@ def _rules(instances: list[Instance]) -> Iterator[str]:
     yield from _in_turn("", [_checked(instance.address) for instance in whole])
 
 
-@lru_cache(8_192)
 def _checked(address: str) -> str:
     """Return an IPv4 address for use in a script.  Any other text raises ``ValueError``."""
-    return str(IPv4Address(address))
+    return address if _ADDRESS.fullmatch(address) else str(IPv4Address(address))
 
 
 def _in_turn(match: str, targets: list[str]) -> Iterator[str]:
