@@ -19,7 +19,7 @@ ALLOWED = {
     "fleet/causes.py:cause_of_old_message": "a record of a host before 0.6.0",
     "fleet/records/units.py:is_loss": "a record of a host before 0.6.0",
     "fleet/records/units.py:is_failure": "a record of a host before 0.6.0",
-    "cli/commands/app.py:_is_partly_undone": "a record of a host before 0.6.0",
+    "cli/commands/_app_output.py:_is_partly_undone": "a record of a host before 0.6.0",
     "actors/operator/verb.py:is_unknown_verb": "the answer of an older host",
     "cli/apps/compose.py:config": "the output of Docker Compose",
     "transport/ssh_tunnel.py:could_ask_user": "the output of ssh",
