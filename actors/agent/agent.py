@@ -198,7 +198,8 @@ class Agent(Actor):
         if self._is_resting and self._unanswered_choices < _SPARING_CHOICES:
             others = [voter for voter in others if voter != self._spared_leader] or others
         self._unanswered_choices += 1
-        self._status_due, self._has_failed_over = 0.0, bool(self._follows)
+        self._status_due = 0.0
+        self._has_failed_over = bool(self._follows)
         if others:
             self._voters.asked = others[self._ports.rng.below(len(others))]
         for answer, voter in self._awaited.items():

@@ -105,7 +105,8 @@ class Presence:
             if (is_accepted := outcomes.get(machine.address)) is not None:
                 machine.is_refused |= not is_accepted
                 machine.answered_at = now if is_accepted else machine.answered_at
-        machines, is_crowd = self._machines.values(), self._is_crowd(self._late)
+        machines = self._machines.values()
+        is_crowd = self._is_crowd(self._late)
         # Asking for each late machine at every look would take a third of an overloaded leader's time.
         quiet = [one for one in machines if one.heard_at <= since or (one.late_at <= now and not is_crowd)]
         self._suspects = [machine for machine in quiet if self._listen(machine) <= since]

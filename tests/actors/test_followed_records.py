@@ -24,7 +24,9 @@ class Owner:
         return self.mirrors[prefix]
 
     def put(self, prefix, name, record):
-        mirror, key, item = self.mirrors[prefix], prefix + name.encode(), Item(record.dump(), 1, 1, 1, 0, 0)
+        mirror = self.mirrors[prefix]
+        key = prefix + name.encode()
+        item = Item(record.dump(), 1, 1, 1, 0, 0)
         mirror.items[key] = item
         mirror.on_change(key, item, None)
 
