@@ -96,7 +96,8 @@ def changes(before: Mapping[str, Service], after: Mapping[str, Service]) -> str:
         lines += [f"delete element {_TABLE} {name} {{ {IPv4Address(address)} }}" for name in ("services", "known")]
         lines += [f"{verb} chain {_TABLE} {_chain(address)}" for verb in ("flush", "delete")]
     for address, service in after.items():
-        chain, serving = _chain(address), service.serving
+        chain = _chain(address)
+        serving = service.serving
         if address not in before:
             lines.append(f"add chain {_TABLE} {chain}")
             lines.append(f"add element {_TABLE} services {{ {address} : goto {chain} }}")
