@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import socket
 import struct
@@ -14,6 +15,8 @@ _SIOCGIFADDR = 0x8915
 _IPV6_ADDRESSES = Path("/proc/net/if_inet6")
 #: Flags of addresses that do not last: temporary, duplicate, deprecated (linux/if_addr.h).
 _TRANSIENT = 0x01 | 0x08 | 0x20
+#: Free ports that may all turn out to be reserved, before the search for one is given up.
+_RESERVATION_ATTEMPTS = 1_000
 
 
 def address_of_interface(name: str) -> str:
@@ -49,3 +52,23 @@ def unused_port() -> int:
             probe.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         probe.bind(("", 0))
         return int(probe.getsockname()[1])
+
+
+def reserve_port() -> tuple[int, int]:
+    """Return a free TCP port, and a file descriptor that keeps other callers from getting it until it is closed.
+
+    The port itself stays unbound, so that any program can listen on it.  The reservation is a socket with an abstract
+    name, which has the same scope as the port: all processes in this network namespace, such as the hosts of
+    ``argosy up``.  Raises ``OSError`` if no port can be reserved.
+    """
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as reservation:
+        for _ in range(_RESERVATION_ATTEMPTS):
+            port = unused_port()
+            try:
+                reservation.bind(f"\0argosy-port-{port}")
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:
+                    raise
+            else:
+                return port, reservation.detach()
+    raise OSError(errno.EADDRINUSE, "no TCP port is free; widen net.ipv4.ip_local_port_range")

@@ -24,7 +24,7 @@ from fleet.workloads import Event, Handle, Instance, LogFilter, LogPage, Probe, 
 from kernel.errors import CodedError
 
 from ..fence import LeaseFile
-from ..machine.interfaces import unused_port
+from ..machine.interfaces import reserve_port
 from ..units import logs
 from ..units.credentials import Credentials
 from ..units.labels import folder_name, unit_name
@@ -58,7 +58,6 @@ class Processes(workloads.Processes):
         self.boot_id = self._shims.boot_id
         self._prober = Prober(self._processes_of)
         self._probes: set[asyncio.Task[None]] = set()
-        self._reserved: dict[int, float] = {}  # ports, and until when
         self._searches = ThreadPoolExecutor(SEARCHES_MAX, "log-search")
 
     def folder(self, unit: str) -> Path:
@@ -81,14 +80,10 @@ class Processes(workloads.Processes):
         self._lease.renew(stop_in, kill_in, passed)
 
     def free_port(self) -> int:
-        """A TCP port that is not in use, and that was not given out in the last minute."""
-        now = time.monotonic()
-        self._reserved = {port: until for port, until in self._reserved.items() if until > now}
-        while True:
-            port = unused_port()
-            if port not in self._reserved:
-                self._reserved[port] = now + PORT_RESERVED_S
-                return port
+        """Return a TCP port that is not in use, and that no host on this computer has given out in the last minute."""
+        port, reservation = reserve_port()
+        self._loop.call_later(PORT_RESERVED_S, os.close, reservation)
+        return port
 
     def probe(self, probe: Probe, done: Callable[[bool, str], None]) -> None:
 

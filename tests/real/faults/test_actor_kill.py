@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
 from typing import Any
 
 import pytest
@@ -21,17 +22,16 @@ OWN_ACTORS = ("raft", "machine", "scheduler", "timers", "rollouts", "lock-manage
 @pytest.fixture(scope="module")
 def served(cluster: Cluster) -> Iterator[Traffic]:
     """Six API servers behind two load balancers, and a client that never stops asking."""
-    session = ClientSession(str(cluster.context), "", 60.0)
-    application.submit(Stage(session), session)
-    session.ask("kv.put", key="/config/db", value="db.example:5432")
-    client = Traffic(application.lb_ports(session))
+    with closing(ClientSession(str(cluster.context), "", 60.0)) as session:
+        application.submit(Stage(session), session)
+        session.ask("kv.put", key="/config/db", value="db.example:5432")
+        client = Traffic(application.lb_ports(session))
     client.start()
     try:
         wait_until("six servers behind each balancer", lambda: all(_has_all(port) for port in client.ports))
         yield client
     finally:
         client.stop()
-        session.client().close()
 
 
 def _has_all(port: int) -> bool:
