@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Literal
 
 from brain import commands
@@ -113,10 +113,15 @@ class Pass:
         users = self.view.volume_users
         return next((why for volume, why in self.uncreated.items() if unit in users.get(volume, ())), "")
 
-    def leave(self, unit: str, machine: str, why: str, reason: Reason) -> None:
-        """Take a unit off a live machine; it is placed elsewhere once it has ended there."""
+    def leave(self, unit: str, machine: str, why: str, reason: Reason, if_unclaimed: bool = False) -> None:
+        """Take a unit off a live machine; it is placed elsewhere once it has ended there.
+
+        With ``if_unclaimed``, the change is not written if the machine claims the unit first.
+        """
         logger.info("%s leaves %s: %s", unit, self.view.placements.machines[machine].name, why)
-        self.remove(unit, machine, *self.view.moved(unit, machine, "", why, reason))
+        conditions = [commands.absent(key_of(STATES, machine, unit))] if if_unclaimed else []
+        self._delete_place(unit, machine, conditions, self.view.moved(unit, machine, "", why, reason))
+        self.view.unplace(unit, machine)
         self.moved[reason] += 1
 
     def remove(self, unit: str, machine: str, *more: Operation) -> None:
@@ -126,8 +131,12 @@ class Pass:
 
     def delete_place(self, unit: str, machine: str, *more: Operation) -> None:
         """Delete a unit's placement on a lost machine, where the view does not count it."""
+        self._delete_place(unit, machine, [], more)
+
+    def _delete_place(self, unit: str, machine: str, conditions: list[Compare], more: Iterable[Operation]) -> None:
         key = key_of(PLACES, machine, unit)
-        self.steps.add([commands.modified_at(key, self.view.places[machine, unit].mod)], [commands.delete(key), *more])
+        is_unchanged = commands.modified_at(key, self.view.places[machine, unit].mod)
+        self.steps.add([is_unchanged, *conditions], [commands.delete(key), *more])
 
     def place(self, unit: str, machine: str, instead_of: list[str] | None = None) -> None:
         """Place a unit; ``instead_of``: lost machines, on which it must have no state any more."""

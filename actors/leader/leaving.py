@@ -76,7 +76,7 @@ def leave_stalled(turn: Pass) -> None:
         if known is None or not known.is_stalled or spec is None or spec.is_global or spec.volumes:
             continue
         if machine not in view.states(unit) and not must_stay(view, unit, machine):
-            turn.leave(unit, machine, "its machine has stalled before it could start", "constraint")
+            turn.leave(unit, machine, "its machine has stalled before it could start", "constraint", if_unclaimed=True)
 
 
 def drain(turn: Pass) -> None:

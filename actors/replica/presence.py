@@ -49,6 +49,8 @@ _CROWD_DELAY_S, _LATE_MAX = 60.0, 10
 _PLACES_MAX: Final = 100
 #: Seconds between two looks after which the reports of container guards may still be waiting to be read.
 _DEAF_S: Final = 2.0
+#: Seconds of knocking for which a pause of the leader counts, so that a leader that is always slow still decides.
+_ABSENCE_COUNTS_S: Final = 0.25
 #: Stalls that one transaction judges, and that it closes.
 _BATCH_MAX: Final = 16
 
@@ -96,8 +98,7 @@ class Presence:
         self._now = now
         if now - self._looked_at < _LOOK_S:
             return False
-        if now - self._looked_at > _DEAF_S:
-            self._listening_since = now
+        self._discount_absence(now - self._looked_at)
         self._looked_at, self._places_read = now, 0
         self._index()
         outcomes, since = self._net.knocks(), now - _SUSPECT_S
@@ -115,6 +116,14 @@ class Presence:
         for machine in heapq.nsmallest(_KNOCKS_MAX, unrefused, key=lambda one: one.knocked_at):
             self._knock(machine)
         return True
+
+    def _discount_absence(self, absent_s: float) -> None:
+        """Keep a pause of this leader, during which it neither knocked nor listened, from counting against others."""
+        if absent_s > _DEAF_S:
+            self._listening_since = self._now
+        if absent_s > KNOCK_S:
+            for machine in self._suspects:
+                machine.suspected_at += absent_s - _ABSENCE_COUNTS_S
 
     def _is_crowd(self, late: list[_Machine]) -> bool:
         """Return whether so many machines are late that the voters are the likely cause."""

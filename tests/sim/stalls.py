@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
 from unittest import mock
 
-from actors.agent import server
+from actors.agent import agent, server
 from actors.replica import presence
 from fleet.cluster.leases import LEASE_S
 from fleet.cluster.stalls import STALL_S_MAX
@@ -27,6 +27,9 @@ STRICT = ("a1", "a2")
 FAILOVER_S, SETTLE_S = LEASE_S + 1.0, 60.0
 #: Virtual seconds more for a host that hangs: the limit, on a slow clock and after the longest lease.
 HUNG_S = 1.03 * (STALL_S_MAX + server.LEASE_MS_LONGEST / 1000)
+#: Virtual seconds within which an agent notices that the open request of its stream was lost.  The simulator loses
+#: whole frames, which a real link does only when its queue is full.
+LOST_FRAME_S = agent.VOTERS_S + agent.POLL_S
 #: One of so many seeds is long: more and longer faults, and at the end a host that hangs beyond the limit.
 LONG_EVERY = 25
 #: In every so many seeds, the fleet counts as large; in the odd ones of these, its leases are long.
@@ -52,6 +55,7 @@ class Stalls(Stage):
         self.units = {"solo", *(f"web@{number}" for number in range(1, 7))}
         self._may_end: set[tuple[str, str]] = set()  # copies whose machine or host process has died
         self._calm_at = 0.0  # when the last fault is over
+        self._whole_at = 0.0  # when the agents have noticed every lost frame
         self._disturbed: dict[str, float] = {}  # by machine or by kind of fault, until when
         self.wait(lambda: [row["state"] for row in self.fleet.do("machine.list")] == ["ready"] * len(names))
         solo = SERVICE.format(machines="solo", more="OnPartition=stop\n")
@@ -91,6 +95,7 @@ class Stalls(Stage):
             if self._begins(kind, seconds, lambda: setattr(faults, "loss", 0.0)):
                 world.note(f"a fifth of all packets is lost for {seconds:.1f} s")
                 faults.loss = 0.2
+                self._whole_at = world.now + seconds + LOST_FRAME_S
         elif kind in ("power", "process"):
             if self._begins(machine.name, seconds, machine.start):
                 self._give_up(machine)
@@ -117,6 +122,7 @@ class Stalls(Stage):
 
     def lose(self, how: str) -> None:
         """A machine with units dies, or its host process dies or hangs for good; they must move in time."""
+        self.world.run(max(self._whole_at - self.world.now, 0.0))
         homes = sorted({self.where(unit) for unit in self.units - {"solo"}})
         machine = self.machine(self.world.random.choice(homes))
         seconds = FAILOVER_S + HUNG_S * (how == "hang") + 1.5 * (machine is self.fleet.leader())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 
 import pytest
@@ -110,6 +111,23 @@ def test_an_exclusive_service_does_not_wait_for_its_paused_host(world: World) ->
     stage.wait(lambda: stage.log() == ["+solo", "-solo", "+solo"], LEASE_S + 2)
 
 
+def test_a_leader_that_pauses_after_one_lost_knock_knocks_again(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    stage = ready(world, agents=1)
+    run(stage, web=WEB + on("a1"))
+    leader = stage.fleet.leader()
+    stage.machine("a1").pause(30)
+    world.run(2 * LEASE_S)
+    monkeypatch.setattr(leader.net, "silent_s", lambda _: math.inf)
+    knocks = []
+    with monkeypatch.context() as loss:
+        loss.setattr(leader.net, "knock", knocks.append)
+        stage.wait(lambda: "a1" in knocks)
+    for voter in stage.fleet.machines[:3]:  # all of them, so that the leader stays the same
+        voter.pause(3.5)
+    world.run(10)
+    assert key_of(ALIVE, "a1") in stored(stage, ALIVE)
+
+
 def test_a_job_does_not_cost_its_neighbours_their_traffic(world: World) -> None:
     stage = ready(world)
     run(stage, web=WEB + on("m3"), job="Type=oneshot\nRemainAfterExit=yes\n" + on("m3"))
@@ -127,6 +145,22 @@ def test_new_units_do_not_wait_for_a_stalled_machine(world: World) -> None:
         names = [f"web@{number}" for number in range(first, first + 8)]
         stage.do("unit.start", *names, no_block=True)
         stage.wait(lambda names=names: all(map(stage.where, names)), seconds)
+
+
+@pytest.mark.parametrize("pause_s", [3.0, 3.2])
+def test_a_unit_stays_if_its_stalled_machine_claims_it_before_it_is_taken_away(world: World, pause_s: float) -> None:
+    """With slow disks, the scheduler decides while the claim is still being written."""
+    stage = ready(world, agents=1)
+    stage.put(web_=WEB)
+    ended = []
+    stage.fleet.books.on_end = lambda unit, machine: ended.append((unit, machine))
+    world.faults.disk_s_min = world.faults.disk_s_max = 0.3
+    stage.machine("a1").pause(pause_s)
+    names = [f"web@{number}" for number in range(1, 9)]
+    stage.do("unit.start", *names, no_block=True)
+    world.run(15)
+    assert all(map(stage.where, names))
+    assert ended == []
 
 
 def test_a_cluster_with_an_older_machine_waits_for_no_stall(world: World) -> None:
@@ -180,7 +214,7 @@ def test_only_machines_with_exclusive_units_renew_long_leases_often(large: Stage
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", few_of(range(1, 13), 1))
+@pytest.mark.parametrize("seed", few_of(range(1, 13), 1, found=[708, 783]))
 def test_no_healthy_unit_ends_without_need(seed: int) -> None:
     stalls.play(seed)
 
