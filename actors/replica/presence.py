@@ -121,7 +121,7 @@ class Presence:
         """Keep a pause of this leader, during which it neither knocked nor listened, from counting against others."""
         if absent_s > _DEAF_S:
             self._listening_since = self._now
-        if absent_s > KNOCK_S:
+        if absent_s > _ABSENCE_COUNTS_S:
             for machine in self._suspects:
                 machine.suspected_at += absent_s - _ABSENCE_COUNTS_S
 
