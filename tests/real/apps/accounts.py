@@ -99,9 +99,9 @@ class Accounts:
 
     def rehearsal(self, verb: str, *options: str) -> dict[str, Any]:
         """The run of ``app update`` or ``app backup --verify``, with the user's check."""
-        output, _ = self.project.start(verb, *options, *TEST, "--json").communicate(timeout=2 * RELEASE_S)
-        assert "{" in output, output
-        return dict(json.loads(output[output.index("{") :]))
+        output, errors = self.project.start(verb, *options, *TEST, "--json").communicate(timeout=2 * RELEASE_S)
+        assert output, errors
+        return dict(json.loads(output))
 
 
 @contextmanager

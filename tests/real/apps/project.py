@@ -29,7 +29,7 @@ class Project:
         shutil.copytree(Path(__file__).with_name("projects") / source, self.folder)
 
     def start(self, verb: str, *options: str, **variables: str) -> subprocess.Popen[str]:
-        """Start ``argosy app VERB`` for the folder; its output and its errors go to one pipe."""
+        """Start ``argosy app VERB`` for the folder; its output and its errors go to one pipe, unless the output is JSON."""
         own = {
             "ARGOSY_CONTEXT": str(self.site.folder / "h1/context.toml"),
             "ARGOSY_COMPOSE": str(docker_compose.program()),
@@ -42,7 +42,7 @@ class Project:
             text=True,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
+            stderr=subprocess.PIPE if "--json" in options else subprocess.STDOUT,
         )
 
     def run(self, status: int, verb: str, *options: str, **variables: str) -> str:
@@ -50,10 +50,10 @@ class Project:
         process = self.start(verb, *options, **variables)
         with process:
             try:
-                output, _ = process.communicate(timeout=RELEASE_S + PATIENCE_S)
+                output, errors = process.communicate(timeout=RELEASE_S + PATIENCE_S)
             finally:
                 process.kill()
-        assert process.returncode == status, output
+        assert process.returncode == status, output + (errors or "")
         return output
 
     def deploy(self, *options: str, **variables: str) -> str:

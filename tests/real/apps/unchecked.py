@@ -62,9 +62,9 @@ class WebApp:
 
     def update(self) -> dict[str, Any]:
         """The run of ``app update --compare``."""
-        output, _ = self.project.start("update", "--compare", "--json").communicate(timeout=2 * RELEASE_S)
-        assert "{" in output, output
-        return dict(json.loads(output[output.index("{") :]))
+        output, errors = self.project.start("update", "--compare", "--json").communicate(timeout=2 * RELEASE_S)
+        assert output, errors
+        return dict(json.loads(output))
 
     def live_version(self) -> int:
         return int(self._execute("cat", "/version").split()[-1])

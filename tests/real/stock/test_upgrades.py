@@ -33,6 +33,8 @@ printf 'Origin: Debian\\nLabel: Debian-Security\\nCodename: bookworm-security\\n
 echo 'deb [trusted=yes] file:/srv/security ./' >/etc/apt/sources.list.d/security.list
 """
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
+#: An upgrade is refused if a machine needs half of the start timeout to load Argosy, as a busy one may.
+PATIENT = "--start-timeout=300"
 
 
 @pytest.fixture(scope="module")
@@ -74,7 +76,7 @@ def test_machine_add_with_a_package_that_exits_returns_to_the_previous_release(s
 def test_a_good_upgrade_disturbs_nothing(site: StockSite) -> None:
     settings, build = on_each(site, "cat /etc/argosy/host.toml"), describe(packages.current()).build
     with under_load(site) as seen:
-        done = site.json("cluster", "upgrade", "--start-timeout=40")
+        done = site.json("cluster", "upgrade", PATIENT)
     print(seen)
     assert [row["argosy"] for row in done["machines"]] == [VERSION] * 3 and Path(done["snapshot"]).stat().st_size
     assert on_each(site, "cat /opt/argosy/build") == [build] * 3
@@ -89,7 +91,8 @@ def test_a_host_that_freezes_after_it_has_taken_its_lease_is_rolled_back(site: S
     hook = "lambda event, args, seen=[]: event == 'open' and str(args[0]).endswith('/lease') and args[2] & os.O_WRONLY"
     hook += " and (seen.append(1) or len(seen) > 3) and os.kill(os.getpid(), signal.SIGSTOP)"
     package = packages.variant("freezing", f"import os, signal, sys; sys.addaudithook({hook})")
-    assert "has not renewed its lease" in rolls_back(site, "cluster", "upgrade", "--package", package)
+    # The rollback waits for the start timeout, so that stays short, even if this machine is slow to load Argosy.
+    assert "has not renewed its lease" in rolls_back(site, "cluster", "upgrade", "--force", "--package", package)
 
 
 def test_machines_install_security_updates_and_reboot_after_those_of_the_engine(site: StockSite) -> None:
@@ -128,7 +131,7 @@ def test_the_doctor_names_a_pending_reboot_and_the_leader_reboots(site: StockSit
 
 def test_a_machine_that_loses_power_while_dpkg_unpacks_rolls_back_without_the_client(site: StockSite) -> None:
     machine, before = site.machines["m3"], on_each(site, INSTALLED)
-    command = site.command("argosy", "cluster", "upgrade", "--package", packages.broken(), machine.destination)
+    command = site.command("argosy", "cluster", "upgrade", PATIENT, "--package", packages.broken(), machine.destination)
     with subprocess.Popen(command, stdin=subprocess.DEVNULL) as client:
         wait_until("dpkg unpacks", lambda: "install ok installed" not in machine.ok("dpkg-query", "--status", "argosy"))
         machine.power_off()
@@ -137,7 +140,7 @@ def test_a_machine_that_loses_power_while_dpkg_unpacks_rolls_back_without_the_cl
         client.wait(PATIENCE_S)
     wait_until("the end", lambda: "inactive" in machine.run("systemctl", "is-active", "argosy-upgrade").stdout)
     assert machine.ok("cat", "/opt/argosy.upgrade/state") == "rolled-back the trial was interrupted\n"
-    site.ok("cluster", "upgrade")
+    site.ok("cluster", "upgrade", PATIENT)
     assert on_each(site, INSTALLED) == before
     assert_settled(site)
 
