@@ -41,6 +41,7 @@ SHARERS = pytest.StashKey[list[str]]()
 #: clusters starve each other until none makes progress.
 _CEPH_LANES = {
     "tests/real/apps/test_projects.py": "Ceph 1",
+    "tests/real/install/test_wordpress.py": "Ceph 1",
     "tests/real/storage/test_half_dead.py": "Ceph 1",
     "tests/real/storage/test_operations.py": "Ceph 1",
     "tests/real/storage/test_service.py": "Ceph 1",

@@ -73,7 +73,8 @@ def test_a_test_is_slow_by_its_own_cpu_time_in_a_run_that_it_passed(tmp_path: Pa
 
 
 def test_the_files_that_enable_storage_share_two_lanes() -> None:
-    enables_storage = re.compile(r'"storage", "enable"|"storage enable"|storage_site\(|await_storage\(')
+    signs = r'"storage", "enable"|"storage enable"|storage_site\(|await_storage\(|missing_for_storage\('
+    enables_storage = re.compile(signs)
     files = [file for file in (ROOT / "tests/real").rglob("test_*.py") if enables_storage.search(file.read_text())]
     assert {ceph_lane(str(file.relative_to(ROOT))) for file in files} == {"Ceph 1", "Ceph 2"}
 
