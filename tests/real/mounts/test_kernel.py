@@ -21,11 +21,16 @@ pytestmark = pytest.mark.thorough
 HERE = Path(__file__).parent
 
 
-@pytest.fixture
-def guest(tmp_path: Path) -> Iterator[UserModeMachine]:
+@pytest.fixture(scope="module", autouse=True)
+def packages() -> None:
+    """Install the guest's packages first: the fixture ``ceph`` enters a namespace that cannot reach the mirror."""
     if os.geteuid():
         pytest.skip("mounts need root")
     install("user-mode-linux", "postgresql", "kmod")
+
+
+@pytest.fixture
+def guest(tmp_path: Path) -> Iterator[UserModeMachine]:
     machine = UserModeMachine(tmp_path)
     yield machine
     machine.disk.unlink()
