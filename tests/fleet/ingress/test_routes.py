@@ -6,7 +6,7 @@ import re
 from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from fleet.ingress import claims, routes
@@ -69,12 +69,13 @@ def test_a_bad_route_is_refused_with_its_line(value: str, message: str) -> None:
 
 
 @given(st.text(" \t\n\0#;\"'\\$%{}[]()<>*!,/.aK\u212a", max_size=3), st.sampled_from(["{}a.test", "a.test/{}"]))
+@example("K/", "{}a.test")
 def test_an_accepted_route_has_no_character_that_haproxy_interprets(text: str, form: str) -> None:
     try:
         name = routes.parse(form.replace("{}", text)).name
     except ValueError:
         return
-    assert re.fullmatch(r"(\*\.)?[a-z.]+(/[aK./]*)?", name)
+    assert re.fullmatch(r"(\*\.)?[a-z.]+(/[a-zK./]*)?", name)
 
 
 def test_a_route_is_not_stored_beside_an_earlier_version() -> None:
