@@ -116,7 +116,9 @@ class AcmeClient:
                 elif order.status == messages.STATUS_READY:
                     _post(client, order.finalize, messages.CertificateRequest(csr=x509.signing_request(host, key)))
             except messages.Error as error:
-                if error.code != "orderNotReady":  # the previous leader's request arrived first
+                # The previous leader's request may have taken effect since the order was read.
+                is_overtaken = error.code == "malformed" and _is_answered(client, order)
+                if error.code != "orderNotReady" and not is_overtaken:
                     raise
             assert isinstance(client.net, _Network)
             return Pending(client.net.retry_after_s)
@@ -224,6 +226,16 @@ def _explained(error: messages.Error) -> str:
 def _post(client: ClientV2, url: str, body: JSONDeSerializable | None = None) -> requests.Response:
     """Without a body, this reads a resource (POST-as-GET)."""
     return client.net.post(url, body, new_nonce_url=client.directory["newNonce"])
+
+
+def _is_answered(client: ClientV2, order: messages.Order) -> bool:
+    """Return whether a pending order has no pending challenge left.  If not, the refusal remains the last response."""
+    assert isinstance(client.net, _Network)
+    refusal = client.net.last
+    if order.status == messages.STATUS_PENDING and not list(_pending_challenges(client, order)):
+        return True
+    client.net.last = refusal
+    return False
 
 
 def _renewal_info(client: ClientV2) -> str:

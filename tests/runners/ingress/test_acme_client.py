@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from fleet.ingress.issuer import Account, AcmeError, Issued, Pending
 from fleet.ingress.records import IngressConfig
-from runners.ingress import x509
+from runners.ingress import acme_client, x509
 from runners.ingress.acme_client import thumbprint
 from runners.ingress.issuer import HostIssuer
 from runners.ingress.probe import probe
@@ -104,6 +104,21 @@ def test_an_order_is_completed_and_renewed_by_whoever_has_its_url_and_key(server
     renewed = [obtain(account, host, first.renewal_id).record for _ in range(2)]  # the second is already replaced
     assert len({record.fingerprint for record in (first, *renewed)}) == 3
     assert server.count("is a replacement of") == (window is not None)
+
+
+def test_a_challenge_that_passes_just_before_it_is_answered_again_fails_no_order(server: Pebble, monkeypatch) -> None:
+    read = acme_client._pending_challenges
+
+    def outdated(client, order):
+        """The previous leader's answer is validated after this leader has read the challenge."""
+        found = list(read(client, order))
+        for challenge in found:
+            client.answer_challenge(challenge, challenge.chall.response(client.net.key))
+        wait_until("the validation", lambda: not list(read(client, order)))
+        return found
+
+    monkeypatch.setattr(acme_client, "_pending_challenges", outdated)
+    assert obtain(account_at(server), "late.shop.test").record.hosts == ("late.shop.test",)
 
 
 def test_a_name_that_leads_elsewhere_or_is_forbidden_is_a_refusal(server: Pebble) -> None:
