@@ -262,10 +262,14 @@ class Presence:
         changes = [
             commands.put_leased(key_of(STALLS, machine.id), self._new_record(machine), machine.lease)
             for machine in late
-            if self._record_of(machine) is None and self._may_stall(machine)
+            if self._record_of(machine) is None and self._is_still_late(machine) and self._may_stall(machine)
         ]
         ends = self._ends()
         return verdicts + ends + changes if verdicts or ends or changes else self._grace.tidy(self._now)
+
+    def _is_still_late(self, machine: _Machine) -> bool:
+        """Check a late machine's lease again, because in a crowd a look may not have noticed its last renewal."""
+        return self._leases.deadline(machine.lease) - _NOTICE_S <= self._now
 
     def _verdicts(self, late: list[_Machine]) -> list[Operation]:
         """Overloaded voters make a crowd late, and miss reports as well, so a guard's silence means nothing then."""

@@ -25,6 +25,7 @@ from actors.replica.messages import (
 )
 from brain import commands
 from brain.store import StoreError
+from fleet.cluster.grace import PAST_STALLS, PastStalls
 from fleet.cluster.leases import LEASE_S
 from fleet.cluster.stalls import STALLS
 from fleet.records import ALIVE, key_of
@@ -290,6 +291,18 @@ def test_the_stall_of_an_agent_is_recorded_if_it_lasts(
     stage.world.run(delay_s)
     assert not stored(stage, STALLS) and len(stored(stage, ALIVE)) == 5
     stage.wait(lambda: stored(stage, STALLS), LEASE_S)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("pause_s", [70.0, 70.3, 70.6, 70.9])
+def test_a_stall_in_a_crowd_is_charged_once(stage: Stage, pause_s: float, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(presence, "_LATE_MAX", 0)
+    stage.machine("a1").pause(pause_s)
+    stage.wait(lambda: stored(stage, STALLS), pause_s)
+    stage.wait(lambda: not stored(stage, STALLS), 15)
+    assert not stage.world.run_until(lambda: bool(stored(stage, STALLS)), 5)
+    past = stage.fleet.leader().host.raft.view.store.live[key_of(PAST_STALLS, "a1")]
+    assert PastStalls.load(past.value).used_ms / 1000 == pytest.approx(pause_s, abs=LEASE_S)
 
 
 @pytest.mark.thorough
