@@ -23,6 +23,7 @@ from brain.commands import Compare, Operation
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
 from fleet.records import PLACES, STATES, EndpointRecord, StateRecord, key_of, name_in
+from kernel.actor import Timer
 from kernel.errors import code_of
 from kernel.mailbox import Promise
 from kernel.turns import Turns
@@ -122,6 +123,7 @@ class UnitStates:
         self._reading = False
         # The pause after the last refusal by a busy voter, or 0 if a write has succeeded since.
         self._refused_pause_s = 0.0
+        self._retry_timer: Timer | None = None
         self._are_claims_paused = False
         # The claims that wait for the end of a read or of a pause.
         self._waiting_claims: list[Promise] = []
@@ -432,11 +434,22 @@ class UnitStates:
             self._changed |= dict.fromkeys(write.units)
         elif _is_busy(error):
             self._changed |= dict.fromkeys(write.units)
-            may_back_off = self._is_resting() and not any(self._is_stopping(unit) for unit in self._changed)
-            await self._turns.sleep(self._next_pause_s() if may_back_off else RETRY_S)
+            self._schedule_retry()
+            return
         else:
             await self._recover(write.units, error)
         self._schedule_write()
+
+    def _schedule_retry(self) -> None:
+        """Repeat a refused write after a pause.
+
+        The new timer replaces any earlier one. Otherwise, each state that changed meanwhile would add its own retries.
+        """
+        if self._retry_timer is not None:
+            self._retry_timer.cancel()
+        may_back_off = self._is_resting() and not any(self._is_stopping(unit) for unit in self._changed)
+        pause_s = self._next_pause_s() if may_back_off else RETRY_S
+        self._retry_timer = self._turns.after(pause_s, self._schedule_write)
 
     def _is_stopping(self, unit: str) -> bool:
         """Return whether a unit has left this machine, or is being withdrawn from service."""

@@ -130,6 +130,19 @@ def test_refused_writes_are_repeated_with_backoff(site, monkeypatch):
     site.wait(lambda: len(site.running()) == 6, 10)
 
 
+def test_states_that_change_during_that_backoff_add_no_retries(site, monkeypatch):
+    site.do("unit.start", "web@{1..12}")
+    with monkeypatch.context() as patch:
+        patch.setattr(writes, "_WAIT_S_MAX", -1)
+        for number in range(1, 13):
+            site.end(f"web@{number}")
+            site.world.run(0.7)
+        before = site.requests()
+        site.world.run(16)
+        assert 1 <= (site.requests() - before)["AgentPropose"] <= 4
+    site.wait(lambda: b'"failed"' in site.store.live[key_of(STATES, "a1", "web@12.service")].value, 10)
+
+
 def test_the_end_of_a_unit_does_not_wait_for_that_backoff(site, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(writes, "_WAIT_S_MAX", -1)
