@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 from collections.abc import Iterator
 
@@ -88,7 +89,9 @@ def back_up_during_uploads(site: Site, repository: str) -> int:
     done = site.argosy("app", "backup", "bank", repository, "--max-pause", "120")
     site.inside(WEB, "sh", "-c", "kill $(cat /tmp/pid)")
     assert done.returncode == 0 and f"are of one moment: {DATA}, {SCANS}, {UPLOADS}" in done.stderr, done.stderr
-    assert f"saving {SCANS} on h2" in done.stderr, "the two are read on different machines"
+    # The shared volume may be read on any machine, and is then named in the same line.
+    for volume, machine in ((DATA, "h1"), (SCANS, "h2")):
+        assert re.search(rf"^saving {volume}(, {UPLOADS})? on {machine}$", done.stderr, re.MULTILINE), done.stderr
     return rows(site, "scans")
 
 
