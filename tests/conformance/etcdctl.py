@@ -63,6 +63,8 @@ class Etcdctl:
         """Run a line to its end."""
         stdin, bar, rest = line.rpartition(" | ") if re.match(r"\w[\w ]* \| ", line) else ("", "", line)
         command, variables = self.command(rest)
+        if self.api == "2":  # It reads from a random member, which may lag behind the one that it last wrote to.
+            self.server.catch_up()
         try:
             done = subprocess.run(
                 command,

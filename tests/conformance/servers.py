@@ -13,6 +13,7 @@ import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from http.client import HTTPConnection, HTTPException, HTTPResponse
 from pathlib import Path
 from typing import Any
@@ -200,6 +201,17 @@ class Server:
         self._connections.pop(member).close()
 
     # -- status ----------------------------------------------------------------------------
+
+    def catch_up(self) -> None:
+        """Wait until every member has applied all acknowledged writes.
+
+        A health check is a quorum read, and needs no permission when authentication is enabled.
+        """
+        for member in range(len(self.client_ports)):
+            wait_until(f"member {member} to be healthy", partial(self._is_healthy, member))
+
+    def _is_healthy(self, member: int) -> bool:
+        return self.ask("GET", "/health", member=member).status == 200
 
     def is_ready(self) -> bool:
         """Whether all members are healthy and have published their attributes.
