@@ -176,6 +176,7 @@ def test_a_lost_machine_and_a_disk_are_replaced(site: Site, device: str) -> None
     await_storage(site)
     site.cut_power(1)  # the last of the first copies
     assert [rados(site, 4, "get", name, "-") == DATA for name in ("rows", "later")] == [True, True]
+    await_storage(site, "degraded")  # Until its lease has ended, the last status would pass for a recovery.
     site.power_on(1)
     await_storage(site)
 
