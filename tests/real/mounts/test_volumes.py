@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from cli.demo.lab.network import in_network
 from host import removal
 from kernel.replicated import Attachment, StorageError, StorageTimeout, Stored, successor
 from runners.ceph import helper
@@ -287,7 +288,8 @@ def test_trimming_gives_room_back(machine, volume) -> None:
 @only_block
 def test_a_volume_mounts_with_the_coreutils_of_rust(machine, volume, tmp_path, monkeypatch) -> None:
     """Their ``dd`` does not align its buffer for a direct read, in Debian 13 and Ubuntu 26.04."""
-    root = unpacked("rust-coreutils", "rust-coreutils", suite="trixie", whole=True)
+    with in_network(Path(f"/proc/{os.getppid()}")):  # This process is in Ceph's namespace, which has no mirror.
+        root = unpacked("rust-coreutils", "rust-coreutils", suite="trixie", whole=True)
     libraries = next((root / "usr/lib").glob("*-linux-gnu"))
     loader = next(libraries.glob("ld-linux*"))
     (tmp_path / "dd").write_text(
