@@ -82,19 +82,32 @@ def doctors_notes(site, *addresses):
         return site.argosy("doctor").stdout
 
 
+def enable_floating(site, token):
+    """Run the README's command with this token."""
+    (site.folder / "token.txt").write_text(token)
+    return site.argosy(*documented("README.md", "--floating-provider"), "--floating-endpoint", ENDPOINT)
+
+
+@pytest.fixture
+def floating(site, provider, is_served):
+    """Enable the floating address, unless an earlier test has: the first one runs in another make target."""
+    if not provider.holder:
+        done = enable_floating(site, TOKEN)
+        assert done.returncode == 0, done.stderr
+        wait_until("the page", is_served)
+
+
 def test_the_readmes_command_gives_the_servers_their_address(site, provider, is_served):
     assert "nobody maintains" in doctors_notes(site, *(machine.address for machine in site.machines.values()))
-    command = [*documented("README.md", "--floating-provider"), "--floating-endpoint", ENDPOINT]
-    (site.folder / "token.txt").write_text(f"{TOKEN}\n")
-    output = site.ok(*command)
-    assert (output.count("holding"), output.count("standby")) == (1, 2) and provider.holder == "h1"
+    done = enable_floating(site, f"{TOKEN}\n")
+    assert done.returncode == 0, done.stderr
+    assert (done.stdout.count("holding"), done.stdout.count("standby")) == (1, 2) and provider.holder == "h1"
     wait_until("the page", is_served)
     assert "follow a failover" not in doctors_notes(site, ADDRESS)
-    (site.folder / "token.txt").write_text(READ_ONLY_TOKEN)
-    assert "nothing was changed: Hetzner Cloud rejects the token" in site.argosy(*command).stderr
+    assert "nothing was changed: Hetzner Cloud rejects the token" in enable_floating(site, READ_ONLY_TOKEN).stderr
 
 
-def test_the_test_visits_every_machine_and_returns(site, provider):
+def test_the_test_visits_every_machine_and_returns(site, provider, floating):
     command, origin = documented("docs/guides/one-address.md", "ingress test"), provider.holder
     refused = site.argosy(*command)
     assert "breaks all open connections" in refused.stderr and refused.returncode == 2 and provider.holder == origin
@@ -105,7 +118,7 @@ def test_the_test_visits_every_machine_and_returns(site, provider):
     assert len(provider.api.actions) == before + 3
 
 
-def test_a_drain_moves_the_address_first(site, provider, is_served):
+def test_a_drain_moves_the_address_first(site, provider, floating, is_served):
     drained, stopped_before = provider.holder, []
     route = provider.api.on_move
     machine = site[int(drained[1:])]
@@ -123,7 +136,7 @@ def test_a_drain_moves_the_address_first(site, provider, is_served):
     site.ok("ingress", "enable")
 
 
-def test_the_address_and_the_records_leave_a_machine_without_power(site, provider, is_served):
+def test_the_address_and_the_records_leave_a_machine_without_power(site, provider, floating, is_served):
     victim, name = int(provider.holder[1:]), f"shop.{ZONE}"
     for number, machine in site.machines.items():
         site.ok("machine", "metadata", machine.name, f"public-ipv4=203.0.113.{number}")
@@ -145,8 +158,9 @@ def test_the_address_and_the_records_leave_a_machine_without_power(site, provide
         assert TOKEN not in log.read_text() and SECRET not in log.read_text()
 
 
-def test_a_command_runs_on_the_one_machine_that_the_cluster_chooses(site, provider):
+def test_a_command_runs_on_the_one_machine_that_the_cluster_chooses(site, provider, floating):
     record = site.folder / "moves"
+    (site.folder / "token.txt").write_text(READ_ONLY_TOKEN)
     site.ok("secret", "set", "cloud", "--file", "token.txt")
     command = f'echo "$ARGOSY_MACHINE_NAME $ARGOSY_FLOATING_ADDRESS $(cat "$CREDENTIALS_DIRECTORY/cloud")" >> {record}'
     options = ("ingress", "enable", "--floating-provider", "command", "--floating-secret", "cloud")
