@@ -42,12 +42,13 @@ def ingress(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ingress]:
 
 
 def bundle(host: str, more_names: int = 0, is_weak: bool = False) -> bytes:
-    """A self-signed certificate and its key."""
+    """A self-signed certificate and its key. It outlasts a long run, because some are made when tests are collected."""
     key = rsa.generate_private_key(65537, 1024) if is_weak else ec.generate_private_key(ec.SECP256R1())
     name, now = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, host)]), datetime.datetime.now(datetime.UTC)
-    hour, pem = datetime.timedelta(hours=1), serialization.Encoding.PEM
+    day = datetime.timedelta(days=1)
+    pem = serialization.Encoding.PEM
     names = [x509.DNSName(one) for one in (host, *(f"{number}.{host}" for number in range(more_names)))]
-    builder = x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number(), now - hour, now + hour)
+    builder = x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number(), now - day, now + day)
     certificate = builder.add_extension(x509.SubjectAlternativeName(names), False).sign(key, hashes.SHA256())
     private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     return certificate.public_bytes(pem) + b"\n" + private
