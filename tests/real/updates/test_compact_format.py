@@ -11,6 +11,7 @@ from brain.journal import Journal
 from brain.keyspace import COMPACT, FORMAT, PLAIN_SAVED_MAX
 from brain.restore import replay
 from fleet.records import UNITS, Desired, UnitRecord, key_of
+from fleet.version import VERSION
 from host.repair import _ReadOnlyDisk
 
 from ...previous import FORMAT_0_2
@@ -51,6 +52,9 @@ def test_a_downgrade_is_refused_until_the_snapshots_are_plain_again(mixed: Mixed
     def has_key(voter: str) -> bool:
         return request(mixed.client_port(int(voter[1:])), "GET", "/v2/keys/kept?quorum=true").status == 200
 
+    def upgraded() -> set[str]:
+        return {row["name"] for row in mixed.ask("machine.list") if row["version"] == VERSION}
+
     assert mixed.http(1, "PUT", "/v2/keys/kept", {"value": "1"}).status == 201
     mixed.stop_host(AGENT)
     make_compact(mixed)
@@ -60,6 +64,8 @@ def test_a_downgrade_is_refused_until_the_snapshots_are_plain_again(mixed: Mixed
 
     for voter in VOTERS:
         mixed.local("boot", voter)
+    # A real cluster becomes compact only after every member has registered a version that reads the format.
+    wait_until("the voters to register", lambda: upgraded() == set(VOTERS))
     wait_until("the compact format", lambda: mixed.ask("cluster.format")["format"] == "compact")
     assert [is_compact(mixed, voter) for voter in VOTERS] == [True] * 3
     wait_until("plain files", lambda: mixed.ask("cluster.format", to="plain")["rewriting"] == [])
