@@ -412,6 +412,7 @@ NAMES = {
     "fleet.apps.release:CHECKED_SETTLE_S": "fleet.deploy.health:CHECKED_SETTLE_S",
     "fleet.apps.release:EDITS_MAX": "fleet.apps._release_turn:EDITS_MAX",
     "fleet.apps.release:EDIT_CHARS_MAX": "fleet.apps._release_turn:EDIT_CHARS_MAX",
+    "fleet.apps.release:Revert": "fleet.apps.release_edits:Revert",
     "fleet.apps.release:SETTLE_S": "fleet.deploy.health:SETTLE_S",
     "fleet.apps.release:begin": "fleet.apps.release_history:begin",
     "fleet.apps.release:trimmed": "fleet.apps.release_history:trimmed",
