@@ -67,6 +67,7 @@ PARAMETERS = {
     "runners.engine_log": {"Tail.__init__": "left=previous"},
     "runners.sessions": {"ContainerSession.__init__": "expel=kill"},
     "runners.simulated": {
+        "SimContainers.__init__": "place=workloads",
         "SimProcesses.__init__": "place=workloads",
         "SimRunner.__init__": "place=workloads",
         "Workloads.__init__": "books=ledger",
