@@ -175,6 +175,24 @@ class Storm:
         )
         return is_healthy and (holder.chosen, holder.arrived, holder.problem) == (name, name, "")
 
+    def cut_off_a_leader_that_has_chosen(self) -> None:
+        """Lose the holder, and cut off the leader while it asks a slow API about the successor."""
+
+        def has_chosen() -> bool:
+            leader = self.leader()
+            return leader is not None and Holder.load(leader.host.raft.view.store.live[HOLDER].value).chosen != lost
+
+        self._found()
+        self.wait(self._is_settled, SETTLE_S)
+        lost = self.cloud.holder
+        self.cloud.delay = partial(float, 1.0)
+        self.world.machines[lost].crash()
+        assert self.world.run_until(has_chosen, SETTLE_S)
+        self.world.run(0.1)  # It reads its token, which needs a quorum, and begins the request.
+        self._note_quorums()
+        self.world.partition({self.leader().name})
+        self.world.run(10.0)
+
     def run(self) -> None:
         """In the end the API works again, and one machine may stay off or cut off."""
         self._found()

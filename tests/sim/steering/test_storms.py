@@ -5,9 +5,10 @@ from __future__ import annotations
 import pytest
 
 from actors.ingress import address_keeper
+from kernel.sim import Faults, World
 
 from ..seeds import first_of_soak, repeats
-from .storm import play
+from .storm import Storm, play
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -29,12 +30,16 @@ def test_many_storms(batch):
     assert moves > count
 
 
-@pytest.mark.thorough
-def test_the_storms_notice_a_leader_that_acts_without_a_quorum(monkeypatch):
+@pytest.mark.parametrize("confirms", [True, False], ids=["as it is", "without the confirmation"])
+def test_a_leader_that_is_cut_off_after_its_choice_does_not_move_the_address(confirms, monkeypatch):
+    """The second case shows that the storms' check would notice such a move."""
+
     async def unconfirmed(self, plan):
         pass
 
-    monkeypatch.setattr(address_keeper.AddressKeeper, "_confirm", unconfirmed)
-    with pytest.raises(AssertionError, match="without a quorum"):
-        for seed in range(200):
-            play(seed)
+    if not confirms:
+        monkeypatch.setattr(address_keeper.AddressKeeper, "_confirm", unconfirmed)
+    with World(0, Faults()) as world:
+        storm = Storm(world, 0)
+        storm.cut_off_a_leader_that_has_chosen()
+    assert ["without a quorum" in violation for violation in storm.violations] == ([] if confirms else [True])
