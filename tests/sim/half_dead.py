@@ -18,7 +18,7 @@ from fleet.cluster.leases import LEASE_S
 from fleet.cluster.stalls import STALL_S_MAX
 from fleet.storage.status import STATUS, Health, StorageStatus
 from kernel.replicated import StorageError
-from kernel.sim import Faults, World
+from kernel.sim import Faults, SimMachine, World
 
 from .fleet import Fleet, FleetFailure
 from .stalls import freeze_disk
@@ -63,24 +63,32 @@ def _act_as_previous(fleet: Fleet, names: Collection[str]) -> None:
     fleet._ports = previous
 
 
+class HalfDeadWorld(World):
+    """A world in which a machine can drop large packets. It is a subclass because compiled methods cannot be patched."""
+
+    def __init__(self, seed: int, faults: Faults) -> None:
+        super().__init__(seed, faults)
+        #: the fault of each machine that has one
+        self.struck: dict[str, str] = {}
+
+    def carry(self, source: SimMachine, target: str, lane: int, frame: bytes) -> None:
+        """Carry a frame, unless either end passes only small packets."""
+        if "small packets" not in (self.struck.get(source.name), self.struck.get(target)):
+            super().carry(source, target, lane, frame)
+
+
 class HalfDeadSite(VolumeSite):
     """Machines with engines and replicated storage, and the faults that leave them half dead."""
 
-    def __init__(self, world: World, seed: int = 1, size: int = 3, agents: int = 0, previous: Collection[str] = ()):
+    def __init__(
+        self, world: HalfDeadWorld, seed: int = 1, size: int = 3, agents: int = 0, previous: Collection[str] = ()
+    ):
         def prepare(fleet: Fleet) -> None:
             fleet.has_engines = True
             _act_as_previous(fleet, previous)
 
         self.previous = set(previous)
-        #: the fault of each machine that has one
-        self.struck: dict[str, str] = {}
-        carry = world.carry
-
-        def carry_small_packets(source: Any, target: str, *rest: Any) -> None:
-            if "small packets" not in (self.struck.get(source.name), self.struck.get(target)):
-                carry(source, target, *rest)
-
-        world.carry = carry_small_packets
+        self.struck = world.struck
         super().__init__(world, seed, agents, size=size, before=prepare)
 
     def start(self, **files: str) -> None:
@@ -130,7 +138,7 @@ class HalfDeadSite(VolumeSite):
 class HalfDead(HalfDeadSite):
     """A replicated database, an exclusive service, and two stateless ones."""
 
-    def __init__(self, world: World, seed: int, size: int) -> None:
+    def __init__(self, world: HalfDeadWorld, seed: int, size: int) -> None:
         names = [*(f"m{number}" for number in range(1, size + 1)), "a1", "a2"]
         previous = world.random.sample(names, world.random.choice((1, 2))) if seed % MIXED_EVERY == 0 else []
         super().__init__(world, seed, size, 2, previous)
@@ -221,7 +229,7 @@ class HalfDead(HalfDeadSite):
 
 def play(seed: int, size: int = 3) -> None:
     """One run of a seed; raises :class:`FleetFailure` when an invariant is violated."""
-    with World(seed, Faults(clock_rate_spread=0.02)) as world:
+    with HalfDeadWorld(seed, Faults(clock_rate_spread=0.02)) as world:
         site = HalfDead(world, seed, size)
         try:
             site.play_round()

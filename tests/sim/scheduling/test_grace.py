@@ -15,23 +15,23 @@ from fleet.cluster.stalls import STALL_S_MAX
 from fleet.records import ALIVE, key_of
 from fleet.storage.doubts import DOUBTS, TESTIMONIES
 from fleet.volumes.movable import LOSS_S
-from kernel.sim import Faults, World
+from kernel.sim import Faults
 
 from .. import half_dead
 from ..fleet import FleetFailure
-from ..half_dead import CONTAINER, DB, SOLO, STATED_S, WEB, HalfDeadSite
+from ..half_dead import CONTAINER, DB, SOLO, STATED_S, WEB, HalfDeadSite, HalfDeadWorld
 from ..seeds import few_of
 from ..shell import in_front_of
 
 
 @pytest.fixture
-def world() -> Iterator[World]:
-    with World(1, Faults()) as world:
+def world() -> Iterator[HalfDeadWorld]:
+    with HalfDeadWorld(1, Faults()) as world:
         yield world
 
 
 @pytest.fixture
-def site(world: World) -> HalfDeadSite:
+def site(world: HalfDeadWorld) -> HalfDeadSite:
     return HalfDeadSite(world)
 
 
@@ -195,7 +195,7 @@ def test_the_grace_period_can_be_longer_than_the_default(site: HalfDeadSite) -> 
     assert has_moved(site, "web", home, LEASE_S + 1)
 
 
-def test_nothing_ends_sooner_while_a_voter_has_the_previous_version(world: World) -> None:
+def test_nothing_ends_sooner_while_a_voter_has_the_previous_version(world: HalfDeadWorld) -> None:
     """As the next leader, it would give up the volumes of images too soon."""
     site = HalfDeadSite(world, previous={"m3"})
     site.start(db=DB)

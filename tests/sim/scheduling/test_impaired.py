@@ -9,10 +9,10 @@ import pytest
 from fleet.scheduling.impairments import ENGINE_S
 from fleet.storage.doubts import DOUBTS, TESTIMONIES
 from fleet.storage.status import STATUS, Health, StorageStatus
-from kernel.sim import Faults, World
+from kernel.sim import Faults
 from runners.sim.replicated import SimReplicated, _ProbeTimeout
 
-from ..half_dead import CONTAINER, DB, SOLO, STATED_S, WEB, HalfDeadSite
+from ..half_dead import CONTAINER, DB, SOLO, STATED_S, WEB, HalfDeadSite, HalfDeadWorld
 from .test_grace import deploy_with_unnamed_volume, has_moved
 
 SHARED = CONTAINER.format(container="Volume=files:/files", more="VolumeStorage=files shared")
@@ -20,13 +20,13 @@ ON_AGENTS = "[X-Fleet]\nMachineMetadata=pool=yes\n"
 
 
 @pytest.fixture
-def world() -> Iterator[World]:
-    with World(1, Faults()) as world:
+def world() -> Iterator[HalfDeadWorld]:
+    with HalfDeadWorld(1, Faults()) as world:
         yield world
 
 
 @pytest.fixture
-def site(world: World) -> HalfDeadSite:
+def site(world: HalfDeadWorld) -> HalfDeadSite:
     return HalfDeadSite(world)
 
 
@@ -115,7 +115,7 @@ def test_the_brake_applies_to_engines(site: HalfDeadSite) -> None:
     assert has_moved(site, "web", home, 8)
 
 
-def test_a_host_of_the_previous_version_keeps_its_containers(world: World) -> None:
+def test_a_host_of_the_previous_version_keeps_its_containers(world: HalfDeadWorld) -> None:
     """It would never release them."""
     site = HalfDeadSite(world, previous={"m1"})
     site.start(web=WEB)
@@ -132,7 +132,7 @@ def test_a_host_of_the_previous_version_keeps_its_containers(world: World) -> No
 @pytest.mark.parametrize("text", [DB, SHARED], ids=["block", "shared"])
 @pytest.mark.parametrize("is_agent", [False, True], ids=["voter", "agent"])
 def test_a_machine_that_alone_cannot_reach_the_storage_gives_up_its_volumes(
-    world: World, text: str, is_agent: bool
+    world: HalfDeadWorld, text: str, is_agent: bool
 ) -> None:
     site = HalfDeadSite(world, agents=2 if is_agent else 0)
     for name in site.fleet.agents or site.fleet.members:
