@@ -51,12 +51,10 @@ def test_a_wrong_clock_is_blamed_whichever_host_measures(stage: Stage) -> None:
 
 
 @pytest.mark.thorough
-def test_a_cut_between_two_followers_is_found_from_the_leader(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
-    leader, carry = stage.fleet.do("cluster.status")["leader"], stage.world.carry
-    one, other = cut = sorted({"m1", "m2", "m3"} - {leader})
-    monkeypatch.setattr(
-        stage.world, "carry", lambda source, to, *rest: sorted((source.name, to)) == cut or carry(source, to, *rest)
-    )
+def test_a_cut_between_two_followers_is_found_from_the_leader(stage: Stage) -> None:
+    leader = stage.fleet.do("cluster.status")["leader"]
+    one, other = sorted({"m1", "m2", "m3"} - {leader})
+    stage.world.cut = {(one, other), (other, one)}
     found = [problem.summary for problem in report(stage, leader).problems]
     assert found == [f"{one} does not answer {other}", f"{other} does not answer {one}"]
 
