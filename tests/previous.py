@@ -12,8 +12,10 @@ import pytest
 
 from .test_tidy import ROOT
 
-#: The commit of the previous release, 0.5.0.  At each release, put the one before it here (``git rev-parse TAG^{commit}``).
-PREVIOUS = FORMAT_0_5 = "b075f83cf34932a69abd970e555572e7c85767c4"
+#: The commit of the previous release, 0.6.0.  At each release, put the one before it here (``git rev-parse TAG^{commit}``).
+PREVIOUS = FORMAT_0_6 = "2866ec06cd07a6accd759ddb0c9ae81a348e738b"
+#: Release 0.5.0.
+FORMAT_0_5 = "b075f83cf34932a69abd970e555572e7c85767c4"
 #: Release 0.4.0.
 FORMAT_0_4 = "641044330a29e8637ad57e8b9b4e0ba77ab11326"
 #: Release 0.3.0.

@@ -19,7 +19,7 @@ import pytest
 from kernel import _alias_table
 from kernel._old_members import OldMember
 
-from ..previous import FORMAT_0_2, FORMAT_0_3, FORMAT_0_4, PREVIOUS, unpack_previous
+from ..previous import FORMAT_0_2, FORMAT_0_3, FORMAT_0_4, FORMAT_0_5, PREVIOUS, unpack_previous
 from ..test_tidy import ROOT
 from . import inventory, members
 from .python_api import is_importable
@@ -88,8 +88,8 @@ def broken(name: str, old: str) -> str:
 
 @pytest.mark.parametrize(
     "commit",
-    [PREVIOUS, *(pytest.param(commit, marks=pytest.mark.thorough) for commit in (FORMAT_0_4, FORMAT_0_3))],
-    ids=["previous", "0.4.0", "0.3.0"],
+    [PREVIOUS, *(pytest.param(commit, marks=pytest.mark.thorough) for commit in (FORMAT_0_5, FORMAT_0_4, FORMAT_0_3))],
+    ids=["previous", "0.5.0", "0.4.0", "0.3.0"],
 )
 def test_every_member_and_parameter_of_a_release_is_kept(
     tmp_path: Path, commit: str, monkeypatch: pytest.MonkeyPatch

@@ -16,7 +16,17 @@ import pytest
 from cli.session import ClientSession
 from fleet.version import VERSION
 
-from ...previous import FORMAT_0_1, FORMAT_0_2, FORMAT_0_3, FORMAT_0_4, PREVIOUS, UNTYPED, install_previous, version_of
+from ...previous import (
+    FORMAT_0_1,
+    FORMAT_0_2,
+    FORMAT_0_3,
+    FORMAT_0_4,
+    FORMAT_0_5,
+    PREVIOUS,
+    UNTYPED,
+    install_previous,
+    version_of,
+)
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, alive, port_offset, run_argosy, signal_process
 
@@ -297,7 +307,10 @@ def test_the_data_and_the_client_of_0_2_0_work_with_this_version(mixed: MixedClu
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    "mixed", [FORMAT_0_4, FORMAT_0_3, UNTYPED, FORMAT_0_1], ids=["0.4.0", "0.3.0", "untyped", "0.1.0"], indirect=True
+    "mixed",
+    [FORMAT_0_5, FORMAT_0_4, FORMAT_0_3, UNTYPED, FORMAT_0_1],
+    ids=["0.5.0", "0.4.0", "0.3.0", "untyped", "0.1.0"],
+    indirect=True,
 )
 def test_the_data_of_an_older_release_is_read(mixed: MixedCluster) -> None:
     """Orders and a rollout survive as well; the units keep their processes."""
