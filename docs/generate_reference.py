@@ -29,6 +29,7 @@ from fleet.container import companion_keys, pods
 from fleet.container import keys as container_keys
 from fleet.programs import PROGRAMS
 from fleet.storage.membership import MEMBERS_MAX
+from fleet.troubles.kinds import KINDS
 from fleet.unitfile import keys, native, timer
 from fleet.version import FEATURES
 from host import config
@@ -251,6 +252,18 @@ def metrics() -> Iterator[str]:
     yield table(("name", "type", "labels", "meaning"), rows)
 
 
+def problems() -> Iterator[str]:
+    """Every kind of problem, with its check and the delay of its alarm."""
+    yield (
+        "[`doctor`](../guides/doctor.md) and the console show a problem at once. After its delay, it sends\n"
+        "[a notification](../guides/notifications.md) and counts in the gauge `argosy_problems`."
+    )
+    rows = [(f"`{kind}`", f"`{row.check}`", f"{row.delay_s:g} s", row.when) for kind, row in KINDS.items()]
+    yield table(("kind", "check", "delay", "reported when"), rows)
+    yield "These kinds send no notification:"
+    yield table(("kind", "why"), [(f"`{kind}`", row.exemption) for kind, row in KINDS.items() if row.exemption])
+
+
 def features() -> Iterator[str]:
     """What each version has added that needs more than one machine, the newest first."""
     yield (
@@ -362,6 +375,7 @@ def pages() -> dict[Path, str]:
         REFERENCE / "operations.md": page("Operations that overlap", "the table of conflicts", operations()),
         REFERENCE / "programs.md": page("Outside programs", "the table of programs", programs()),
         REFERENCE / "limits.md": page("What a cluster can hold", "the limits in the code", limits()),
+        REFERENCE / "problems.md": page("Kinds of problems", "the table of kinds", problems()),
         REFERENCE / "metrics.md": page("Metrics", "the catalogue of metrics", metrics()),
     }
 

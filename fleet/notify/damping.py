@@ -12,12 +12,15 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from ..troubles.kinds import KINDS, PROMPT_S
 from ..troubles.trouble import Kind, Subject, Trouble, Troubles
 from .messages import NOUNS, one_line
 from .records import Entry, Group, Notice, Open, Reported
 
-#: Seconds that a trouble must last before it is reported, and that it must be absent before its end is.
-BEGIN_S, END_S = 10.0, 30.0
+#: Seconds that a trouble must last before it is reported, unless its kind has a longer delay.
+BEGIN_S = PROMPT_S
+#: Seconds that a trouble must be absent before its end is reported.
+END_S = 30.0
 #: A trouble flaps if it returns within ``FLAP_S`` of its reported end; it must then be absent for ``FLAP_END_S``.
 FLAP_S, FLAP_END_S = 3600.0, 900.0
 #: Seconds that a change waits for others which are about to be due, and the least time between two notices.
@@ -65,7 +68,7 @@ class Damper:
         for key, seen in present.items():
             if key not in reported.open and room[seen.trouble.kind] < OPEN_MAX:
                 room[seen.trouble.kind] += 1
-                due[key] = self._first_seen[key] + BEGIN_S
+                due[key] = self._first_seen[key] + KINDS[Kind(seen.trouble.kind)].delay_s
         for key, one in reported.open.items():
             if self._last_seen[key] < now:
                 due[key] = self._last_seen[key] + (FLAP_END_S if one.is_flapping else END_S)
@@ -111,7 +114,7 @@ def _present(troubles: Troubles) -> dict[str, _Seen]:
             entry = Entry(summary, f"they include {some}", details="argosy doctor")
             present[f"many/{kind}"] = _Seen(Open(kind, "", summary, count=count), entry)
         else:
-            present |= {one.id: _seen(one) for one in listed}
+            present |= {one.id: _seen(one) for one in listed if not one.is_planned}
     return present
 
 
@@ -120,7 +123,7 @@ def _seen(trouble: Trouble) -> _Seen:
     machine = name if trouble.subject is Subject.MACHINE else one_line(trouble.machine)
     fix = f"{trouble.fix} (on {trouble.fix_on})" if trouble.fix_on else trouble.fix
     remedy = ": ".join(filter(None, (one_line(trouble.remedy).rstrip(".:"), one_line(fix))))
-    entry = Entry(summary, one_line(trouble.reason), remedy, one_line(trouble.details))
+    entry = Entry(summary, one_line(trouble.alert_reason or trouble.reason), remedy, one_line(trouble.details))
     unit = one_line(trouble.unit) if trouble.kind is Kind.BACKUP_FAILED else ""
     return _Seen(Open(trouble.kind.value, name, summary, machine, unit=unit), entry)
 

@@ -10,25 +10,13 @@ import re
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
-from ..troubles.trouble import Kind
+from ..troubles.kinds import KINDS, NOTIFIED
 from .port import Message
 from .records import Group, Notice
 from .services import Service
 
 #: The kinds of troubles that are reported, in the order of a message: what one is called, and several.
-NOUNS = {
-    Kind.MACHINE_LOST.value: ("lost machine", "lost machines"),
-    Kind.DISK_FULL.value: ("full disk on", "full disks"),
-    Kind.STORAGE.value: ("storage problem in", "storage problems"),
-    Kind.VOLUME_FULL.value: ("nearly full volume", "nearly full volumes"),
-    Kind.RELEASE_FAILED.value: ("failed release of", "failed releases"),
-    Kind.RESTART_LOOP.value: ("restart loop of", "restart loops"),
-    Kind.UNIT_FAILED.value: ("failed unit", "failed units"),
-    Kind.VOLUME_LEFT.value: ("data left behind in", "volumes left behind"),
-    Kind.BACKUP_FAILED.value: ("failed backup of", "failed backups"),
-    Kind.CERTIFICATE.value: ("certificate problem of", "certificate problems"),
-    Kind.REBOOTS_HALTED.value: ("halted reboots in", "halted rounds of reboots"),
-}
+NOUNS = {kind.value: KINDS[kind].nouns for kind in NOTIFIED}
 #: Outcomes that are reported once, and have no end.
 UPDATE_LIVE, UPDATE_STOPPED = "update-live", "update-stopped"
 _NEWS = {UPDATE_LIVE: ("updated", "updates"), UPDATE_STOPPED: ("stopped update of", "stopped updates")}

@@ -59,6 +59,7 @@ def during_deployment(down: Trouble, record: AppRecord | None, now: float) -> Tr
         reason=f"{down.unit} is being deployed, and no other instance serves the route meanwhile",
         remedy="Wait for the deployment to finish; use two replicas to update without downtime",
         fix=argosy("app", "status", down.app),
+        is_planned=True,
     )
 
 

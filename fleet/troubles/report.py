@@ -8,27 +8,12 @@ from itertools import islice
 
 from msgspec import Struct
 
-from .trouble import TEXT_CHARS_MAX, Kind, Severity, Trouble, Troubles
+from .kinds import KINDS
+from .kinds import Check as Check  # noqa: PLC0414 - it is part of this module's interface
+from .trouble import TEXT_CHARS_MAX, Severity, Trouble, Troubles
 
 #: Problems that a report has of one check, beside the troubles; and the names in one sentence.
 PROBLEMS_MAX, NAMES_MAX = 100, 5
-
-
-class Check(StrEnum):
-    """What is checked, in the order of the report."""
-
-    QUORUM = "quorum"
-    MACHINES = "machines"
-    DISKS = "disks"
-    CLOCKS = "clocks"
-    VERSIONS = "versions"
-    CERTIFICATES = "certificates"
-    NETWORK = "network"
-    PRIVATE_NETWORK = "private-network"
-    UNITS = "units"
-    BACKUPS = "backups"
-    HEALTH_CHECKS = "health-checks"
-    NOTIFICATIONS = "notifications"
 
 
 class Outcome(StrEnum):
@@ -41,27 +26,7 @@ class Outcome(StrEnum):
 
 
 #: The check that reports each kind of trouble.
-CHECK_OF = {
-    Kind.NO_QUORUM: Check.QUORUM,
-    Kind.MACHINE_LOST: Check.MACHINES,
-    Kind.DISK_FULL: Check.DISKS,
-    Kind.DISK_LOW: Check.DISKS,
-    Kind.STORE_FULL: Check.DISKS,
-    Kind.MACHINE_PROBLEM: Check.MACHINES,
-    Kind.STORAGE: Check.DISKS,
-    Kind.VOLUME_FULL: Check.DISKS,
-    Kind.RELEASE_FAILED: Check.UNITS,
-    Kind.RESTART_LOOP: Check.UNITS,
-    Kind.UNIT_FAILED: Check.UNITS,
-    Kind.UNIT_UNPLACED: Check.UNITS,
-    Kind.UNIT_UNHEALTHY: Check.UNITS,
-    Kind.ROUTE_DOWN: Check.UNITS,
-    Kind.VOLUME_LEFT: Check.UNITS,
-    Kind.BACKUP_FAILED: Check.BACKUPS,
-    Kind.CERTIFICATE: Check.CERTIFICATES,
-    Kind.LOCK_OVERDUE: Check.MACHINES,
-    Kind.REBOOTS_HALTED: Check.MACHINES,
-}
+CHECK_OF = {kind: row.check for kind, row in KINDS.items()}
 
 
 class Problem(Struct, frozen=True, kw_only=True):

@@ -12,7 +12,7 @@ TEXT_CHARS_MAX = 500
 
 
 class Kind(StrEnum):
-    """What is wrong.  Causes come before their effects, and listings keep this order."""
+    """What is wrong.  Causes come before their effects, and listings keep this order.  See ``kinds.py``."""
 
     NO_QUORUM = "no-quorum"
     MACHINE_LOST = "machine-lost"
@@ -74,6 +74,8 @@ class Trouble(Struct, frozen=True, kw_only=True):
     fix: str  # a command; words in capitals are for the operator to fill in
     fix_on: str = ""  # the machine on which root runs it; empty: wherever the command line works
     details: str = ""  # a command that shows more
+    is_planned: bool = False  # it is the expected result of what a person has asked for, so it raises no alarm
+    alert_reason: str = ""  # replaces ``reason`` in notifications, if that may quote an application's output
 
 
 class Troubles(Struct, frozen=True):

@@ -12,6 +12,7 @@ from fleet.notify.messages import NOUNS, compose
 from fleet.notify.port import Outcome
 from fleet.notify.records import Notice, Reported, Result, Target
 from fleet.notify.services import SERVICES, service_of
+from fleet.troubles.kinds import KINDS
 from fleet.troubles.trouble import Kind, Severity, Subject, Trouble, Troubles
 
 MAIL = SERVICES["mail"]
@@ -43,10 +44,16 @@ class Leader:
 @pytest.mark.parametrize("kind", NOUNS)
 def test_a_trouble_and_its_end_are_reported_once(kind: str) -> None:
     leader, one = Leader(), trouble("x", Kind(kind))
-    assert leader.see(BEGIN_S, one) == []
+    assert leader.see(KINDS[one.kind].delay_s, one) == []
     assert leader.see(100, one) == [f"{NOUNS[kind][0]} x"]
     assert leader.see(100, trouble("x", Kind(kind), reason="another")) == leader.see(END_S - 2) == []
     assert leader.see(100) == [f"resolved: {NOUNS[kind][0]} x"]
+
+
+@pytest.mark.parametrize("kind", Kind)
+def test_every_kind_is_notified_or_exempted_with_a_reason(kind: Kind) -> None:
+    titles = Leader().see(KINDS[kind].delay_s + GROUP_S, trouble("x", kind))
+    assert bool(titles) != bool(KINDS[kind].exemption)
 
 
 def test_a_message_has_reason_and_remedy() -> None:
@@ -62,10 +69,10 @@ def test_a_message_has_reason_and_remedy() -> None:
     ]
 
 
-def test_short_troubles_and_other_kinds_are_not_reported() -> None:
+def test_short_and_planned_troubles_are_not_reported() -> None:
     leader = Leader()
     assert leader.see(8, trouble("m2")) + leader.see(60) + leader.see(8, trouble("m2")) == []
-    assert leader.see(100, trouble("api", Kind.UNIT_UNHEALTHY)) == []
+    assert leader.see(100, trouble("api", Kind.UNIT_UNHEALTHY, is_planned=True)) == []
 
 
 def test_fifty_machines_that_are_lost_one_after_another_are_one_message() -> None:
