@@ -13,19 +13,21 @@ from typing import Any, Literal, TypeVar
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from fleet.apps.backups.parts import files_for
 from fleet.storage.snapshots import Snapshots, of_storage
 from fleet.volumes import backups, host_paths
 from fleet.volumes.pauses import Pauses
 from kernel.actor import Actor, handles
-from kernel.backups import Repository, Snapshot
-from kernel.errors import ArgosyError, BadRequest, Failed
+from kernel.backups import ListingProgress, Repository, Snapshot
+from kernel.errors import ArgosyError, BadRequest, Failed, code_of
 from kernel.ports import Rng, Room, Space, VolumeError, Volumes
 from kernel.replicated import Replicated, Stored
 from transport.router import Router
 
 from . import volume_pauses
+from .backup_listings import FollowListing, ListingPage, Listings
 from .blobs.kinds import VOLUME
 from .blobs.pieces import Piece, Position
 from .blobs.remote import RemoteStore
@@ -41,8 +43,10 @@ WORKER = "volumes"
 POLL_S, _CHECK_S = 1.0, 0.02
 #: Seconds for which a ticket stays valid after its last use.
 TICKET_S = 150.0
-#: The timeout for listing the backups in a repository, in seconds.
+#: Seconds to wait for an answer about a repository, or about the snapshots of a volume.
 LIST_S = 90.0
+#: The number of ids by which two machines recognize that they see the same repository.
+_SAMPLE_IDS = 1000
 
 Action = Literal[
     "measure",
@@ -146,6 +150,8 @@ class ListBackups(Struct, frozen=True, tag=True):
     repository: Repository
     create: bool = False
     machine: str = ""
+    #: The answer has only the lowest ids, and nothing else of their snapshots.  Versions before 0.7.0 ignore this.
+    is_sample: bool = False
 
 
 class ChangeSnapshots(Struct, frozen=True, tag=True):
@@ -171,7 +177,18 @@ class Inspection(Struct, frozen=True):
     keeps: bool
 
 
-Request = TakeTicket | Step | StreamPiece | ListBackups | ChangeSnapshots | Inspect | Quiesce | Resume | Repair
+Request = (
+    TakeTicket
+    | Step
+    | StreamPiece
+    | ListBackups
+    | FollowListing
+    | ChangeSnapshots
+    | Inspect
+    | Quiesce
+    | Resume
+    | Repair
+)
 
 
 class Progress(Struct, frozen=True):
@@ -224,8 +241,30 @@ class Workers:
         return [(machine, answer) for (machine, _), answer in answers if isinstance(answer, BaseException)]
 
     async def backups(self, machine: str, repository: Repository, create: bool = False) -> list[Snapshot]:
-        """The snapshots in a repository, as a machine sees them."""
+        """The snapshots in a repository, as a machine sees them; only for a small one."""
         return await self.ask(machine, ListBackups(repository, create), list[Snapshot], LIST_S)
+
+    async def follow_listing(
+        self, machine: str, repository: Repository, token: str, report: Callable[[ListingProgress], None]
+    ) -> list[Snapshot]:
+        """Return the snapshots in a repository of any size.  ``token`` must be unique."""
+        snapshots: list[Snapshot] = []
+        try:
+            while True:
+                page = await self.ask(machine, FollowListing(repository, token, len(snapshots)), ListingPage, LIST_S)
+                snapshots += page.snapshots
+                if page.is_last:
+                    return snapshots
+                report(page.progress)
+        except Exception as error:
+            if code_of(error) != BadRequest.code:
+                raise
+        return await self.backups(machine, repository)  # versions before 0.7.0 cannot read that request
+
+    async def sample(self, machine: str, repository: Repository, create: bool = False, through: str = "") -> set[str]:
+        """Return some ids of a repository's snapshots.  ``through`` is the machine that forwards the request."""
+        request = ListBackups(repository, create, machine if through else "", is_sample=True)
+        return {snapshot.id for snapshot in await self.ask(through or machine, request, list[Snapshot], 2 * LIST_S)}
 
     async def snapshots(self, machine: str, volume: Stored, take: str = "", delete: Iterable[str] = ()) -> Snapshots:
         """The snapshots of a replicated volume, after a machine has taken and deleted some."""
@@ -300,6 +339,7 @@ class VolumeWorker(Actor):
         self._others = Workers(self, router, machine)
         self._accesses: dict[str, _Access] = {}
         self._opening: set[str] = set()  # repositories
+        self._listings = Listings(volumes)
 
     @handles(Command)
     async def _on_command(self, command: Command) -> Any:
@@ -309,7 +349,9 @@ class VolumeWorker(Actor):
             raise BadRequest(f"a request about a volume cannot be read: {error}") from None
         return msgspec.to_builtins(await self._answer(request), builtin_types=(bytes,))
 
-    async def _answer(self, request: Request) -> str | Progress | bytes | list[Snapshot] | Snapshots | Inspection:
+    async def _answer(
+        self, request: Request
+    ) -> str | Progress | bytes | list[Snapshot] | ListingPage | Snapshots | Inspection:
         if isinstance(request, TakeTicket):
             return self._new_ticket(request.volume)
         if isinstance(request, Step):
@@ -324,8 +366,16 @@ class VolumeWorker(Actor):
             return str(await self.ask(self.system.find(MOUNTER), request, REPAIR_S))
         if isinstance(request, Inspect):
             return await self._call(lambda: _inspect(self._volumes, request))
+        if isinstance(request, FollowListing):
+            return await self._listings.follow(self, request)
+        return await self._list(request)
+
+    async def _list(self, request: ListBackups) -> list[Snapshot]:
         if request.machine:
             return await self._forward(request)
+        if request.is_sample:
+            ids = await self._call(lambda: sorted(self._volumes.snapshot_ids(request.repository, request.create)))
+            return [Snapshot(snapshot, "", 0.0) for snapshot in ids[:_SAMPLE_IDS]]
         return await self._call(lambda: self._volumes.snapshots(request.repository, request.create))
 
     async def _forward(self, request: ListBackups) -> list[Snapshot]:
@@ -334,7 +384,7 @@ class VolumeWorker(Actor):
             await self.sleep(_CHECK_S)
         self._opening.add(address)
         try:
-            return await self._others.backups(request.machine, request.repository, request.create)
+            return await self._others.ask(request.machine, replace(request, machine=""), list[Snapshot], LIST_S)
         finally:
             self._opening.discard(address)
 

@@ -63,7 +63,7 @@ from bench import (
 
 from .deploy import code, crowded, everyday, imports, pushes, releases, single
 from .lab import FULL, QUICK, Lab, MissingError
-from .storage import clones, costs, faults, migration, pauses, rebuilds, restores, service, visitors
+from .storage import clones, costs, faults, migration, pauses, rebuilds, repositories, restores, service, visitors
 from .table import Row
 from .traffic import fleet, names, one_address, open_tab, power, rollouts, speeds
 
@@ -116,6 +116,7 @@ WORKS: dict[str, Work] = {
     "storage-restore-snapshots": restores.snapshots,
     "storage-restore-rollback": restores.rollback,
     "storage-rebuild": rebuilds.rebuild,
+    "many-snapshots": repositories.many_snapshots,
     "faults": faults.mixed,
     "seal": seal.escapes,
     "stalls-faults": stalls.stalls,

@@ -34,6 +34,12 @@ FAILED, USAGE, UNREACHABLE, TIMED_OUT = Exit
 STATUS_S = 1.0
 #: Seconds before a command is repeated that a host could not begin.
 _REPEAT_S = 0.3
+#: The verbs that may list a repository.  They are named here, because importing them would slow every command down.
+_LISTING_VERBS = """
+    app.backup app.backups app.clone app.data-rollback app.plan-data-rollback app.plan-restore app.plan-takeover
+    app.restore cluster.backup cluster.backups cluster.plan-settings cluster.plan-takeover cluster.rebuild-list
+    volume.backups volume.init-repository volume.open-dump volume.plan-restore volume.restore
+""".split()
 
 
 def default_context() -> Path:
@@ -242,7 +248,7 @@ class ClientSession:
         """Leave an endpoint that fails; a command that only reads is sent once more."""
         client, deadline = self.client(), time.monotonic() + seconds
         try:
-            return client.ask(command, seconds)
+            return _send(client, command, seconds)
         except RemoteError as error:
             if error.code == "no_leader" and len(self.endpoints) > 1:
                 client.close()
@@ -250,7 +256,17 @@ class ClientSession:
         except UnansweredError:
             if len(self.endpoints) < 2 or not only_reads(command):
                 raise
-        return client.ask(command, max(STATUS_S, deadline - time.monotonic()))
+        return _send(client, command, max(STATUS_S, deadline - time.monotonic()))
+
+
+def _send(client: Client | LocalClient, command: Command, seconds: float) -> object:
+    """Send a command.  The time in which its host lists a repository does not count towards the timeout."""
+    if command.verb not in _LISTING_VERBS:
+        return client.ask(command, seconds)
+    from .output.listing_progress import watching
+
+    with watching() as inquiry:
+        return client.ask(command, seconds, inquiry=inquiry)
 
 
 def print_json(value: Any) -> None:

@@ -21,6 +21,13 @@ class Repository(Struct, frozen=True):
         return "Repository(...)"
 
 
+class ListingProgress(Struct, frozen=True):
+    """How many snapshots of a repository have been read.  Both numbers are 0 while they are unknown."""
+
+    read: int = 0
+    total: int = 0
+
+
 class Snapshot(Struct, frozen=True):
     """One backup of a volume."""
 

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 from kernel.errors import ArgosyError
 
 from ._aliases import keep_old_names
-from .backups import Repository, Snapshot
+from .backups import ListingProgress, Repository, Snapshot
 from .boot_record import BootRecord
 from .findings import Findings, Question
 from .guard_reports import GuardReport
@@ -288,6 +288,14 @@ class Volumes(Protocol):
 
     def snapshots(self, repository: Repository, create: bool = False) -> list[Snapshot]:
         """The backups in a repository, the newest last; ``create``: initialize a repository that does not exist."""
+
+    def snapshot_ids(self, repository: Repository, create: bool = False) -> frozenset[str]:
+        """Return only the ids of the snapshots, which is much quicker in a large repository."""
+        return frozenset(snapshot.id for snapshot in self.snapshots(repository, create))
+
+    def listing_progress(self, repository: Repository) -> ListingProgress:
+        """Return how far :meth:`snapshots` has come.  This does not block."""
+        return ListingProgress()
 
     def snapshot_size(self, repository: Repository, snapshot: str) -> int:
         """The bytes of a backup's files."""

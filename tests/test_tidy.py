@@ -34,7 +34,7 @@ PACKAGES: dict[str, set[str]] = {
 PROTOCOL = re.compile(r"actors\.((?!agent)\w+\.messages|blobs\.pieces|operator\.(command|arguments|verb|verbs\.\w+))")
 #: The folders and modules of ``actors/``, from the bottom.  Each may import those before it.
 FLOORS = """
-    protocol ports pace unit_keys volume_pauses
+    protocol ports pace unit_keys volume_pauses backup_listings
     replica raft_peer store_client
     record_index stored_units stored_versions fleet_indexes
     secret_keys repositories notify_urls lock_manager events blobs volume_worker agent images local

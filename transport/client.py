@@ -68,6 +68,16 @@ class Credentials:
 
 
 @dataclass(frozen=True, slots=True)
+class Inquiry:
+    """A question that is repeated while a request waits.  A host that refuses it is not asked again."""
+
+    message: object
+    #: Gets each answer, and returns whether the host is still at work.  The request's timeout then starts anew.
+    is_at_work: Callable[[object], bool]
+    interval_s: float = 1.0
+
+
+@dataclass(frozen=True, slots=True)
 class _Route:
     """How the client of a single endpoint connects."""
 
@@ -113,7 +123,7 @@ class Client:
         #: seconds to add to a short timeout, for the distance of the endpoint that was connected last
         self.distance_s = 0.0
 
-    def ask(self, message: Any, timeout: float, path: str = "control") -> Any:
+    def ask(self, message: Any, timeout: float, path: str = "control", inquiry: Inquiry | None = None) -> Any:
         """Ask an actor (clients reach the control actor only).
 
         Raises ``RemoteError``, ``ClientTimeout`` or ``UnreachableError``.
@@ -130,10 +140,9 @@ class Client:
                 limit_unacknowledged(self._socket, SILENT_S if len(request) <= _BUFFERED_BYTES else 0)
             self._socket.settimeout(max(0.05, deadline - time.monotonic()))
             self._socket.sendall(frame(request))
-            while True:
-                reply = decode(self._next_frame(deadline))
-                if reply[0] == 2 and reply[1] == number:
-                    break
+            reply = (
+                self._await_inquiring(number, deadline, timeout, inquiry) if inquiry else self._await(deadline, number)
+            )
         except (OSError, FrameError) as error:
             self.close()
             if isinstance(error, TimeoutError) and error.errno != errno.ETIMEDOUT:
@@ -146,8 +155,34 @@ class Client:
             self._sent_on = True  # once: whom it names has a vote
             self.close()
             self._endpoints = [part.strip() for part in str(value[1]).rpartition(": ")[2].split(",")]
-            return self.ask(message, max(0.1, deadline - time.monotonic()), path)
+            return self.ask(message, max(0.1, deadline - time.monotonic()), path, inquiry)
         raise RemoteError(str(value[0]), str(value[1]))
+
+    def _await(self, deadline: float, *numbers: int) -> list[Any]:
+        """Return the first reply to one of these requests."""
+        while True:
+            reply: list[Any] = decode(self._next_frame(deadline))
+            if reply[0] == 2 and reply[1] in numbers:
+                return reply
+
+    def _await_inquiring(self, number: int, deadline: float, timeout: float, inquiry: Inquiry) -> list[Any]:
+        """Return the reply to a request, and ask on the same link meanwhile whether the host is at work."""
+        assert self._socket is not None
+        while True:
+            try:
+                return self._await(min(deadline, time.monotonic() + inquiry.interval_s), number)
+            except TimeoutError as error:
+                if error.errno == errno.ETIMEDOUT or time.monotonic() >= deadline:
+                    raise
+            asked = next(self._numbers)
+            self._socket.sendall(frame(encode([1, "control", pack(inquiry.message), asked, int(timeout * 1000)])))
+            reply = self._await(deadline, number, asked)
+            if reply[1] == number:
+                return reply
+            if not reply[2]:
+                return self._await(deadline, number)
+            if inquiry.is_at_work(unpack(reply[3])):
+                deadline = time.monotonic() + timeout
 
     def _connect(self, deadline: float) -> None:
         if not self._endpoints:

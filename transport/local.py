@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import os
+import selectors
 import socket
+import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from http.client import HTTPException
 from pathlib import Path
 from typing import Any
@@ -13,7 +15,7 @@ from typing import Any
 from kernel.errors import code_of
 from kernel.unix_http import UnixConnection
 
-from .client import ClientTimeout, UnreachableError
+from .client import ClientTimeout, Inquiry, UnreachableError
 from .codec import FrameError, decode, encode, pack, unpack
 from .errors import RemoteError
 
@@ -76,11 +78,13 @@ class LocalClient:
     def __init__(self, path: Path) -> None:
         self._path = path
 
-    def ask(self, message: Any, timeout: float) -> Any:
+    def ask(self, message: Any, timeout: float, inquiry: Inquiry | None = None) -> Any:
         """Carry out a command.  Raises ``RemoteError``, ``ClientTimeout`` or ``UnreachableError``."""
         connection = LocalConnection(self._path, timeout)
         try:
             connection.request("POST", COMMAND_PATH, encode(pack(message)), {"Content-Type": "application/cbor"})
+            if inquiry is not None:
+                self._await_inquiring(connection.sock, timeout, inquiry)
             answer = connection.getresponse()
             body = answer.read()
         except TimeoutError:
@@ -104,3 +108,14 @@ class LocalClient:
 
     def close(self) -> None:
         """Does nothing: there is no open connection between commands."""
+
+    def _await_inquiring(self, link: socket.socket, timeout: float, inquiry: Inquiry) -> None:
+        """Wait until an answer begins to arrive, and ask meanwhile whether the host is at work."""
+        deadline = time.monotonic() + timeout
+        with selectors.DefaultSelector() as selector, suppress(RemoteError):
+            selector.register(link, selectors.EVENT_READ)
+            while not selector.select(inquiry.interval_s):
+                if inquiry.is_at_work(self.ask(inquiry.message, timeout)):
+                    deadline = time.monotonic() + timeout
+                elif time.monotonic() >= deadline:
+                    raise TimeoutError

@@ -25,6 +25,7 @@ from brain.store import Store
 from fleet.apps.rehearsals.records import Sponsor
 from fleet.records import Access, Role
 from kernel._aliases import keep_old_names
+from kernel.backups import ListingProgress
 from kernel.errors import BadRequest, Missing
 from kernel.question import AskTimeout
 from kernel.task import Wait
@@ -86,6 +87,7 @@ class HostInfo:
     authority: Authority | None  # None in a cluster without TLS
     snapshots: dict[str, list[bytes]] = field(default_factory=dict)  # saved for operators who fetch them
     copied_clones: set[str] = field(default_factory=set)  # the ids of those that it is copying now
+    listings: dict[Call, ListingProgress] = field(default_factory=dict)  # of the commands that wait for a repository
 
 
 class Call:

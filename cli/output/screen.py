@@ -10,7 +10,15 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
 from rich.console import Console, ConsoleOptions, RenderableType
-from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn, TimeRemainingColumn, TransferSpeedColumn
+from rich.progress import (
+    BarColumn,
+    DownloadColumn,
+    MofNCompleteColumn,
+    Progress,
+    TextColumn,
+    TimeRemainingColumn,
+    TransferSpeedColumn,
+)
 from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
@@ -72,8 +80,7 @@ def phases() -> Iterator[Callable[[str, int, int], None]]:
     """A progress bar on standard error, which is given what happens, the bytes done, and all bytes (0: unknown)."""
     figures = (DownloadColumn(), TransferSpeedColumn(), TimeRemainingColumn())
     columns = (TextColumn("{task.description}", markup=False), BarColumn(), *figures)
-    errors = _Console(file=terminal_of(sys.stderr) or sys.stderr, highlight=False, emoji=False)
-    with Progress(*columns, console=errors, transient=True) as bar:
+    with Progress(*columns, console=_error_console(), transient=True) as bar:
         task = bar.add_task("", total=None)
 
         def draw(what: str, done: int, total: int) -> None:
@@ -82,3 +89,16 @@ def phases() -> Iterator[Callable[[str, int, int], None]]:
             bar.update(task, completed=done, total=total or None)
 
         yield draw
+
+
+@contextmanager
+def counter(what: str) -> Iterator[Callable[[int, int], None]]:
+    """A progress bar on standard error, which is given the number of items done, and that of all."""
+    columns = (TextColumn("{task.description}", markup=False), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
+    with Progress(*columns, console=_error_console(), transient=True) as bar:
+        task = bar.add_task(what, total=None)
+        yield lambda done, total: bar.update(task, completed=done, total=total)
+
+
+def _error_console() -> Console:
+    return _Console(file=terminal_of(sys.stderr) or sys.stderr, highlight=False, emoji=False)

@@ -22,7 +22,7 @@ from fleet.records import ACCESS, SECRETS, Access, key_of, name_in
 from fleet.settings.model import Settings
 from fleet.settings.spelling import masked
 from fleet.unitfile import secrets
-from fleet.volumes import backups
+from fleet.volumes import backups, listing_pages
 from kernel.backups import Snapshot
 from runners.restic import layout
 
@@ -92,7 +92,16 @@ class LostCluster:
         return with_repositories(settings, lambda address: addresses.get(address, address))
 
     def _list(self, repository: str, credentials: dict[str, bytes]) -> list[Snapshot]:
-        return self._session.fetch(verbs.LIST.query(repository, credentials), REPOSITORY_S)
+        """Return the snapshots of a repository, the newest last."""
+        snapshots: list[Snapshot] = []
+        last_id = ""
+        while True:
+            answer = self._session.fetch(verbs.LIST.query(repository, credentials, last_id), REPOSITORY_S)
+            page = [found for found in answer if found.id > last_id]  # an older host sends all of them each time
+            snapshots += page
+            if not listing_pages.is_full(page):
+                return sorted(snapshots, key=lambda found: (found.time, found.volume))
+            last_id = max(found.id for found in page)
 
     def _read(self) -> tuple[envelope.Header, Store]:
         try:

@@ -1,4 +1,4 @@
-"""Keeps the password in a repository's address out of messages.  Pure.
+"""Messages about a repository's address, which must never show its password.  Pure.
 
 The password may contain characters that end that part of a URL, so a URL parser would find only a piece of it.
 """
@@ -32,3 +32,17 @@ def scrubbed(text: str, address: str) -> str:
             text = text.replace(piece, "***") if len(piece) >= _PIECE_CHARS_MIN else text
             text = re.sub(rf"(?<=:){re.escape(piece)}(?=[\"/:])", "***", text)
     return without_credentials(text)
+
+
+def about_missing_credentials(address: str) -> str:
+    """Return what to use in place of a kind of repository whose credentials Argosy does not pass to restic."""
+    kind, _, place = address.partition(":")
+    if kind == "b2":
+        return (
+            f"Argosy reaches Backblaze B2 through its S3 endpoint: use s3:https://s3.REGION.backblazeb2.com/"
+            f"{re.sub(':/?', '/', place, count=1)}, with the key's ID in the secret s3-access-key-id, and the "
+            "application key in s3-secret-access-key"
+        )
+    if kind in ("azure", "gs", "swift"):
+        return f"Argosy has no secrets for {kind}: addresses; use the provider's S3 endpoint, or an rclone: address"
+    return ""

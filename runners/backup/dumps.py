@@ -11,6 +11,7 @@ from fleet.volumes.backup_jobs import DUMP_FILE
 from kernel.backups import Repository
 from kernel.ports import VolumeError
 
+from ..restic.listing import more_connections
 from ..restic.process import Call
 from ..volumes import restic
 
@@ -24,7 +25,9 @@ class _Dump:
     def __init__(self, repository: Repository, snapshot: str, base: Path | None) -> None:
         self.offset = 0
         self._cleanup = ExitStack()
-        self._reading = restic.driver(repository, base).reading(["dump", snapshot, f"/{DUMP_FILE}"])
+        driver = restic.driver(repository, base)
+        # A repository that is never pruned has an index file for each snapshot, and restic first reads them all.
+        self._reading = driver.reading(["dump", *more_connections(driver), snapshot, f"/{DUMP_FILE}"])
         self._call: Call | None = None  # it begins with the first request, which has time for that
         self._timer = self._close_later()
 

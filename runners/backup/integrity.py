@@ -75,6 +75,8 @@ def check(snapshots: Sequence[Snapshot], days: int, is_urgent: bool = False) -> 
         _note(part, Outcome.BEGUN)
     try:
         flaw = _examine(part, is_small)
+        if flaw is None:
+            repository.list_as_restore()
     except VolumeError:
         if before is not Outcome.DAMAGED and not is_small:
             _note(part, Outcome.FAILED)
@@ -233,6 +235,10 @@ def _size(snapshots: Sequence[Snapshot], *options: str) -> int | None:
     """The bytes that backups take in the repository; None if some of their data is missing."""
     if not snapshots:
         return 0
+    if len(snapshots) > _ARGUMENTS_MAX:  # the data that both parts share counts twice
+        first = _size(snapshots[:_ARGUMENTS_MAX], *options)
+        rest = _size(snapshots[_ARGUMENTS_MAX:], *options)
+        return None if first is None or rest is None else first + rest
     arguments = ["stats", "--no-lock", "--json", "--mode=raw-data", *options, *(one.id for one in snapshots)]
     result = repository.restic().attempt(arguments, gives_up=_UNREADABLE)
     if result.status and _LOST.search(result.errors):

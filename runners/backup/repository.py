@@ -19,12 +19,13 @@ from uuid import uuid4
 from fleet.apps.backups.catalog import MANIFEST
 from fleet.volumes.backup_jobs import CLUSTER_TAG, DUMP_FILE, RUN_TAG
 from fleet.volumes.backup_notes import NOTE, Fact, fact_tags
-from fleet.volumes.backups import INCOMPLETE_TAG, STAGING_PREFIX
-from kernel.backups import Snapshot
+from fleet.volumes.backups import INCOMPLETE_TAG, STAGING_PREFIX, secrets_of
+from kernel.backups import Repository, Snapshot
 from kernel.ports import VolumeError
 
+from ..restic.listing import more_connections
 from ..restic.process import Check, Restic, Source, require_restic
-from ..volumes.restic import LOCK_S, read_listing
+from ..volumes.restic import LOCK_S, read_listing, read_snapshots, snapshot_ids
 
 __all__ = ["LOCK_S", "Check", "Source"]
 
@@ -42,8 +43,11 @@ _PARTIAL = 3
 
 def restic() -> Restic:
     """The driver for this process's repository.  Like all functions here, it raises :class:`VolumeError`."""
-    base = os.environ.get(BASE_VARIABLE)
-    return Restic({**os.environ, "TZ": "UTC"}, Path(base) if base else None)
+    return Restic({**os.environ, "TZ": "UTC"}, _base())
+
+
+def _base() -> Path | None:
+    return Path(base) if (base := os.environ.get(BASE_VARIABLE)) else None
 
 
 def ensure() -> None:
@@ -59,7 +63,24 @@ def ensure() -> None:
 
 def snapshots() -> list[Snapshot]:
     """All backups, the newest last."""
-    return read_listing(restic().run(["snapshots", "--no-lock", "--json"]).output, os.environ.get(CLUSTER_VARIABLE, ""))
+    driver = restic()
+    cluster = os.environ.get(CLUSTER_VARIABLE, "")
+    result = driver.run(["snapshots", "--no-lock", "--json", *more_connections(driver)])
+    if not result.errors:
+        return read_listing(result.output, cluster)
+    # restic may have left out snapshots whose cached copies are damaged.
+    same = Repository(driver.address, dict(driver.environment))
+    return read_snapshots(same, snapshot_ids(same), cluster, _base())
+
+
+def list_as_restore() -> None:
+    """Open and list the repository as a new machine's host would: with its time limits, and without a cache."""
+    address = restic().address
+    same = Repository(address, {name: os.environ[name] for name in secrets_of(address).values() if name in os.environ})
+    try:
+        read_snapshots(same, snapshot_ids(same))
+    except VolumeError as error:
+        raise VolumeError(f"a restore could not list it: {error}") from None
 
 
 def cluster_tags() -> list[str]:

@@ -79,10 +79,17 @@ class _Lock(msgspec.Struct):
 class Call:
     """A running command."""
 
-    def __init__(self, process: subprocess.Popen[bytes], errors: IO[bytes], address: str) -> None:
+    def __init__(
+        self, process: subprocess.Popen[bytes], errors: IO[bytes], address: str, output: IO[bytes] | None = None
+    ) -> None:
         self.process = process
         self._errors = errors
         self._address = address
+        self._output = output
+
+    def output_bytes(self) -> int:
+        """Return the size of its output so far, if that goes to a file."""
+        return os.fstat(self._output.fileno()).st_size if self._output is not None else 0
 
     def errors(self) -> str:
         """Its standard error so far, without passwords and Go's stack traces."""
@@ -152,11 +159,12 @@ class Restic:
         source: Source = tuple,
         gives_up: re.Pattern[str] | None = None,
         deadline: float = math.inf,
+        is_stalled: Callable[[Call], bool] = lambda _: False,
     ) -> Result:
         """Run a command with the input ``source``.  An exception of that or of ``check`` interrupts it.
 
-        ``gives_up`` matches the errors that restic should not spend minutes retrying.  After those, or at the
-        monotonic time ``deadline``, the status is :data:`TIMED_OUT`.
+        ``gives_up`` matches the errors that restic should not spend minutes retrying.  After those, at the
+        monotonic time ``deadline``, or once ``is_stalled`` says so, the status is :data:`TIMED_OUT`.
         """
         with tempfile.TemporaryFile() as output, ExitStack() as files:
             ours, theirs = map(files.enter_context, socket.socketpair())
@@ -165,7 +173,7 @@ class Restic:
                 theirs.close()
                 _send(source, ours)
                 while call.process.poll() is None and time.monotonic() < deadline:
-                    if gives_up is not None and gives_up.search(call.errors()):
+                    if is_stalled(call) or (gives_up is not None and gives_up.search(call.errors())):
                         break
                     check()
                     with suppress(subprocess.TimeoutExpired):
@@ -282,7 +290,7 @@ class Restic:
                 ) as process,
             ):
                 holder.note_process(process.pid)
-                call = Call(process, errors, self.address)
+                call = Call(process, errors, self.address, None if isinstance(stdout, int) else stdout)
                 try:
                     yield call
                 finally:

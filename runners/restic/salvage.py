@@ -60,10 +60,15 @@ def salvaged(pack: bytes, blobs: Iterable[Blob], key: MasterKey) -> bytes:
             data += sealed
     if not header:
         return b""
-    nonce = os.urandom(_NONCE_BYTES)
-    text = Cipher(algorithms.AES(key.encrypt), modes.CTR(nonce)).encryptor().update(bytes(header))
-    sealed = nonce + text + _code(key, nonce, text)
+    sealed = seal(bytes(header), key)
     return bytes(data) + sealed + struct.pack("<I", len(sealed))
+
+
+def seal(plain: bytes, key: MasterKey) -> bytes:
+    """Encrypt and authenticate data as restic does."""
+    nonce = os.urandom(_NONCE_BYTES)
+    text = Cipher(algorithms.AES(key.encrypt), modes.CTR(nonce)).encryptor().update(plain)
+    return nonce + text + _code(key, nonce, text)
 
 
 def _code(key: MasterKey, nonce: bytes, text: bytes) -> bytes:

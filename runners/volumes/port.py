@@ -26,7 +26,7 @@ from fleet.sizes import format_size
 from fleet.volumes import backups, presence
 from fleet.volumes.backups import STAGING_PREFIX
 from fleet.volumes.usage import STATE_ROOT
-from kernel.backups import Repository, Snapshot
+from kernel.backups import ListingProgress, Repository, Snapshot
 from kernel.findings import Findings, Question
 from kernel.ports import Room, Space, VolumeError
 
@@ -41,6 +41,7 @@ from .duplicates import copy_folder
 from .mounted import copy_live, copy_rest, mirror
 from .paths import NoVolume, VolumeDirectory, VolumeLocator, path_of, remove_entry, size_of
 from .presence import SeenVolumes, has_disappeared
+from .repositories import Repositories
 from .search import search
 from .staging import NotStaged, Staging, check_empty, copy_attributes, entries, remove_all
 from .stamps import stamp_of
@@ -143,7 +144,7 @@ class MachineVolumes:
         """``base``: the host's directory; ``cluster``: the id of its cluster."""
         self._seen = seen
         self._base = base
-        self._cluster = cluster
+        self._repositories = Repositories(base, cluster)
         self._engine = engine
         self._locator = VolumeLocator(engine, state_root)
         self._loop = loop
@@ -166,6 +167,7 @@ class MachineVolumes:
     def close(self) -> None:
         """Cancel copies in progress."""
         self._threads.shutdown(wait=False, cancel_futures=True)
+        self._repositories.close()
         for volume in list(self._fetches):
             self.interrupt(volume)
         for session in list(self._streams):
@@ -275,7 +277,13 @@ class MachineVolumes:
     # -- backups --------------------------------------------------------------------------------
 
     def snapshots(self, repository: Repository, create: bool = False) -> list[Snapshot]:
-        return restic.snapshots(repository, create, self._cluster)
+        return self._repositories.snapshots(repository, create)
+
+    def snapshot_ids(self, repository: Repository, create: bool = False) -> frozenset[str]:
+        return restic.snapshot_ids(repository, create)
+
+    def listing_progress(self, repository: Repository) -> ListingProgress:
+        return self._repositories.progress(repository)
 
     def snapshot_size(self, repository: Repository, snapshot: str) -> int:
         return restic.size(repository, snapshot)

@@ -8,7 +8,6 @@ import re
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from datetime import datetime
 from pathlib import Path
 
 import msgspec
@@ -19,12 +18,13 @@ from fleet.volumes.backups import FIRST_FORMAT, INCOMPLETE_TAG, ROOT_TAG
 from kernel.backups import UNKNOWN_INSTANT, Repository, Snapshot
 from kernel.ports import VolumeError
 
+from ..restic import cache, listing
 from ..restic import layout as layouts
 from ..restic.layout import Layout, SparseFile
-from ..restic.process import TIMED_OUT, Check, Restic, require_restic
+from ..restic.process import Check, Restic, require_restic
 from .paths import remove_entry
 
-#: Seconds in which a repository must open; restic itself tries for many minutes.
+#: Seconds for which a repository may leave a listing without progress; restic itself tries for many minutes.
 OPEN_S = 40.0
 #: Seconds to add up the files of a backup.
 SIZE_S = 600.0
@@ -34,21 +34,17 @@ _SECOND_FORMAT_SINCE = (0, 14)
 _RESTORES_HOLES_SINCE = (0, 15)
 
 
-class _Snapshot(msgspec.Struct):
-    """An element of ``restic snapshots --json``."""
-
-    id: str
-    time: datetime
-    hostname: str = ""
-    tags: list[str] | None = None
-
-
 class _Stats(msgspec.Struct):
     total_size: int
 
 
 def snapshots(repository: Repository, create: bool, cluster: str = "") -> list[Snapshot]:
     """The backups in a repository, the newest last; ``create``: initialize it if it does not exist."""
+    return without_notes(read_snapshots(repository, snapshot_ids(repository, create), cluster))
+
+
+def snapshot_ids(repository: Repository, create: bool = False) -> frozenset[str]:
+    """Open a repository, or create it if ``create`` allows that, and return the ids of its snapshots."""
     refusal = None
     if create:  # first: for a bucket that does not exist, restic 0.18 tries to list it for 15 minutes
         try:
@@ -58,21 +54,44 @@ def snapshots(repository: Repository, create: bool, cluster: str = "") -> list[S
         except VolumeError as error:
             refusal = None if re.search("already (exists|initialized)", str(error)) else error
     try:
-        listed = _query(repository, ["snapshots", "--no-lock", "--json"], OPEN_S)
+        return listing.read_ids(driver(repository), OPEN_S)
     except VolumeError as error:
         raise refusal or error from None
-    return [one for one in read_listing(listed, cluster) if one.volume != backup_notes.NOTE]
+
+
+def read_snapshots(
+    repository: Repository,
+    ids: frozenset[str],
+    cluster: str = "",
+    base: Path | None = None,
+    report: Callable[[int], None] = lambda _: None,
+) -> list[Snapshot]:
+    """Fetch the snapshots that :func:`snapshot_ids` has found, and return them with the newest last.
+
+    They are cached if ``base``, the host's directory, is given.  ``report`` is told how many have arrived.
+    """
+    restic = Restic(driver(repository).environment, None)
+    return _snapshots(listing.read_entries(restic, ids, cache.choose(base, len(ids)), OPEN_S, report), cluster)
+
+
+def without_notes(listed: list[Snapshot]) -> list[Snapshot]:
+    """Return the snapshots that are backups."""
+    return [snapshot for snapshot in listed if snapshot.volume != backup_notes.NOTE]
 
 
 def read_listing(output: bytes, cluster: str = "") -> list[Snapshot]:
     """The snapshots in the output of ``restic snapshots --json``, the newest last; ``cluster``: this one's id."""
-    found = (_snapshot(one, cluster) for one in msgspec.json.decode(output, type=list[_Snapshot] | None) or [])
+    return _snapshots(listing.decode(output), cluster)
+
+
+def _snapshots(entries: list[listing.Entry], cluster: str) -> list[Snapshot]:
+    found = (_snapshot(entry, cluster) for entry in entries)
     return backup_notes.applied(sorted(found, key=lambda snapshot: (snapshot.time, snapshot.volume)))
 
 
 def size(repository: Repository, snapshot: str) -> int:
     """The bytes that the restore of a backup needs."""
-    listed = read_listing(_query(repository, ["snapshots", "--no-lock", "--json", snapshot], OPEN_S))
+    listed = read_listing(_query(repository, ["snapshots", "--no-lock", "--json", snapshot], SIZE_S))
     if listed and (layout := layouts.of_snapshot(listed[0])) is not None:
         return layout.size + (layout.holes if layout.holes and not _restores_holes(driver(repository), layout) else 0)
     output = _query(repository, ["stats", "--no-lock", "--json", "--mode=restore-size", snapshot], SIZE_S)
@@ -170,7 +189,7 @@ def invocation(repository: Repository, arguments: list[str]) -> tuple[list[str],
     return ["setpriv", "--pdeathsig", "KILL", "restic", "--no-cache", *arguments], dict(driver(repository).environment)
 
 
-def _snapshot(listed: _Snapshot, cluster: str) -> Snapshot:
+def _snapshot(listed: listing.Entry, cluster: str) -> Snapshot:
     tags, (volume, *words) = listed.tags or [], listed.hostname.split(" ")
     cause = Unsafe.__members__.get(_value(tags, UNSAFE_TAG))
     return Snapshot(
@@ -195,10 +214,5 @@ def _value(words: list[str], prefix: str) -> str:
 
 def _query(repository: Repository, arguments: list[str], seconds: float) -> bytes:
     """The output of a command that takes no lock, and must end in time."""
-    result = driver(repository).attempt(arguments, deadline=time.monotonic() + seconds)
-    if result.status == TIMED_OUT:
-        said = f": {result.message.removeprefix('restic: ')}" if result.errors else ""
-        raise VolumeError(f"restic got no answer from the repository within {seconds:.0f} s{said}")
-    if result.status:
-        raise VolumeError(result.message)
-    return result.output
+    restic = driver(repository)
+    return listing.output_of(restic, restic.attempt(arguments, deadline=time.monotonic() + seconds), seconds)

@@ -29,7 +29,7 @@ from .app_exports import live_inventory
 from .app_records import catch_up
 from .clones.records import refuse_clone
 from .task_states import task_of
-from .volume_backups import read_snapshots
+from .volume_backups import read_snapshots, sample_ids
 from .volume_operations import cut_off_warnings
 from .volumes import all_copies
 
@@ -217,7 +217,7 @@ async def check_others(call: Call, address: str, machines: Iterable[str]) -> Non
 
     async def ids_on(machine: str) -> set[str]:
         try:
-            return {one.id for one in await read_snapshots(call, machine, address, False)}
+            return await sample_ids(call, machine, address)
         except Failed as error:
             raise Failed(f"{error}; {rule}") from None
 

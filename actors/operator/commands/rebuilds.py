@@ -22,16 +22,14 @@ from fleet.records import CURRENT_KEY, SECRETS, UNITS, CurrentKey, MachineRecord
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.version import BACKS_UP_ITSELF
-from fleet.volumes import backups
+from fleet.volumes import backups, listing_pages
 from kernel.backups import Repository, Snapshot
-from kernel.errors import BadRequest, Failed, code_of
-from kernel.ports import VolumeError
+from kernel.errors import BadRequest, Failed
 
 from ...replica.messages import OVERLOADED, ReplicaError
 from ...repositories import open_repository
 from ...secret_keys import Decrypt, Encrypt
 from ...storage.access import cluster_of
-from ...volume_worker import Workers
 from ..call import Call
 from ..verbs import backup as backup_verbs
 from ..verbs.backup import ReadDumpArguments
@@ -41,6 +39,7 @@ from ..verbs.rebuild import (
     BeginArguments,
     CopyArguments,
     ExamineArguments,
+    ListArguments,
     OpenArguments,
     SourceArguments,
     Target,
@@ -49,6 +48,7 @@ from ..verbs.secret import RecoverArguments
 from . import ingress_front, secrets
 from .app_backups import CHECKED_MAX
 from .cluster_backups import checked_address, key_problems
+from .repository_listings import list_on, sample_on
 
 #: Seconds to wait for the first figures of machines that have just joined.
 _FIGURES_S = 2 * SAMPLE_S
@@ -108,10 +108,6 @@ def _live_machines(call: Call) -> dict[str, MachineRecord]:
     return dict(live)
 
 
-def _workers(call: Call) -> Workers:
-    return Workers(call.actor, call.host.router, call.host.machine)
-
-
 def _describe(call: Call, machine: str, record: MachineRecord) -> NewMachine:
     figures = call.fleet.figures.machine(machine)
     disks = figures.disks if figures is not None else ()
@@ -133,24 +129,32 @@ async def _open_source(call: Call, args: SourceArguments) -> Repository:
 
 
 async def list_snapshots(call: Call, args: SourceArguments) -> list[Snapshot]:
-    """Return all snapshots in a repository.  Every machine that may have to restore one must see them."""
+    """Return the snapshots in a repository.  Every machine that may have to restore one must see them."""
     repository = await _open_source(call, args)
-    snapshots: list[Snapshot] = []
+    after = args.after if isinstance(args, ListArguments) else None
+    if not after:
+        await _check_source(call, repository)
+    snapshots = await list_on(call, call.host.machine, repository)
+    return snapshots if after is None else listing_pages.page_after(snapshots, after)
+
+
+async def _check_source(call: Call, repository: Repository) -> None:
+    """Raise :class:`Failed` unless the machines can open a repository, and see the same one."""
+    ids: set[str] = set()
     for machine, record in islice(_live_machines(call).items(), CHECKED_MAX):
         try:
-            seen = await _workers(call).backups(machine, repository)
-        except Exception as error:
-            if code_of(error) != VolumeError.code:
-                raise
+            seen = await sample_on(call, machine, repository)
+        except Failed as error:
             remedy = "every machine needs restic, and the repository"
-            if not snapshots:
-                remedy = "check the repository's address, and its credentials such as --password-file"
-            raise Failed(f"on {record.name}: {error}; {remedy}") from None
-        if snapshots and {snapshot.id for snapshot in snapshots}.isdisjoint(snapshot.id for snapshot in seen):
-            shown = backups.without_password(args.repository)
+            if not ids:
+                remedy = (
+                    "check that the repository is reachable at this address, with credentials such as --password-file"
+                )
+            raise Failed(f"{error}; {remedy}") from None
+        if ids and ids.isdisjoint(seen):
+            shown = backups.without_password(repository.address)
             raise Failed(f"{record.name} sees another repository at {shown}; a directory must be a network share")
-        snapshots = seen
-    return snapshots
+        ids = seen
 
 
 async def open_backup(call: Call, args: OpenArguments) -> ReadDumpArguments:

@@ -13,19 +13,19 @@ from fleet.version import LISTS_BACKUPS, OPERATES_VOLUMES, READS_DUMPS, is_older
 from fleet.volumes import backups, usage, writers
 from fleet.volumes.backup_jobs import Backups
 from kernel.backups import Repository, Snapshot
-from kernel.errors import BadRequest, Failed, Missing, code_of
-from kernel.ports import VolumeError
+from kernel.errors import BadRequest, Failed, Missing
 
 from ...repositories import open_repository
 from ...storage.lender import LENDER
 from ...storage.messages import HOLD_S
 from ...unit_manager import UnitManager
-from ...volume_worker import LIST_S, ListBackups, Workers
+from ...volume_worker import LIST_S
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs import backup as backup_verbs
 from ..verbs.backup import DumpArguments, LoanArguments, OpenDumpArguments, ReadDumpArguments, WritersArguments
 from ..verbs.volume import BackupArguments
+from .repository_listings import list_on, sample_on
 from .volumes import all_copies, find_copy, is_replicated, with_volumes
 
 T = TypeVar("T")
@@ -80,7 +80,7 @@ async def initialize(call: Call, args: BackupArguments) -> None:
     machine = _reader(call, args) if is_replicated(fleet, volume) else find_copy(fleet, volume, args.machine)[0]
     if not is_too_old(fleet, machine):  # otherwise the first backup does both
         leader = (await call.status()).leader
-        await read_snapshots(call, machine, address, True, leader if fleet.is_alive(leader) else "")
+        await sample_ids(call, machine, address, True, leader if fleet.is_alive(leader) else "")
 
 
 def _has_old_restic(fleet: FleetMirror) -> bool:
@@ -90,21 +90,19 @@ def _has_old_restic(fleet: FleetMirror) -> bool:
 
 async def read_snapshots(call: Call, machine: str, address: str, create: bool, through: str = "") -> list[Snapshot]:
     """The snapshots that a machine sees; ``through``: the leader, which lets one at a time create a repository."""
-    name = call.fleet.machine_name(machine)
-    if not call.fleet.is_alive(machine):
-        raise Failed(f"{name} is lost")
+    if create and not await sample_ids(call, machine, address, create, through):
+        return []
+    return await list_on(call, machine, await open_repository(call.actor, address))
+
+
+async def sample_ids(call: Call, machine: str, address: str, create: bool = False, through: str = "") -> set[str]:
+    """Open a repository as :func:`read_snapshots` does, but return only some ids, which is quick at any size."""
     repository = await open_repository(call.actor, address)
     if create and _has_old_restic(call.fleet):
         repository = Repository(repository.address, repository.variables | {backups.FIRST_FORMAT: "1"})
-    workers = Workers(call.actor, call.host.router, call.host.machine)
-    try:
-        if through and not is_too_old(call.fleet, through):
-            return await workers.ask(through, ListBackups(repository, create, machine), list[Snapshot], 2 * LIST_S)
-        return await workers.backups(machine, repository, create)
-    except Exception as error:
-        if code_of(error) != VolumeError.code:
-            raise
-        raise Failed(f"on {name}: {error}") from None
+    if through and is_too_old(call.fleet, through):
+        through = ""
+    return await sample_on(call, machine, repository, create, through)
 
 
 async def open_dump(call: Call, args: DumpArguments) -> ReadDumpArguments:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Literal
 
-from kernel.backups import Repository
+from kernel.backups import ListingProgress, Repository
 
 from ..arguments import Arguments
 from ..verb import Verb
@@ -59,3 +59,4 @@ OPEN_DUMP_HERE = Verb("host.volume-open-dump", OpenDumpArguments)
 READ_DUMP_HERE = Verb("host.volume-read-dump", ReadDumpArguments)
 WRITERS_HERE = Verb("host.volume-writers", WritersArguments)
 LOAN_HERE = Verb("host.volume-snapshot", LoanArguments)
+LISTINGS = Verb("host.repository-listings", Arguments).answering(list[ListingProgress])

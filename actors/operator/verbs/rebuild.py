@@ -51,6 +51,12 @@ class SourceArguments(Arguments, frozen=True):
     credentials: dict[str, bytes] = {}
 
 
+class ListArguments(SourceArguments, frozen=True):
+    """``after`` asks for the page that follows this id.  Without it, or before 0.7.0, the answer has all snapshots."""
+
+    after: str | None = None
+
+
 class OpenArguments(SourceArguments, frozen=True):
     """``snapshot``: the whole id of a cluster's backup."""
 
@@ -107,7 +113,7 @@ BACKUP_KEY = Verb("cluster.backup-key", Arguments).answering(BackupKey)
 
 #: These three change nothing.  ``volume.read-dump`` reads the backup that was opened.
 EXAMINE = Verb("cluster.rebuild-examine", ExamineArguments).answering(Target)
-LIST = Verb("cluster.rebuild-list", SourceArguments).answering(list[Snapshot])
+LIST = Verb("cluster.rebuild-list", ListArguments).answering(list[Snapshot])
 OPEN = Verb("cluster.rebuild-open", OpenArguments).answering(ReadDumpArguments)
 BEGIN = Verb("cluster.rebuild", BeginArguments)
 ADVANCE = Verb("cluster.rebuild-advance", AdvanceArguments)

@@ -27,6 +27,7 @@ from fleet.apps.backups.manifest import FORMAT, Inventory, Manifest
 from fleet.apps.backups.tasks import BackupTask
 from kernel.backups import Repository, Snapshot
 from kernel.errors import Failed
+from kernel.ports import VolumeError
 from kernel.sim import Faults, World
 from runners.backup.repository import CLUSTER_VARIABLE
 from runners.sim.volumes import SimVolumes
@@ -110,7 +111,7 @@ class Site(Rented):
         def noted(port, repository, *args):
             self.opened.append(repository)
             if repository.variables["RESTIC_PASSWORD"] != PASSWORD.decode():
-                raise volume_backups.VolumeError("restic: wrong password")
+                raise VolumeError("restic: wrong password")
             return method(port, repository, *args)
 
         return noted

@@ -1,0 +1,58 @@
+"""The copies of snapshot files in restic's cache, which keeps each as ``REPOSITORY/snapshots/ab/abcd...``.
+
+The cache only saves time, so no function here raises an error.
+"""
+
+from __future__ import annotations
+
+import glob
+import os
+import shutil
+from collections.abc import Set
+from contextlib import suppress
+from pathlib import Path
+
+#: The cache of the services that make and restore backups.  The host shares it, so a machine fetches a snapshot once.
+_SHARED = "/var/cache/restic"
+#: The cache in the directory of a host that may not write to the shared one.
+_PRIVATE = "restic-cache"
+#: The disk space that one cached snapshot takes.
+_SNAPSHOT_BYTES = 4096
+#: The disk space that a listing leaves free.
+_RESERVE_BYTES = 64 * 2**20
+_ID_PATTERN = "?" * 64
+
+
+def choose(base: Path | None, snapshots: int) -> Path | None:
+    """Return a writable cache with room for so many snapshots, if there is one.  ``base`` is the host's directory."""
+    if base is None:
+        return None
+    for folder in (Path(os.environ.get("RESTIC_CACHE_DIR") or _SHARED), base / _PRIVATE):
+        with suppress(OSError):
+            folder.mkdir(0o700, exist_ok=True)
+            has_room = shutil.disk_usage(folder).free > _RESERVE_BYTES + snapshots * _SNAPSHOT_BYTES
+            if has_room and os.access(folder, os.W_OK):
+                return folder.absolute()
+    return None
+
+
+def count(cache: Path, ids: Set[str]) -> int:
+    """Return how many of these snapshots are cached."""
+    return len(_files_of_repository(cache, ids).keys() & ids)
+
+
+def prune(cache: Path, ids: Set[str], keep: Set[str]) -> None:
+    """Delete the cached snapshots of the repository that has ``ids``, except for those in ``keep``."""
+    for snapshot, path in _files_of_repository(cache, ids).items():
+        if snapshot not in keep:
+            with suppress(OSError):
+                os.unlink(path)
+
+
+def _files_of_repository(cache: Path, ids: Set[str]) -> dict[str, str]:
+    """Return the path of each cached snapshot.  The repository is recognized by its snapshots, which saves a call."""
+    for folder in glob.iglob(f"{glob.escape(str(cache))}/*/snapshots"):
+        files = {os.path.basename(path): path for path in glob.iglob(f"{glob.escape(folder)}/??/{_ID_PATTERN}")}
+        if not ids.isdisjoint(files):
+            return files
+    return {}
