@@ -28,11 +28,10 @@ from fleet.network.attachments import readiness
 from fleet.network.port import NetworkState
 from fleet.problem_codes import ProblemCode
 from fleet.records import PLACES, SECRETS, STATES, DistributionState, MachineRecord, PlaceRecord, key_of, name_in
-from fleet.records.machines import Devices
 from fleet.storage.doubts import CUT_OFF
 from fleet.unitfile.draft import MachineSpecifiers
 from fleet.workloads import Containers
-from kernel.actor import ActorStop, Ref, handles
+from kernel.actor import ActorStop, Ref, Timer, handles
 from kernel.ports import DiskError
 from kernel.problems import ProblemsChanged
 from metrics.sample import Sample
@@ -40,6 +39,7 @@ from metrics.sample import Sample
 from .agent.agent import Voters
 from .agent.messages import LeaseRests
 from .local.confirmations import Confirmations
+from .local.engine import EngineWatch
 from .local.identity import Identity
 from .local.lease import MachineLease
 from .local.pod_withdrawals import PodWithdrawals
@@ -142,11 +142,9 @@ class Machine(StoreClient):
         self._swept = False
         #: The last published result of :meth:`_check_rest`.
         self._is_resting: bool | None = None
-        #: The version of the container engine. It is empty while no engine answers.
-        self._engine_version = ""
-        self._devices: Devices | None = None
         self._store = StoreAccess(self, raft_ref)
         self._writer: RecordWriter = RecordWriter(self, self._store, self._record, lambda: self._lease.held)
+        self._engine = EngineWatch(self, self._writer.changed)
         self._lease = MachineLease(
             self,
             self._store,
@@ -255,7 +253,7 @@ class Machine(StoreClient):
         containers = self._ports.containers
         problems = self.system.problems
         has_containers = containers is not None and bool(containers.existing())
-        record = self._identity.record(self._engine_version, has_containers)
+        record = self._identity.record(self._engine.version, has_containers)
         network_state = self._ports.network.state if self._ports.network else None
         network = readiness(network_state, self._identity.host)
         return replace(
@@ -264,7 +262,10 @@ class Machine(StoreClient):
             cannot_write=problems.cannot_write,
             network=network,
             shuts_down=self._shutdown.has_begun,
-            devices=self._devices,
+            engine=record.engine or self._engine.has_answered or self._engine.is_slow,
+            engine_is_slow=self._engine.is_slow,
+            engine_waited_s=self._engine.waited_s,
+            devices=self._engine.devices,
             cannot_mount=self._cannot_mount,
             distribution=self._distribution,
             ingress_ports=tuple(self._ports.proxy.open_ports()) if self._ports.proxy is not None else (),
@@ -294,7 +295,7 @@ class Machine(StoreClient):
 
         The guard is a separate process, which reports to the voters if the host process stalls.
         """
-        if self._ports.containers is not None and self._engine_version:
+        if self._ports.containers is not None and self._engine.version:
             self._ports.containers.report_to(self._ports.net.peer_addresses())
 
     async def _follow_engine(self, containers: Containers) -> None:
@@ -304,36 +305,30 @@ class Machine(StoreClient):
         machine does not need an engine, so one that does not answer is a problem only if it has answered before, or if
         the machine has containers.
         """
-        has_answered = False
+        releasing: Timer | None = None
         lacks_emulator = self._identity.lacks_emulator()
         while True:
             if self._identity.lacks_emulator() != lacks_emulator:  # An emulator was installed or removed.
                 lacks_emulator = not lacks_emulator
                 self._writer.changed()
-            version = await self.outcome(lambda done: containers.find_version(lambda found: done(found, None)))
-            if version != self._engine_version:
-                logger.info("the container engine %s", f"has version {version}" if version else "does not answer")
-                self._engine_version = version
-                self._writer.changed()
+            version_before = self._engine.version
+            await self._engine.check(containers)
+            if self._engine.version != version_before:
                 self._end_released()
-            if version:
-                await self._find_devices(containers)
-                has_answered = True
-            is_down = not version and (has_answered or bool(containers.existing()))
+            is_down = not self._engine.version and (self._engine.has_answered or bool(containers.existing()))
             self.system.problems.report("engine", ENGINE_DOWN if is_down else "")
             self._direct_guard()
-            if is_down:
-                # Units that must leave this machine would otherwise wait for the engine to confirm their end.
-                for unit in sorted(self._units.keys() - self._placements.keys()):
-                    self._units[unit].offer(EngineDown())
+            if is_down and releasing is None:  # It has its own timer, because a check of a hung engine takes long.
+                releasing = self.every(_ENGINE_DOWN_LOOK_S, self._release_leaving)
+            elif not is_down and releasing is not None:
+                releasing.cancel()
+                releasing = None
             await self.sleep(_ENGINE_DOWN_LOOK_S if is_down else ENGINE_LOOK_S)
 
-    async def _find_devices(self, containers: Containers) -> None:
-        """Look up the devices that containers can use here, and update the machine's record if they have changed."""
-        devices = await self.outcome(lambda done: containers.find_devices(lambda found: done(found, None)))
-        if devices is not None and devices != self._devices:
-            self._devices = devices
-            self._writer.changed()
+    def _release_leaving(self) -> None:
+        """Tell the units that must leave this machine not to wait for the engine to confirm their end."""
+        for unit in sorted(self._units.keys() - self._placements.keys()):
+            self._units[unit].offer(EngineDown())
 
     # -- placements -----------------------------------------------------------------------------
 
@@ -433,7 +428,7 @@ class Machine(StoreClient):
         if (
             self._ports.containers is not None
             and self._swept
-            and self._engine_version
+            and self._engine.version
             and self._cannot_mount != CUT_OFF
         ):
             self._end_unplaced(self._ports.containers.existing())

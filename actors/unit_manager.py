@@ -98,7 +98,9 @@ class UnitManager(Actor):
         #: Whether a local ``systemctl start`` or ``systemctl restart`` is waiting for its answer.
         self._is_start_asked = False
         self._secrets = UnitSecrets(unit, here.id, ports.rng, ports.processes.credentials)
-        context = UnitContext(unit, here, self, owner, ports, self.workload, self._secrets, self.system)
+        context = UnitContext(
+            unit, here, self, owner, ports, self.workload, self._secrets, self.system, self._permission.holds_lease
+        )
         self._executor = Executor(context, Callbacks(self._settle, self._begin_restart, self._retry_after_fence))
         self._status = self._executor.status
         self._withdrawal = Withdrawal(context, self._status, self._on_withdrawn)

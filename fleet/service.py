@@ -70,6 +70,8 @@ class Service:
     wanted: bool = False
     #: Whether the service restarts after this run, whatever ``Restart=`` says.
     must_restart: bool = False
+    #: Whether the start of a Compose service has outlasted its timeout, and still goes on.
+    is_overdue: bool = False
     _step: int = 0  # This is the index of the current command in the sub-state's list.
     _reloads_itself: bool = False  # The reload ends with READY=1, not with the end of a command.
     _restarting: bool = False  # The stop is part of a restart, so `RestartKillSignal=` applies.
@@ -330,6 +332,9 @@ class Service:
             return self._begin(now)
         if self.sub is Sub.RELOAD:
             return self._reloaded()
+        if self.spec.is_compose_service and self.sub in (Sub.START, Sub.START_POST):
+            self.is_overdue = True  # It may be recovering from a crash, and would have to begin again.
+            return []
         self._fail("timeout")
         mode = self.spec.timeout_stop_failure_mode
         match self.sub:
@@ -366,6 +371,7 @@ class Service:
         """Change the sub-state, and raise ``AssertionError`` if the table of transitions does not allow that."""
         if to is not self.sub and to not in TRANSITIONS[self.sub]:
             raise AssertionError(f"{self.spec.name.full}: {self.sub.value} -> {to.value} is no transition")
+        self.is_overdue = self.is_overdue and to is self.sub
         self.sub = to
 
     def _enter(self, sub: Sub, seconds: float) -> list[Action]:

@@ -438,6 +438,10 @@ class Processes(Runner, Protocol):
         """The units that have a log on this machine, of these names and patterns."""
 
 
+#: The seconds after which an engine that has accepted the request for its version counts as hung instead of slow.
+ENGINE_HUNG_S = 15.0
+
+
 class Containers(Runner, Protocol):
     """The containers of units."""
 
@@ -464,7 +468,7 @@ class Containers(Runner, Protocol):
         """Pull an image before a unit needs it; ``done`` gets the reason of a failure, or an empty string."""
 
     def find_version(self, done: Callable[[str], None]) -> None:
-        """Ask the engine for its version; ``done`` gets an empty string if there is no answer."""
+        """Ask the engine for its version; ``done`` gets an empty string if it refuses, or after ``ENGINE_HUNG_S``."""
 
     def find_devices(self, done: Callable[[Devices | None], None]) -> None:
         """Find the devices that containers can get; ``done`` gets None if the engine does not answer."""

@@ -30,7 +30,7 @@ def leave_engineless(turn: Pass) -> None:
         is_wanted = view.units[unit].desired is Desired.LAUNCHED and view.job_end(unit) is None
         if not is_wanted or not _is_down(view, spec, machine):
             continue
-        patience_s = max(spec.lost_after, impairments.ENGINE_S)
+        patience_s = max(spec.lost_after, impairments.ENGINE_S) - view.placements.machines[machine].engine_waited_s
         if turn.losses.holds(machine, impairments.lacks_engine, patience_s) or _lack_most_engines(view):
             continue
         if not is_older(view.version(machine), RELEASES_CONTAINERS) and _could_run_elsewhere(view, spec, machine):

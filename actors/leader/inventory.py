@@ -137,6 +137,8 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         is_stalled=key_of(STALLS, machine) in items(STALLS),
         ingress_ports=about.ingress_ports,
         lacks_emulator=about.lacks_emulator,
+        engine_is_slow=about.engine_is_slow,
+        engine_waited_s=about.engine_waited_s,
         addresses=0 if is_loopback(host_of(about.address)) else ADDRESSES_MAX,  # locally, Docker assigns them
     )
 

@@ -80,6 +80,7 @@ def place_value(view: View, unit: str, machine: str, item: Item | None = None) -
         is_done=end is not None and view.runs_once(unit),
         mounts=mounts,
         follows_storage=follows_storage,
+        awaits_stop=hold is not None and hold.awaits_stop,
     )
     return dumped(record)
 
@@ -94,7 +95,9 @@ def _handover_hold(view: View, unit: str, machine: str, writes: tuple[str, ...],
     if other is None:
         return None
     view.successors.add(unit)
-    return Hold(f"{other.unit} still writes to {other.storage}")
+    state = view.states(other.unit).get(other.machine)
+    is_stopping = state is not None and state.active == "deactivating"
+    return Hold(f"{other.unit} still writes to {other.storage}", awaits_stop=is_stopping)
 
 
 def _start_hold(view: View, unit: str, machine: str) -> Hold | None:

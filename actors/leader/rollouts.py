@@ -370,6 +370,7 @@ class Rollouts(IndexedActor):
         machines = [only] if only else self.machines_of(PLACES, unit)
         for machine in machines:
             places[machine] = _place_record(self.items(PLACES)[key_of(PLACES, machine, unit)].value)
+        for machine in [only] if only else self.machines_of(STATES, unit):  # It may still be stopping elsewhere.
             item = self.items(STATES).get(key_of(STATES, machine, unit))
             if item is not None:
                 states[machine] = StateRecord.load(item.value)

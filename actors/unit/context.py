@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from kernel.actor import Ref
@@ -26,3 +27,4 @@ class UnitContext:
     workload: Workload
     secrets: UnitSecrets
     system: System  # of the host's actors
+    holds_lease: Callable[[], bool] = lambda: True  # whether the machine does

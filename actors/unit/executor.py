@@ -142,6 +142,8 @@ class Executor:
         self.status.restore(service.sub)
         self._health.unchecked = service.spec.health is not None and service.sub is Sub.RUNNING
         self.act(actions)
+        if not service.is_idle:
+            self.hooks.resume(service.spec)
 
     # -- events of the workload ---------------------------------------------------------------------------
 
@@ -354,6 +356,8 @@ class Executor:
                 self._timers.apply(Arm(service.spec.timeout_start_sec))
                 return
         self.act(service.timer(self._turns.now(), kind))
+        if service.is_overdue:
+            self.report()
         self._callbacks.settle()
 
     def _on_changed(self) -> None:

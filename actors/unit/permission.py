@@ -29,6 +29,10 @@ class Permission:
         if not is_held:
             self._fence = 0
 
+    def holds_lease(self) -> bool:
+        """Return whether the machine holds its lease."""
+        return self.lease_held
+
     def covers(self, placement: Placement | None) -> bool:
         """Whether a placement has the permission."""
         return placement is not None and placement.fence == self._fence

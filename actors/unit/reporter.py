@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 from msgspec.structs import replace
 
 from fleet.deploy.health import settling_time
@@ -92,6 +94,7 @@ class Reporter:
         has_ended = service.is_idle and (workload.empty or service.spec.container is None)  # KillMode= may spare some
         key = service.spec.announcement
         is_announced = key and is_healthy and not is_withdrawn
+        has_stop_timeout = service.active == "deactivating" and math.isfinite(service.spec.timeout_stop_sec)
         return replace(
             state,
             load_state="loaded",
@@ -106,6 +109,8 @@ class Reporter:
             began=workload.notes.began if service.sub is Sub.EXITED else 0.0,
             is_young=service.is_up and self._is_young(service.spec, state.since),
             writes=() if has_ended else writes.written(service.spec),
+            is_overdue=service.is_overdue,
+            stop_timeout=service.spec.timeout_stop_sec if has_stop_timeout else 0.0,
         )
 
     def _is_young(self, spec: UnitSpec, since: float) -> bool:

@@ -98,7 +98,7 @@ class Status:
 
         ``was_fenced``: the fence has ended it, which is neither a failure nor a completion; it starts again.
         """
-        expects_main = service is not None and service.main_running and service.main_known
+        expects_main = service is not None and service.main_running and service.main_known and not service.is_overdue
         if expects_main and not self._workload.main_pid and not is_blocked:
             return  # the main process is being started: report when the shim answers
         if not self.is_muted and (self.withdrawal or not self._health.unchecked):

@@ -11,7 +11,7 @@ import time
 from abc import abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, NoReturn
+from typing import Any, NamedTuple, NoReturn
 
 import click
 import msgspec
@@ -34,17 +34,15 @@ POLL_S = 2.0
 RETRY_S = 0.5
 #: The seconds to wait for the log of the unit that has made a release fail.
 LOG_S = 10.0
-#: The seconds after its stop signal at which a unit gets a warning for still running. Docker kills it after ten.
+#: The least seconds after its stop signal at which a unit gets a warning for still running.
 STOP_S = 6.0
+#: The seconds before the end of its grace period at which it gets that warning.
+_KILL_NOTICE_S = 4.0
 _IGNORES_SIGNAL = (
-    f"still runs {STOP_S:g} s after its stop signal, and will be killed. If it ignores SIGTERM, as a container's first "
-    "process does by default, add 'init: true' (RunInit=true) or handle the signal; if it needs the time, raise "
-    "stop_grace_period"
+    "If it ignores SIGTERM, as a container's first process does by default, add 'init: true' (RunInit=true) or handle "
+    "the signal; if it needs the time, raise stop_grace_period"
 )
-_HAS_INIT = (
-    f"still runs {STOP_S:g} s after its stop signal, and will be killed. If its program stops on another signal, set "
-    "stop_signal; if it needs the time, raise stop_grace_period"
-)
+_HAS_INIT = "If its program stops on another signal, set stop_signal; if it needs the time, raise stop_grace_period"
 #: The number of polls in a row in which a service must be down to fail a deployment that does not change it.
 _DOWN_POLLS = 4
 SERVICE_COLUMNS: show.Columns = [
@@ -132,6 +130,8 @@ class _ReleaseFollower(_StatusFollower):
         self._live = number - 1
         # The services that have had a warning for being slow to stop.
         self._slow: set[str] = set()
+        # The warning for each service that has been seen to stop slowly.
+        self._stop_warnings: dict[str, _StopWarning] = {}
 
     def release_in(self, status: AppProgress) -> ReleaseRow:
         """Return the row of the followed release in a status, or exit with an error if it no longer exists."""
@@ -151,12 +151,25 @@ class _ReleaseFollower(_StatusFollower):
         if release.reason and (before is None or not before.reason) and not self._is_quiet:
             warn(show.cell(f"release {self._number} of {self.name} has failed: {release.reason}"))
             _show_log(self.session, self.name)
-        for unit in _slow_to_stop(status, self._slow):
-            remedy = _HAS_INIT if _has_init(self.session, unit) else _IGNORES_SIGNAL
-            warn(show.cell(f"warning: {unit} {remedy}"))
+        self._warn_of_kills(status)
         self._display([msgspec.to_builtins(row) for row in status.services if row.unit in release.changes])
         is_moving = any(row.state in ("starting", "updating") for row in status.services)
         return bool(release.ended or (_canaries(status) and not is_moving))
+
+    def _warn_of_kills(self, status: AppProgress) -> None:
+        """Warn, once for each service, of a unit that is still running near the end of its grace period."""
+        for row in status.instances:
+            service = row.unit.partition("@")[0]
+            stopping_s = row.since_s or 0.0
+            if row.sub != "stop-sigterm" or stopping_s < STOP_S or service in self._slow:
+                continue
+            if service not in self._stop_warnings:
+                self._stop_warnings[service] = _stop_warning(self.session, row.unit)
+            warning = self._stop_warnings[service]
+            if stopping_s >= warning.after_s:
+                self._slow.add(service)
+                problem = f"{row.unit} still runs {warning.after_s:g} s after its stop signal, and will be killed"
+                warn(show.cell(f"warning: {problem}. {warning.remedy}"))
 
     def advice(self) -> Advice:
         """Return the commands that watch, cancel and undo the release, for a user who stops following it."""
@@ -182,27 +195,23 @@ def _canaries(status: AppProgress) -> list[str]:
     return [row.unit for row in status.services if row.state == "canary"]
 
 
-def _slow_to_stop(status: AppProgress, named: set[str]) -> Iterator[str]:
-    """Yield the units that are still running ``STOP_S`` after their stop signal, but only one for each service.
+class _StopWarning(NamedTuple):
+    """How long after its stop signal a unit gets a warning for still running, and what that advises."""
 
-    ``named`` has the services that were already reported, and is updated.
-    """
-    for row in status.instances:
-        service = row.unit.partition("@")[0]
-        if row.sub == "stop-sigterm" and (row.since_s or 0.0) >= STOP_S and service not in named:
-            named.add(service)
-            yield row.unit
+    after_s: float
+    remedy: str
 
 
-def _has_init(session: ClientSession, unit: str) -> bool:
-    """Return whether a unit's container is known to have an init process."""
+def _stop_warning(session: ClientSession, unit: str) -> _StopWarning:
+    """Return the warning that suits a unit's file, or Docker's defaults if that cannot be read."""
     from fleet.unitfile import parser
 
     try:
-        container = parser.load_shared(unit, session.try_call(unit_verbs.CAT(unit), LOG_S)).container
+        spec = parser.load_shared(unit, session.try_call(unit_verbs.CAT(unit), LOG_S))
     except (RemoteError, ClientTimeout, UnreachableError, ValueError):
-        return False
-    return container is not None and bool(container.run_init)
+        return _StopWarning(STOP_S, _IGNORES_SIGNAL)
+    has_init = spec.container is not None and spec.container.run_init
+    return _StopWarning(max(STOP_S, spec.timeout_stop_sec - _KILL_NOTICE_S), _HAS_INIT if has_init else _IGNORES_SIGNAL)
 
 
 def left_down(session: ClientSession, name: str, is_unchanged: bool) -> str:

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from kernel._aliases import keep_old_names
 
 from ..causes import Cause, cause_of_pull
+from ..deploy.census import deadline_start
 from ..deploy.health import Run, settling_time
 from ..deploy.rollout import failure_of
 from ..images.usage import images_in
@@ -384,6 +385,11 @@ class _Turn(RollbackTurn):
             raise ReleaseFailure(name, "another command has changed or destroyed it", Cause.COMMAND)
         if progress.stage is Stage.DONE and part.is_job:
             return
+        if progress.stage is Stage.STARTED:
+            awaits_stop = any(run.state.awaits_stop for run in seen.runs.values())
+            since = deadline_start(progress.since, awaits_stop, part.policy.deadline, self._now)
+            progress = replace(progress, since=since)
+            self._progress[name] = progress
         is_up = True
         is_settled = True
         is_excused = self._is_excused(name)

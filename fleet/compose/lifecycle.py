@@ -6,6 +6,7 @@ import math
 import re
 from collections.abc import Collection
 
+from ..container import compose_starts
 from ..deploy.rollout import PARALLEL_MAX
 from ..records import RolloutPolicy
 from ..scheduling.dependencies import RESTART_WITH, START_AFTER, START_REQUIRES
@@ -16,8 +17,6 @@ from .process import Hider
 
 #: The engine's defaults for a health check: its interval and timeout in seconds, and its retries.
 _HEALTH_S, _RETRIES = 30.0, 3
-#: systemd's default for TimeoutStartSec=, and the time for a check whose settings only the image knows.
-_START_S, _START_WITH_IMAGES_CHECK_S = 90, 600
 _CONDITIONS = {"no": "none", "always": "any", "unless-stopped": "any", "on-failure": "on-failure", "false": "none"}
 _RESTARTS = {"none": "no", "any": "always", "on-failure": "on-failure"}
 
@@ -126,11 +125,11 @@ def _health(unit: Unit, hider: Hider) -> None:
     spans = {"Interval": health.interval, "Timeout": health.timeout, "StartPeriod": health.start_period}
     for key, span in spans.items():
         text.add(origin, f"Health{key}", _span(_seconds(unit, origin, span)))
-    text.add(origin, "HealthRetries", min(health.retries, 1000))
+    text.add(origin, "HealthRetries", min(health.retries, compose_starts.RETRIES_MAX))
 
 
 def _await_health(unit: Unit) -> None:
-    """Let the start last until the first check has passed, for at least as long as Compose would wait."""
+    """Let the start last until the first check has passed. The timeout only says when a slow start is reported."""
     health, origin = unit.service.healthcheck or Health(), "healthcheck"
     if not _is_checked(health):
         unit.text.refuse(origin, f"is disabled, but another service depends on this one with {HEALTHY}")
@@ -144,8 +143,8 @@ def _await_health(unit: Unit) -> None:
 def _patience(unit: Unit, health: Health) -> int:
     """Seconds after which the engine has found a container either healthy or unhealthy."""
     attempt = sum(_seconds(unit, "healthcheck", span) or _HEALTH_S for span in (health.interval, health.timeout))
-    needed = _seconds(unit, "healthcheck", health.start_period) + attempt * ((health.retries or _RETRIES) + 1)
-    return math.ceil(max(needed, _START_S if health.test else _START_WITH_IMAGES_CHECK_S))
+    start_period = _seconds(unit, "healthcheck", health.start_period)
+    return compose_starts.expected_seconds(start_period, attempt, health.retries or _RETRIES, bool(health.test))
 
 
 def _restart_policy(unit: Unit) -> RestartPolicy:

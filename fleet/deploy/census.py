@@ -13,6 +13,17 @@ from sortedcontainers import SortedDict, SortedSet
 
 from ..causes import Cause
 
+#: The seconds after which a stop counts as slow. A deadline is postponed in steps of this size, to limit the writes.
+SLOW_STOP_S = 3.0
+
+
+def deadline_start(since: float, awaits_stop: bool, deadline: float, now: float) -> float:
+    """Return the time from which a ``deadline`` counts, which has counted from ``since`` so far.
+
+    The time that an old instance takes to stop does not count against the new one. Its own machine limits that time.
+    """
+    return round(now, 3) if awaits_stop and now - since >= min(SLOW_STOP_S, deadline / 2) else since
+
 
 @dataclass(frozen=True, slots=True)
 class Target:
@@ -36,6 +47,14 @@ class Target:
     is_looping: bool = False
     #: what is to blame if it is not healthy
     cause: Cause = Cause.APPLICATION
+    #: it cannot start until its old instance, or a unit that has its storage, has stopped
+    awaits_stop: bool = False
+    #: when its old instance got the stop signal, by its machine's clock; ``reason`` then says how long that may take
+    signaled_at: float | None = None
+
+    def is_slow_to_stop(self, now: float) -> bool:
+        """Return whether its old instance has been stopping for long enough to tell a person."""
+        return self.signaled_at is not None and now - self.signaled_at >= SLOW_STOP_S
 
 
 class Census(Mapping[str, Target]):

@@ -79,6 +79,37 @@ def judge(
     A global unit gets the verdict of its worst machine. ``end`` records the last completion of a job, and ``refusal``
     is the scheduler's reason for having no machine for the unit.
     """
+    run = _judge_wanted_run(unit, wanted, places, states, end, refusal)
+    if not run.state.is_pending:
+        return run
+    for machine, state in states.items():
+        place = places.get(machine)
+        run_id = wanted.on(machine).run_id
+        is_old = place is None or state.run_id != run_id
+        # The scheduler keeps the old placement while the units that depend on this one stop first.
+        lingers = place is not None and place.run_id != run_id and state.is_busy
+        if is_old and (state.active == "deactivating" or lingers):
+            return replace(run, state=_awaiting_stop(run.state, state))
+    return run
+
+
+def _awaiting_stop(target: Target, old: StateRecord) -> Target:
+    """Return a target that waits for the end of its ``old`` instance."""
+    if old.sub != "stop-sigterm":
+        return replace(target, awaits_stop=True)
+    limit = f", which may take up to {old.stop_timeout:g} s" if old.stop_timeout else ""
+    return replace(target, awaits_stop=True, signaled_at=old.since, reason=f"its old instance is stopping{limit}")
+
+
+def _judge_wanted_run(
+    unit: str,
+    wanted: UnitRecord,
+    places: Mapping[str, PlaceRecord],
+    states: Mapping[str, StateRecord],
+    end: JobEnd | None,
+    refusal: str,
+) -> Run:
+    """Judge a unit as :func:`judge` does, without regard to the instance that it replaces."""
     is_launched = wanted.desired is Desired.LAUNCHED
     if unit.endswith(".timer"):
         return Run(Target(wanted.hash, True), is_launched)
@@ -115,7 +146,9 @@ def _on_machine(unit: str, wanted: UnitRecord, place: PlaceRecord, state: StateR
     if wanted.desired is not Desired.LAUNCHED or (place.launched and place.run_id == wanted.run_id):
         return of_state(unit, wanted, state)
     if place.hold and place.run_id == wanted.run_id:
-        target = Target(wanted.hash, False, reason=place.hold, is_pending=not place.blocked)
+        target = Target(
+            wanted.hash, False, reason=place.hold, is_pending=not place.blocked, awaits_stop=place.awaits_stop
+        )
         return Run(target, True, is_troubled=bool(place.blocked), is_held=True)
     return of_state(unit, wanted, None)
 
@@ -180,6 +213,8 @@ def _reason(state: StateRecord) -> str:
         summary = RESULTS.get(state.result, state.result)
     elif state.active == "active" and state.health == "failing":
         summary = "its health check does not pass"
+    elif state.is_overdue:
+        summary = "it is still starting"
     return ", ".join(filter(None, (summary, state.problem or state.health_detail or state.last_exit)))
 
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from ..records import Record, RunId
-from .census import Target
+from .census import Target, deadline_start
 
 #: :class:`RestartRecord` by template, or by the first of the other units.
 RESTARTS = b"/_argosy/restarts/"
@@ -66,6 +66,8 @@ def step(record: RestartRecord, group: Mapping[str, Member], unavailable: int, d
     left = {unit: run for unit, run in waiting.items() if unit not in chosen}
     if (left, restarted) != (record.waiting, record.restarted):
         return Step(replace(record, waiting=left, restarted=(*restarted, *chosen), since=now), chosen)
+    awaits_stop = any(state.awaits_stop for state in down.values())
+    record = replace(record, since=deadline_start(record.since, awaits_stop, deadline, now))
     if now - record.since > deadline:
         unit = (*restarted, *down)[0]
         return Step(replace(record, failure=f"{unit} is not healthy after {deadline:g} s: {down[unit].reason}"))

@@ -20,7 +20,7 @@ from ..causes import Cause
 from ..records import RolloutKind, RolloutPhase, RolloutPolicy, RolloutRecord
 from ..records.rollouts import RolloutFailure
 from ..unitfile import names, syntax
-from .census import Census, Target
+from .census import Census, Target, deadline_start
 
 Phase = RolloutPhase
 Policy = RolloutPolicy
@@ -237,6 +237,7 @@ class _Survey:
 
     def _follow(self, name: str, target: Target, changed_at: float) -> None:
         """Classify a changed target: it has failed, it has passed its monitoring, or it must still be waited for."""
+        changed_at = deadline_start(changed_at, target.awaits_stop, self.record.policy.deadline, self._now)
         if self._check_for_failure(name, target, changed_at):
             return
         monitor_s = _monitoring_time(self.record, self.census)
@@ -311,7 +312,7 @@ class _Survey:
             return ""
         message = f"starting {self.record.surge} more first"
         if unready:
-            message += f": {_describe_waiting(unready, self._surge)}"
+            message += f": {_describe_waiting(unready, self._surge, self._now)}"
         return message
 
     def step(self, chosen: list[str], reason: str = "") -> Step:
@@ -351,7 +352,7 @@ class _Survey:
         text = f"{len(census) - unfinished} of {len(census)} are done"
         waiting = sorted([*self.waiting, *chosen])
         if waiting:
-            text += f"; {_describe_waiting(waiting, census)}"
+            text += f"; {_describe_waiting(waiting, census, self._now)}"
         at_fault = self.at_fault
         if at_fault:
             text += f"; failed: {_abbreviate(at_fault)}"
@@ -538,10 +539,10 @@ def _abbreviate(units: list[str]) -> str:
     return ", ".join(units[:5]) + (" and others" if len(units) > 5 else "")
 
 
-def _describe_waiting(units: list[str], targets: Mapping[str, Target]) -> str:
-    """Describe which units the rollout is waiting for. If some have no machine, give the reason for the first."""
+def _describe_waiting(units: list[str], targets: Mapping[str, Target], now: float) -> str:
+    """Describe which units the rollout is waiting for. Give the reason for the first that cannot start yet."""
     message = f"waiting for {_abbreviate(units)}"
-    unplaced = next((name for name in units if targets[name].unplaced), "")
-    if unplaced:
-        message += f" ({unplaced}: {targets[unplaced].reason})"
+    delayed = next((name for name in units if targets[name].unplaced or targets[name].is_slow_to_stop(now)), "")
+    if delayed:
+        message += f" ({delayed}: {targets[delayed].reason})"
     return message

@@ -61,6 +61,8 @@ class MachineRecord(Record, frozen=True):
     devices: Devices | None = None
     ingress_ports: tuple[int, ...] = ()  # where its ingress listens on all addresses, if it runs one
     lacks_emulator: bool = False  # it is known to run only the programs of its own architecture
+    engine_is_slow: bool = False  # its engine answers late, so other machines are preferred
+    engine_waited_s: float = 0.0  # how long an engine that is down had counted as slow; containers wait that much less
 
 
 class AliveRecord(Record, frozen=True):

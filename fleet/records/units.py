@@ -102,6 +102,7 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     is_done: bool = False  # this run of a job has completed, perhaps on another machine or before a reboot
     mounts: tuple[tuple[str, str], ...] = ()  # its replicated volumes, each with its name in the storage
     follows_storage: bool = False  # it outlasts the lease for as long as those accept its writes
+    awaits_stop: bool = False  # ``hold`` is about a unit that has its storage, and is stopping
 
     def __post_init__(self) -> None:
         """Placements of units with the same file share its text in memory."""
@@ -160,6 +161,8 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     began: float = 0.0  # of a job that remains after its exit, and so is not in ``runs``: when it was started
     cause: Cause | None = None  # of ``problem``, or of a start that waits for its image; hosts before 0.6.0 state none
     has_unnamed_volumes: bool = False  # its image has volumes that its file lacks, whose data only this machine keeps
+    is_overdue: bool = False  # its start takes longer than expected, and is allowed to go on
+    stop_timeout: float = 0.0  # while it stops: the seconds from its stop signal until it is killed; 0 if not known
 
     @property
     def blame(self) -> Cause:

@@ -71,6 +71,10 @@ class Candidate:
     lacks_emulator: bool = False
     #: The number of addresses that it has for containers with ``.network`` files. 0 means that no limit is known.
     addresses: int = 0
+    #: Whether its container engine answers late, so that other machines are preferred for containers.
+    engine_is_slow: bool = False
+    #: The seconds for which an engine that is down had already counted as slow.
+    engine_waited_s: float = 0.0
 
     @property
     def facts(self) -> dict[str, str]:

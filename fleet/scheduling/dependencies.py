@@ -52,6 +52,8 @@ class Hold:
 
     reason: str
     blocked: bool = False
+    #: Whether it waits for a unit that has its storage, and is stopping.
+    awaits_stop: bool = False
 
 
 def phase(wanted: UnitRecord, is_released: bool, states: Iterable[StateRecord]) -> Phase:

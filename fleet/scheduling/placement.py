@@ -178,10 +178,15 @@ def ranked(spec: UnitSpec, state: Placements) -> list[str]:
     return list(_best_first(spec, state))
 
 
+def _is_avoided(spec: UnitSpec, machine: Candidate) -> bool:
+    """Return whether a machine is a last resort for a unit, because it is flapping or its container engine is slow."""
+    return machine.flapping or (machine.engine_is_slow and spec.container is not None)
+
+
 def _best_first(spec: UnitSpec, state: Placements) -> Iterable[str]:
     """Yield the machines from the best to the worst for a unit. A machine may be yielded more than once.
 
-    Machines that have related volumes come first. Those that are flapping, or on which the unit has failed, come last.
+    Machines that have related volumes come first. Those that are avoided, or on which the unit has failed, come last.
     """
     linked = state.linked(spec)
     if linked:
@@ -193,7 +198,7 @@ def _best_first(spec: UnitSpec, state: Placements) -> Iterable[str]:
     failed = state.failed_on.get(spec.name.full, ())
     worse = []
     for machine in state.by_load():
-        if machine in failed or state.machines[machine].flapping:
+        if machine in failed or _is_avoided(spec, state.machines[machine]):
             worse.append(machine)
         else:
             yield machine
@@ -244,7 +249,7 @@ def _ranking(
 ) -> Callable[[str], tuple[bool, bool, int, int, float, int, str]]:
     """Return the sort key that orders machines from the best to the worst for a unit.
 
-    In order of importance, it prefers a machine on which the unit has not failed, that is not flapping, that meets more
+    In order of importance, it prefers a machine on which the unit has not failed, that is not avoided, that meets more
     of its affinities, whose ``Spread=`` domain has fewer of its siblings, and that has less reserved and fewer units.
     With ``Placement=pack``, the last two are reversed. ``counted`` is the result of :func:`_instances_by_domain`, if
     the caller has it.
@@ -263,7 +268,7 @@ def _ranking(
             unit_count = -unit_count
             share = -share
         siblings_nearby = instances.get(facts.get(spec.spread, ""), 0)
-        return machine in failed, candidate.flapping, -affinity, siblings_nearby, share, unit_count, machine
+        return machine in failed, _is_avoided(spec, candidate), -affinity, siblings_nearby, share, unit_count, machine
 
     return rank
 

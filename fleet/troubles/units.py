@@ -54,6 +54,8 @@ def of_state(copy: Copy, state: StateRecord, now: float) -> Trouble | None:
         )
     if state.active == "activating" and state.problem and now >= state.since + STUCK_S:
         return cannot_start(copy, state.problem, state.since)
+    if state.is_overdue:
+        return _still_starting(copy, state)
     if state.active == "active" and state.health == "failing" and not state.starting:
         remedy = "Fix the cause. If the unit does not recover automatically, restart it"
         reason = state.health_detail or "the check has not passed"
@@ -68,6 +70,17 @@ def changes_at(state: StateRecord, now: float) -> float | None:
     else:
         due = state.since + STUCK_S if state.active == "activating" and state.problem else now
     return due if due > now else None
+
+
+def _still_starting(copy: Copy, state: StateRecord) -> Trouble:
+    """Return the trouble of a Compose service that takes longer to start than its health check allows for."""
+    reason = "its post_start hook has not ended" if state.sub == "start-post" else "its health check has not passed yet"
+    if not state.pid:
+        reason = "its container has not been started yet"
+    remedy = "It is not stopped, because it may be recovering its data. To see whether it makes progress"
+    logs = argosy("unit", "logs", copy.unit)
+    found = _trouble(copy, Kind.UNIT_UNHEALTHY, "is still starting", reason, remedy, logs, state.since)
+    return replace(found, details=argosy("unit", "why", copy.unit))
 
 
 def _loops(state: StateRecord) -> bool:

@@ -16,7 +16,7 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
-from ..container import companions, reading
+from ..container import companions, compose_starts, reading
 from ..container import legacy as legacy_container
 from ..container import section as container
 from ..container.service import REFUSED_KEYS
@@ -373,6 +373,9 @@ class _Reader:
             self._complain(setting, text)
         self.warnings += [f"{self._at(setting)}: {setting.key}: {text}" for setting, text in findings.warnings]
         self.draft.notes += [f"{self._at(setting)}: {setting.key}: {text}" for setting, text in findings.notes]
+        spec = self.draft.spec
+        if spec.application and spec.container is not None and spec.type != "oneshot":
+            spec.is_compose_service = compose_starts.is_translated(spec.container, settings)
 
     def _take_unknown(self, setting: Setting) -> None:
         section, key = setting.section, setting.key

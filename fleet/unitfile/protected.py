@@ -21,7 +21,9 @@ _OPEN_OF_CONTAINER = frozenset(
     f"container.{name}" for name in "image platform pull retry retry_delay exec environment passed_variables".split()
 ) | {"description", "file_versions", "secret_versions"}
 #: What may differ between the dialects for the same lines, and gives a unit no access to anything.
-_HARMLESS = frozenset(("legacy_architecture", "legacy_environment_files", "timeout_stop_sec", "health")) | {
+_HARMLESS = frozenset(
+    "legacy_architecture legacy_environment_files timeout_stop_sec health is_compose_service".split()
+) | {
     f"container.{name}"
     for name in (
         "has_own_environment has_full_scratch late_keys options stop_timeout memory memory_and_swap cpu_shares ulimits "

@@ -19,6 +19,7 @@ from typing import Any, TypeVar
 
 from fleet.service import Exit
 from fleet.sessions import Execute
+from fleet.workloads import ENGINE_HUNG_S
 from kernel.unix_http import UnixConnection
 
 T = TypeVar("T")
@@ -223,7 +224,7 @@ class Engine:
 
     def _get_locally(self, path: str, required_key: str) -> dict[str, Any]:
         """Ask a local engine without the library, which takes long to load."""
-        connection = UnixConnection(self.base_url.removeprefix("unix://"))
+        connection = UnixConnection(self.base_url.removeprefix("unix://"), ENGINE_HUNG_S)
         try:
             connection.request("GET", path)
             answer: dict[str, Any] = json.loads(connection.getresponse().read())

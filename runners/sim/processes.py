@@ -16,6 +16,7 @@ from fleet.records.machines import Devices
 from fleet.unitfile.secrets import Secret
 from fleet.unitfile.spec import Condition
 from fleet.workloads import (
+    ENGINE_HUNG_S,
     Containers,
     Credentials,
     Empty,
@@ -184,6 +185,10 @@ class Workloads:
         self.guard = SimGuard(machine, self._refused, lambda: self.world.now < self.stop_at)
         #: whether the container engine answers
         self.has_engine = True
+        #: the seconds that it takes to state its version, or to refuse that
+        self.engine_delay_s = 0.001
+        #: the seconds that workloads take to exit after a signal other than SIGKILL, besides a random moment
+        self.stop_s = 0.0
         #: whether processes wait for a device in the kernel, so that no signal ends them
         self.are_hung = False
         #: the volumes that every image declares
@@ -349,6 +354,8 @@ class SimHandle(Handle):
         shim.note_signal()
         delay = 0.001 if number == 9 else self._owner.machine.world.random.random() * 0.3
         main = shim.main
+        if number != 9 and main is not None:
+            delay += shim.workloads.stop_s
 
         def arrive() -> None:
             if (
@@ -539,7 +546,10 @@ class SimContainers(SimRunner, Containers):
         self.machine.later(IMAGE_S, lambda: done(why if source.image.endswith(":missing") else ""))
 
     def find_version(self, done: Callable[[str], None]) -> None:
-        self.machine.later(0.001, lambda: done("28.0.0" if self.workloads.has_engine else ""))
+        delay_s = min(self.workloads.engine_delay_s, ENGINE_HUNG_S)
+        self.machine.later(
+            delay_s, lambda: done("28.0.0" if self.workloads.has_engine and delay_s < ENGINE_HUNG_S else "")
+        )
 
     def find_devices(self, done: Callable[[Devices | None], None]) -> None:
         """Nothing is known about them."""

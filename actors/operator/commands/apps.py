@@ -283,7 +283,7 @@ def _services(fleet: FleetMirror, name: str, record: AppRecord) -> list[ServiceR
         down += unseen
         if deployment is not None and unit in newest.changes:
             if stage := _stage(unit, newest.changes[unit], deployment, one, part):
-                state, detail = stage, _about_stage(unit, stage, deployment, one, part)
+                state, detail = stage, _about_stage(unit, stage, deployment, one, part, fleet.wall())
         state = "unknown" if fleet.is_outdated else state
         cause = _cause(one, down) if state in ("failed", "degraded") else None
         found.append(ServiceRow(unit, state, len(units), len(units) - len(down), detail, cause))
@@ -337,7 +337,7 @@ def _stage(unit: str, change: Change, deployment: Deployment, seen: Seen, part: 
     return "" if stage in (Stage.UP, Stage.DONE) else "updating" if is_update else "starting"
 
 
-def _about_stage(unit: str, stage: str, deployment: Deployment, seen: Seen, part: Part) -> str:
+def _about_stage(unit: str, stage: str, deployment: Deployment, seen: Seen, part: Part, now: float) -> str:
     """What a part is waiting for; the ordinary steps of a start are not worth a word."""
     if stage == "waiting" and deployment.restores:
         return "for its data; 'argosy volume list' shows how far that is"
@@ -350,7 +350,7 @@ def _about_stage(unit: str, stage: str, deployment: Deployment, seen: Seen, part
     if stage == "rolling-back" and part.is_job and any(run.is_starting for run in seen.runs.values()):
         return "the job is not interrupted; 'argosy app rollback' stops it"
     for name, run in seen.runs.items() if stage in ("starting", "updating") else ():
-        if (run.is_ailing or run.is_held) and run.is_launched:
+        if (run.is_ailing or run.is_held or run.state.is_slow_to_stop(now)) and run.is_launched:
             return run.state.reason if name == unit else f"{name}: {run.state.reason}"
     return seen.active.reason if seen.active is not None else ""
 

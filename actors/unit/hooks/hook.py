@@ -90,6 +90,9 @@ class Hook:
         or invalid.
         """
 
+    def resume(self, spec: UnitSpec) -> None:
+        """Get ready for an automatic restart of a run that an earlier incarnation of the manager may have prepared."""
+
     def clean_up(self, spec: UnitSpec, is_restarting: bool) -> None:
         """Release the resource after a run. ``is_restarting`` says that an automatic restart follows.
 

@@ -85,6 +85,11 @@ class HookRunner:
         for hook in self.hooks:
             hook.adopt(notes)
 
+    def resume(self, spec: UnitSpec) -> None:
+        """Tell the unit's hooks that a run was adopted, and goes on."""
+        for hook in self._hooks_of(spec):
+            hook.resume(spec)
+
     def clean_up(self, spec: UnitSpec, is_restarting: bool) -> None:
         """Clean up every hook, even an unprepared one, since an earlier incarnation of the manager may have prepared
         it.

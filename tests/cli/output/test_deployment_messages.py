@@ -27,3 +27,12 @@ def test_only_a_service_without_an_init_process_is_advised_to_add_one(monkeypatc
     command = click.Command("follow", callback=lambda: progress.follow(ClientSession(), "shop", 3, is_quiet=True))
     said = CliRunner().invoke(command, catch_exceptions=False).stderr
     assert "stop_grace_period" in said and ("init: true" in said) != has_init
+
+
+@pytest.mark.parametrize(("since_s", "is_warned"), [(330.0, False), (597.0, True)])
+def test_a_kill_is_announced_only_near_the_end_of_the_grace_period(monkeypatch, since_s, is_warned):
+    instance = {"unit": "shop-web.service", "sub": "stop-sigterm", "since_s": since_s}
+    text = "[Container]\nImage=r.test/web:1\nStopTimeout=600\n"
+    answer_with(monkeypatch, {"unit.cat": text}, "app.status", iter([status(ended=2.0) | {"instances": [instance]}]))
+    command = click.Command("follow", callback=lambda: progress.follow(ClientSession(), "shop", 3, is_quiet=True))
+    assert ("will be killed" in CliRunner().invoke(command, catch_exceptions=False).stderr) == is_warned
