@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from .service_types import Exit
+from .service_types import UNHEALTHY, Exit
 from .unitfile.spec import UnitSpec
 
 
@@ -12,8 +12,10 @@ def should_restart(spec: UnitSpec, result: str, last_exit: Exit | None) -> bool:
     """Return whether a run that has ended with ``result`` is followed by a restart.
 
     ``RestartPreventExitStatus=`` and ``RestartForceExitStatus=`` take precedence over ``Restart=``. A run that
-    ``ExecCondition=`` has skipped is never repeated.
+    ``ExecCondition=`` has skipped is never repeated, and one that was ended to heal it always is.
     """
+    if result == UNHEALTHY:
+        return True
     if result == "exec-condition":
         return False
     if last_exit is not None and last_exit.matches(spec.restart_prevent_exit_status):

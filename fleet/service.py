@@ -17,6 +17,7 @@ from .service_types import (
     FINAL,
     SIGNALLED,
     TRANSITIONS,
+    UNHEALTHY,
     Action,
     Arm,
     Changed,
@@ -36,6 +37,8 @@ __all__ = ["Exit", "Service", "seconds_of"]
 _UP = (Sub.START_POST, Sub.RUNNING, Sub.RELOAD)
 #: The seconds to wait for processes to exit after SIGKILL.
 _KILLED_S = 10.0
+#: The seconds for which a container must have run for Docker to restart it without a back-off.
+_STABLE_S = 10.0
 #: The attribute of ``UnitSpec`` that lists the commands of each sub-state.
 _COMMANDS = {
     Sub.CONDITION: "exec_condition",
@@ -196,6 +199,16 @@ class Service:
         self.must_restart = True
         self._restarting = True
         return self.end()
+
+    def heal(self) -> list[Action]:
+        """Stop an unhealthy service gracefully, and start it again regardless of ``Restart=`` and the start limit."""
+        self._fail(UNHEALTHY)
+        return self.end()
+
+    def ran_for(self, seconds: float) -> None:
+        """Take the length of a run that is ending. As in Docker, a long one resets a Compose service's back-off."""
+        if self.spec.is_compose_service and seconds >= _STABLE_S:
+            self._auto_restarts = 0
 
     def reload(self) -> list[Action]:
         """Run ExecReload= in a running service, or send its reload signal."""
@@ -404,7 +417,7 @@ class Service:
     def _begin(self, now: float) -> list[Action]:
         """Begin a new run, or fail if the service has been started too often within ``StartLimitIntervalSec=``."""
         spec = self.spec
-        if spec.start_limit_interval_sec and spec.start_limit_burst:
+        if spec.start_limit_interval_sec and spec.start_limit_burst and self.result != UNHEALTHY:
             self._starts = [
                 started_at for started_at in self._starts if now - started_at < spec.start_limit_interval_sec
             ]

@@ -12,6 +12,9 @@ from typing import TypeAlias
 
 from .unitfile.spec import ExecCommand, UnitSpec
 
+#: The result of a run that ``HealthOnFailure=heal`` has ended. All other results are systemd's.
+UNHEALTHY = "unhealthy"
+
 
 class Sub(StrEnum):
     """systemd's SUB column for services."""

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from fleet import workloads
 from fleet.causes import Cause
+from fleet.healing import HEAL
 from fleet.recovery import Found, is_start, recover
 from fleet.service import Service
 from fleet.service_types import Action, Arm, Changed, Disarm, Exit, Extend, FindMain, Kill, Run, Sub
@@ -20,6 +21,7 @@ from kernel.actor import Timer
 from .commands import Commands
 from .context import UnitContext
 from .drivers import driver_of
+from .healer import Healer
 from .health import Health
 from .hooks.runner import HookRunner
 from .hooks.table import HOOKS
@@ -70,6 +72,7 @@ class Executor:
         )
         self.sessions = Sessions(turns, ports.rng, workload.end_session)
         self._health = Health(turns, ports, self.commands, self.report)
+        self._healer = Healer(context, self._heal)
         self.status = Status(context, self._health)
         self._main_search = MainProcessSearch(turns, workload, self.status, lambda: self.service)
         self._timers = ServiceTimers(turns, self._on_timer, ports.paused_within)
@@ -158,6 +161,8 @@ class Executor:
                 self.status.set_problem(event.error, event.cause)
                 self._on_exit(event.main, lambda service: service.ended(event.step, event.main, Exit(code=event.code)))
             case workloads.Ended():
+                if event.main and self.service is not None:
+                    self.service.ran_for(self._ports.clock.wall() - self._workload.notes.began)
                 self.was_fenced = self.was_fenced or event.fenced
                 self._on_exit(event.main, lambda service: service.ended(event.step, event.main, event.exit, event.left))
             case workloads.Empty():
@@ -224,6 +229,15 @@ class Executor:
         if ends_run and event.status == "unhealthy" and service.is_up:
             self._health.fatal = self._health.detail
         self.act(driver_of(service.spec).on_health(service, event.status, self._workload))
+        if container_spec is not None and container_spec.health_on_failure == HEAL:
+            self._healer.on_check(event.status)
+
+    def _heal(self) -> None:
+        """Replace the unhealthy container, unless it is ending anyway."""
+        service = self.service
+        if service is not None and service.wanted and service.main_running and service.active != "deactivating":
+            self._health.fatal = self._health.detail
+            self.act(service.heal())
 
     def _on_started(self, event: workloads.Started) -> None:
         self._workload.empty = False
@@ -370,6 +384,8 @@ class Executor:
         is_restarting = service.sub is Sub.AUTO_RESTART
         if service.active == "activating" and not is_restarting:
             self._health.fatal = ""
+        if service.is_idle or is_restarting:
+            self._healer.cancel()
         if (service.is_idle or is_restarting) and workload.link is Link.UP:
             self.hooks.clean_up(service.spec, is_restarting)
         if service.sub is not Sub.START_POST:  # The engine may already have reported the health of this run.

@@ -37,6 +37,8 @@ def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
     text = "Create routes from Traefik labels, or remove the routes that were created from them."
     command = click.option("--adopt-routes/--no-adopt-routes", default=None, help=text)(command)
     for flag, name, metavar, text in (
+        ("--no-heal", "unhealed", "SERVICE", "Undo --heal for a service."),
+        ("--heal", "healed", "SERVICE", "Replace a service's container when it becomes unhealthy, from now on."),
         ("--no-omit", "included", "SERVICE", "Run a service again that --omit has left out."),
         ("--omit", "omitted", "SERVICE", "Leave out a service, such as Traefik, in this and later deployments."),
         ("--no-route", "removed_routes", "ROUTE", "Remove a route that --route has stored."),
@@ -120,7 +122,7 @@ def pop_adopt_options(choices: dict[str, Any]) -> AdoptOptions:
 def pop_stored_choices(choices: dict[str, Any]) -> Changes:
     """Remove the options whose effect is stored with the application from a command's arguments, and return them.
 
-    These are ``--route``, ``--omit`` and their opposites. Exit with an error if two concern the same route or service.
+    These are ``--route``, ``--omit``, ``--heal`` and their opposites. Exit with an error if two contradict each other.
     """
     from fleet.apps import stored_routes
     from fleet.apps.choices import Changes, Choice, ChoiceKey, Kind
@@ -135,6 +137,8 @@ def pop_stored_choices(choices: dict[str, Any]) -> Changes:
     removed += map(stored_routes.key_of, choices.pop("removed_routes", ()))
     added += (Choice(Kind.OMISSION, service) for service in choices.pop("omitted", ()))
     removed += ((Kind.OMISSION.value, service) for service in choices.pop("included", ()))
+    added += (Choice(Kind.HEALING, service) for service in choices.pop("healed", ()))
+    removed += ((Kind.HEALING.value, service) for service in choices.pop("unhealed", ()))
     keys = [*(choice.key for choice in set(added)), *set(removed)]
     for kind, subject in {key for key in keys if keys.count(key) > 1}:
         die(f"two options concern the {kind} {subject}; give only one", USAGE)

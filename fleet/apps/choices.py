@@ -26,13 +26,14 @@ class Kind(StrEnum):
     ROUTE = "route"
     OMISSION = "omission"
     NETWORK = "network"
+    HEALING = "healing"
 
 
 class Choice(Struct, frozen=True, order=True):
     """One choice, in the names of the Compose file.  Its kind may be one that only a later version knows."""
 
     kind: str
-    subject: str  # the name of a route, of a service that is left out, or of an external network
+    subject: str  # the name of a route, of a service that is left out or heals, or of an external network
     service: str = ""
     value: str = ""
 

@@ -194,6 +194,6 @@ def _signs_of_compose(services: Mapping[str, Service]) -> Iterator[str]:
             "build": service.build and not service.image,
             "container_name": service.container_name,
             "depends_on": any(one.condition != "service_started" for one in service.depends_on.values()),
-            EXTENSION: service.extension != Extension(route=service.extension.route),
+            EXTENSION: service.extension != Extension(route=service.extension.route, heal=service.extension.heal),
         }
         yield from (f"{key} in {name}" for key, is_set in keys.items() if is_set)

@@ -70,7 +70,7 @@ def _span(seconds: float) -> str:
 
 
 def _is_checked(health: Health | None) -> bool:
-    return health is not None and not health.disable and health.test[:1] != ["NONE"]
+    return health is not None and not health.is_disabled
 
 
 def _dependencies(context: Context, unit: Unit, awaited: Collection[str]) -> None:

@@ -21,6 +21,7 @@ class Extension(Struct):
     lost_after: str | int = ""
     timeout: str | int = ""  # of a job's run
     max_unavailable: int = 0
+    heal: bool | None = None  # None: the kind of the file decides
 
 
 class Grant(Struct):
@@ -71,6 +72,11 @@ class Health(Struct):
     timeout: str = ""
     start_period: str = ""
     retries: int = 0
+
+    @property
+    def is_disabled(self) -> bool:
+        """Whether it switches off the image's check, too."""
+        return self.disable or self.test[:1] == ["NONE"]
 
 
 class DeviceReservation(Struct):

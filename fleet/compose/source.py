@@ -168,6 +168,8 @@ def _check_types(name: str, service: dict[str, object], report: Report) -> None:
     if isinstance(extension, dict):
         if not isinstance(extension.get("schedule", ""), str):
             report.refuse(("services", name, EXTENSION), "expected a quoted string, like schedule: '30 3 * * *'")
+        if str(extension.get("heal", True)).lower() not in ("true", "false"):
+            report.refuse(("services", name, EXTENSION), "expected 'heal: true' or 'heal: false'")
         dump = extension.get("dump", [])
         if not all(
             isinstance(one, str)

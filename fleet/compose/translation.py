@@ -12,8 +12,10 @@ from . import (
     confinement,
     contents,
     dumps,
+    healing,
     hooks,
     images,
+    kinds,
     lifecycle,
     omissions,
     placement,
@@ -79,6 +81,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         hooks.translate(context, unit, hider, unit.name in awaited)
         schedules.translate(context, unit)
         confinement.translate(context, unit)
+    healing.translate(context, reading.kind == kinds.STACK)
     networks.forget_unused()
     if given.is_since("0.4.0"):
         images.tag_bases(context)

@@ -333,7 +333,9 @@ KEYS: dict[str, Parser] = {
     "HealthTimeout": _health("health_timeout", finite),
     "HealthRetries": _health("health_retries", values.between(1, 1000)),
     "HealthStartPeriod": _health("health_start_period", finite, zero=True),
-    "HealthOnFailure": _choice("health_on_failure", ("none", "kill", "restart", "stop")),
+    since("0.7.0", "HealthOnFailure", lambda value: "heal" in value.lower()): _choice(
+        "health_on_failure", ("none", "kill", "restart", "stop", "heal")
+    ),
     "Notify": _notify,
     "Pull": _choice("pull", ("missing", "always", "never", "newer")),
     "Retry": _parsed("retry", values.between(0, 100)),

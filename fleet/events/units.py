@@ -22,6 +22,7 @@ _ASKED = {
 _RESULTS = {
     "oom-kill": "killed for memory",
     "timeout": "timed out",
+    "unhealthy": "its health check failed",
     "watchdog": "its watchdog expired",
     "resources": "could not be started",
     "protocol": "ended before it was ready",

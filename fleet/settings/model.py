@@ -212,6 +212,7 @@ class AppSettings(_Section, frozen=True):
     backup: BackupSettings | None = None
     verify: DrillSettings | None = None
     updates: UpdateSettings | None = None
+    heal: _Texts | None = None
 
 
 class Settings(_Section, frozen=True):

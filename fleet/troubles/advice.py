@@ -248,6 +248,18 @@ def no_health_check(unit: str, app: str) -> Problem:
     )
 
 
+def no_healing(unit: str, app: str, service: str) -> Problem:
+    """Return the advice for a Compose service that is unhealthy, and that nothing will replace."""
+    return Problem(
+        check=Check.HEALTH_CHECKS,
+        id=f"no-healing/{unit}",
+        summary=f"{unit} is not replaced when it becomes unhealthy",
+        reason="if it hangs, it stays down until somebody restarts it",
+        remedy="If a restart cures it, add 'x-argosy: {heal: true}' to its Compose service, or deploy with --heal",
+        fix=argosy("app", "deploy", "PATH", "--name", app, "--heal", service),
+    )
+
+
 def no_memory_limit(units: Sequence[str], app: str) -> Problem:
     """Services can take the memory of the storage's servers; ``app``: that of the first."""
     return Problem(

@@ -79,6 +79,8 @@ class AppPlanner:
             return
         if self._changes_omissions(wanted):
             planner.postpone("omitted services change only with a deployment", self._deployment(wanted))
+        elif wanted.heal is not None and set(wanted.heal) != set(current.heal or ()):
+            planner.postpone("healing changes only with a deployment", self._deployment(wanted))
         if wanted.keep_releases is not None and (changes := differences(current, wanted, "keep_releases")):
             command = app_verbs.KEEP(name, wanted.keep_releases)
             if wanted.keep_releases < (current.keep_releases or 0):
@@ -103,17 +105,21 @@ class AppPlanner:
         return wanted.omit is not None and set(wanted.omit) != set(self._current.omit or ())
 
     def _deployment(self, wanted: model.AppSettings) -> str:
-        """Return the command that would store the wanted routes and omissions."""
+        """Return the command that would store the wanted routes, omissions and healing."""
         options = []
         if wanted.routes is not None:
             old, new = routes_of(self._current.routes or ()), routes_of(wanted.routes)
             added = (choice for subject, choice in new.items() if old.get(subject) != choice)
             options += [("--route", f"{choice.service}={choice.value}") for choice in added]
             options += [("--no-route", subject) for subject in sorted(old.keys() - new.keys())]
-        if wanted.omit is not None:
-            omitted = set(self._current.omit or ())
-            options += [("--omit", service) for service in wanted.omit if service not in omitted]
-            options += [("--no-omit", service) for service in sorted(omitted.difference(wanted.omit))]
+        for flag, services, stored in (
+            ("omit", wanted.omit, self._current.omit),
+            ("heal", wanted.heal, self._current.heal),
+        ):
+            if services is not None:
+                present = set(stored or ())
+                options += [(f"--{flag}", service) for service in services if service not in present]
+                options += [(f"--no-{flag}", service) for service in sorted(present.difference(services))]
         return argosy("app", "deploy", "PATH", "--name", self._name, *(word for option in options for word in option))
 
     async def _plan_volume(self, name: str, wanted: model.VolumeSettings, has_storage: bool, local: set[str]) -> None:

@@ -1,0 +1,25 @@
+"""Finds the unhealthy Compose services that healing would replace."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from fleet.troubles import advice
+from fleet.troubles.report import Problem
+from fleet.troubles.trouble import Kind, Trouble
+
+from ..fleet_mirror import FleetMirror
+
+
+def problems(fleet: FleetMirror, troubles: Iterable[Trouble]) -> Iterator[Problem]:
+    """Recommend ``--heal`` for each Compose service that has started, fails its health check, and is left running."""
+    for trouble in troubles:
+        if trouble.kind is not Kind.UNIT_UNHEALTHY or fleet.unit(trouble.unit) is None:
+            continue
+        spec = fleet.stored_units().spec(trouble.unit)
+        if spec is None or spec.container is None or not spec.is_compose_service:
+            continue
+        has_started = any(state.active == "active" for state in fleet.states_of(trouble.unit).values())
+        if has_started and spec.container.health_on_failure == "none":
+            service = spec.name.prefix.removeprefix(f"{spec.application}-")
+            yield advice.no_healing(trouble.name, spec.application, service)

@@ -1,0 +1,88 @@
+"""A service that heals is replaced when it hangs, but never while it may be recovering."""
+
+from __future__ import annotations
+
+import pytest
+
+from .test_depends_on import CHECKED, HEALTHY, Composed
+from .test_slowness import delay_stops, report_health, single
+
+__all__ = ["single"]
+
+HEALS = CHECKED | {"x-argosy": {"heal": True}}
+
+
+def seconds_to_heal(shop: Composed) -> float:
+    """Let web hang, and return the seconds until its next container starts."""
+    began = shop.world.now
+    shop.started.clear()
+    report_health(shop, "web", "unhealthy")
+    shop.stage.wait(lambda: shop.started, 100)
+    seconds = shop.world.now - began
+    shop.world.run(2)
+    return seconds
+
+
+@pytest.mark.parametrize("restart", ["no", "on-failure:1"])
+def test_it_always_starts_again_and_backs_off(single: Composed, restart: str) -> None:
+    assert not single.up({"web": HEALS | {"restart": restart}})
+    assert [seconds_to_heal(single) for _ in range(3)] == pytest.approx([0, 15, 30], abs=1)
+    assert "restart-loop/shop-web.service" in [problem["id"] for problem in single.fleet.do("doctor")["problems"]]
+
+
+def test_it_gets_its_grace_period(single: Composed) -> None:
+    assert not single.up({"web": HEALS | {"stop_grace_period": "20s"}})
+    delay_stops(single, 1000)
+    assert seconds_to_heal(single) == pytest.approx(20, abs=1)
+
+
+def test_a_container_that_has_not_passed_its_check_is_left_alone(single: Composed) -> None:
+    assert not single.up({"web": HEALS})
+    single.check_s = 60
+    seconds_to_heal(single)
+    report_health(single, "web", "unhealthy")
+    single.world.run(70)
+    assert single.started == ["web", "web healthy"]
+
+
+def test_one_that_recovers_during_the_back_off_is_left_alone(single: Composed) -> None:
+    assert not single.up({"web": HEALS})
+    seconds_to_heal(single)
+    for status in ("unhealthy", "healthy"):
+        report_health(single, "web", status)
+        single.world.run(10)
+    assert single.started == ["web", "web healthy"]
+
+
+def test_healing_outlasts_restarts_of_the_host(single: Composed) -> None:
+    def restart_host() -> None:
+        single.fleet.stop_host(single.fleet.machines[0])
+        single.fleet.machines[0].start()
+        single.world.run(5)
+
+    assert not single.up({"web": HEALS | {"restart": "no"}, "proxy": {"depends_on": {"web": HEALTHY}}})
+    single.started.clear()
+    delay_stops(single, 8)
+    restart_host()
+    report_health(single, "web", "unhealthy")
+    single.world.run(1)
+    restart_host()
+    single.stage.wait(lambda: single.started == ["web", "web healthy"])
+
+
+def test_without_healing_the_doctor_names_the_option(single: Composed) -> None:
+    assert not single.up({"web": CHECKED})
+    single.started.clear()
+    report_health(single, "web", "unhealthy")
+    single.world.run(20)
+    fixes = {problem["id"]: problem["fix"] for problem in single.fleet.do("doctor")["problems"]}
+    assert fixes["no-healing/shop-web.service"] == "argosy app deploy PATH --name shop --heal web"
+    assert not single.started
+
+
+def test_rare_crashes_do_not_add_up_to_a_back_off(single: Composed) -> None:
+    assert not single.up({"web": CHECKED})
+    for _ in range(6):
+        single.world.run(11)
+        single.stage.end("shop-web")
+        single.stage.wait(single.running, 0.5)
