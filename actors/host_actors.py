@@ -36,6 +36,7 @@ from .ingress.floating_address import FloatingAddress
 from .ingress.floating_peers import FloatingPeers
 from .ingress.ingress import Ingress
 from .ingress.messages import FLOATING_ADDRESS, INGRESS
+from .ingress.prober import IngressProber
 from .ingress.record_keeper import RecordKeeper
 from .ingress.route_keeper import RouteKeeper
 from .leader.clones import Clones
@@ -178,6 +179,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
         steering = identity.id, environment.cluster, ports.providers, ports, raft, router
         system.spawn(AddressKeeper, *steering, name="address-keeper", limit=LIMIT)
         system.spawn(RecordKeeper, *steering, name="record-keeper", limit=LIMIT)
+        system.spawn(IngressProber, *steering, name="ingress-prober", limit=LIMIT)
     system.spawn(ServiceRecords, ports, raft, name="service-records", limit=LIMIT)
     if ports.issuer is not None:
         system.spawn(CertificateManager, ports, raft, environment.cluster, name="certificates", limit=LIMIT)

@@ -20,7 +20,6 @@ from msgspec.structs import replace
 
 from brain import commands, locks
 from brain.store import Item
-from fleet.cluster.stalls import STALLS
 from fleet.records import LOCKS, MACHINES, MachineRecord, key_of, name_in
 from kernel.actor import Timer, handles
 from kernel.mailbox import Promise
@@ -30,6 +29,7 @@ from .ports import Ports
 from .replica.messages import NO_LEADER, TIMED_OUT, LeaderChanged, Query, Range, ReplicaError, ReplicaStatus, Status
 from .replica.state import Replica
 from .store_client import StoreClient
+from .stored_verdicts import verdict_on
 
 logger = logging.getLogger("argosy.locks")
 
@@ -311,8 +311,10 @@ class LockManager(StoreClient):
         if not isinstance(replica, Replica):
             return False
         item = replica.store.live.get(key_of(MACHINES, machine))
-        is_stalled = key_of(STALLS, machine) in replica.store.live
-        return is_stalled or (item is not None and MachineRecord.load(item.value).cannot_write)
+        if item is None:
+            return False
+        verdict = verdict_on(machine, MachineRecord.load(item.value), lambda _, key: replica.store.live.get(key))
+        return verdict.is_stalled or verdict.cannot_write
 
     # -- waiting ---------------------------------------------------------------------------------
 

@@ -20,6 +20,8 @@ class ProblemCode(StrEnum):
     ENGINE_FIREWALL_UNSUPPORTED = "engine firewall unsupported"
     ENGINE_RULES_LOST = "engine rules lost"
     HOST_STALLED = "host stalled"
+    INGRESS_OUTDATED = "ingress outdated"
+    INGRESS_SILENT = "ingress silent"
     STORAGE_UNREACHABLE = "storage unreachable"
     STORE_DAMAGED = "store damaged"
     STORE_FULL = "store full"

@@ -62,6 +62,7 @@ def machine_identity(
         supervisor=supervisor,
         slot=slots.running if slots else "",
         system=running_hash(kernel_command_line()) if config.efi else image.manifest,
+        ingress_http=config.ingress_http,
         trial_from=os.environ.get("ARGOSY_TRIAL_FROM", ""),  # set by cli/provision/trial.sh
     )
 

@@ -21,7 +21,7 @@ from brain.commands import Operation
 from brain.store import Item
 from fleet.ingress.proxy import Done
 from fleet.steering import election as rules
-from fleet.steering.ports import Account, Assignment, Obstacle, Server, SteeringError
+from fleet.steering.ports import Account, Assignment, Obstacle, RateLimited, Server, SteeringError
 from fleet.steering.records import (
     ELECTION,
     HOLDER,
@@ -195,11 +195,19 @@ class AddressKeeper(SteeringActor):
             self._note(plan, problem=str(error))
         if error.cause is Obstacle.REFUSED:
             self._action = ("", 0.0)
-            plan.refusals += 1
-            if plan.refusals >= FAILURES_REPORTED and self._holder.is_moving:
-                self._avoided[plan.chosen] = self.now() + _AVOIDED_S
-                self.wake()
+            self._count_refusal(plan)
         return _DENIED_S if error.cause is Obstacle.DENIED else min(2.0 ** min(plan.failures - 1, 10), _RETRY_S_MAX)
+
+    def _count_refusal(self, plan: _Plan) -> None:
+        """Pass the chosen machine over once several moves to it have failed."""
+        plan.refusals += 1
+        if plan is not self._plan or plan.refusals < FAILURES_REPORTED or not self._holder.is_moving:
+            return
+        if plan.refusals >= 2 * FAILURES_REPORTED and self._avoided:
+            # All machines have failed.  The one that did so first may be free by now.
+            del self._avoided[min(self._avoided, key=self._avoided.__getitem__)]
+        self._avoided[plan.chosen] = self.now() + _AVOIDED_S
+        self.wake()
 
     def _succeed(self, plan: _Plan) -> None:
         plan.failures = plan.refusals = 0
@@ -245,7 +253,7 @@ class AddressKeeper(SteeringActor):
         self._note(plan, arrived=rules.location(self._holder, found), released_by=rules.servers_with(found))
         server = self._holder.servers.get(plan.chosen)
         if server and (astray := [assignment for assignment in found if assignment.server != server]):
-            action = await self._request(plan, partial(api.assign, account, astray[0], server), is_change=True)
+            action = await self._assign(plan, account, astray[0], server)
             self._note(plan)
             self._action = (action, self.now() + _ACTION_S)
             return _MOVING_S
@@ -253,6 +261,16 @@ class AddressKeeper(SteeringActor):
             await self._survey(plan, account, found)
         self._succeed(plan)
         return _ALERT_S if self.now() < plan.began + _LATE_S else _IDLE_S
+
+    async def _assign(self, plan: _Plan, account: Account, assignment: Assignment, server: str) -> str:
+        """Begin a move.  The provider has just answered a read, so a failure may be that server's, such as a lock."""
+        try:
+            begin = partial(self._providers.assign, account, assignment, server)
+            return str(await self._request(plan, begin, is_change=True))
+        except SteeringError as error:
+            if error.cause is Obstacle.UNAVAILABLE and not isinstance(error, RateLimited):
+                self._count_refusal(plan)
+            raise
 
     async def _survey(self, plan: _Plan, account: Account | None, found: Sequence[Assignment] = ()) -> None:
         """Find the server of each healthy machine.  Without a provider's account, a machine stands for itself."""

@@ -5,11 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from fleet.ingress.request_log import Search
+from fleet.problem_codes import ProblemCode
 
 #: The paths of the actors of HAProxy and keepalived on their host.
 INGRESS, FLOATING_ADDRESS = "ingress", "floating-address"
 #: What the problem of a machine begins with whose HAProxy serves an earlier state.
-OUTDATED = "ingress outdated: "
+OUTDATED = f"{ProblemCode.INGRESS_OUTDATED}: "
 
 
 @dataclass(frozen=True, slots=True)

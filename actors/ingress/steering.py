@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from ipaddress import ip_address
+from typing import ClassVar
 
 import msgspec
 
-from brain.store import Item
 from fleet.cluster.keyring import SecretError
 from fleet.ingress.floating import PEERS_MAX
 from fleet.ingress.records import CONFIG, SERVING, IngressConfig
@@ -28,6 +28,7 @@ from ..ports import Ports
 from ..replica.messages import Range
 from ..secret_keys import Decrypt
 from ..store_client import StoreClient
+from ..stored_verdicts import EVIDENCE, Find, verdict_on
 
 #: Seconds for a machine to list its addresses, for a read of the store, and for decrypting a secret.
 _INSPECT_S = 5.0
@@ -41,9 +42,7 @@ _PROBLEM_CHARS_MAX = 300
 FAILURES_REPORTED = 3
 
 
-def candidates_of(
-    serving: Iterable[bytes], config: IngressConfig, find: Callable[[bytes, bytes], Item | None]
-) -> dict[str, Candidate]:
+def candidates_of(serving: Iterable[bytes], config: IngressConfig, find: Find) -> dict[str, Candidate]:
     """The first machines whose ingress serves.  ``find`` gets an item by its prefix and its key."""
     found: dict[str, Candidate] = {}
     for key in sorted(serving):
@@ -55,8 +54,10 @@ def candidates_of(
         stored = find(ORDERS, key_of(ORDERS, machine))
         orders = Orders.load(stored.value) if stored is not None else Orders()
         metadata = orders.merged(record.metadata)
-        is_leaving = orders.drain is not None or record.shuts_down or not is_selected(config, metadata)
-        found[machine] = Candidate(record.name, is_leaving or is_older(record.argosy, STEERS_VISITORS), metadata)
+        verdict = verdict_on(machine, record, find)
+        is_leaving = verdict.is_draining or verdict.shuts_down or not is_selected(config, metadata)
+        is_downgraded = is_older(record.argosy, STEERS_VISITORS)
+        found[machine] = Candidate(record.name, is_leaving or is_downgraded, metadata, verdict)
         if len(found) == PEERS_MAX:
             break
     return found
@@ -101,7 +102,7 @@ def _control(actor: StoreClient, router: Router, here: str, machine: str) -> obj
 class SteeringActor(LeaderActor):
     """The base of the leader's actors that act on the health of the ingress machines."""
 
-    WHILE_BUSY = (CONFIG, SERVING, MACHINES, ORDERS)
+    WHILE_BUSY: ClassVar[tuple[bytes, ...]] = (CONFIG, SERVING, *EVIDENCE)
     gather_s = 0.05
 
     def __init__(
@@ -127,4 +128,7 @@ class SteeringActor(LeaderActor):
         return _control(self, self._router, self._machine, machine)
 
     async def _inspect(self, machines: Iterable[str], election: Election | None) -> Mapping[str, Inspection]:
-        return await inspect_all(self, self._router, self._machine, machines, election)
+        """Ask these machines about themselves, except for stalled ones, which would only delay a failover."""
+        stalled = {machine for machine, candidate in self._candidates().items() if candidate.verdict.is_stalled}
+        asked = [machine for machine in machines if machine not in stalled]
+        return await inspect_all(self, self._router, self._machine, asked, election)

@@ -9,7 +9,6 @@ from sys import intern
 from brain.store import Item
 from fleet.apps.records import APPS, AppRecord
 from fleet.cluster.leases import LEASE_S
-from fleet.cluster.stalls import STALLS
 from fleet.network.attachments import ADDRESSES_MAX
 from fleet.records import (
     ALIVE,
@@ -35,6 +34,8 @@ from fleet.scheduling.placement import Candidate, Placements
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.unitfile.spec import UnitSpec
 from kernel.host_port import host_of, is_loopback
+
+from ..stored_verdicts import verdict_on
 
 #: Why units left machines, where that matters for later decisions.
 LOST, FAILED_THERE = "its machine was lost", "it failed there"
@@ -113,6 +114,7 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
     """A machine as the placement rules see it."""
     about = MachineRecord.load(items(MACHINES)[key_of(MACHINES, machine)].value)
     order = orders(items(ORDERS).get(key_of(ORDERS, machine)))
+    verdict = verdict_on(machine, about, lambda prefix, key: items(prefix).get(key))
     return Candidate(
         machine,
         about.name,
@@ -124,17 +126,17 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         about.supervisor,
         about.cpus,
         about.memory,
-        order.drain is not None,
+        verdict.is_draining,
         is_flapping,
-        about.cannot_write,
+        verdict.cannot_write,
         order.drain.since if order.drain is not None else 0.0,
         order.drain.deadline if order.drain is not None else 0.0,
         about.network,
         devices=about.devices,
         has_store=about.role != "agent",
-        shuts_down=about.shuts_down,
+        shuts_down=verdict.shuts_down,
         cannot_mount=about.cannot_mount if about.cannot_mount is not None else "its version of Argosy is too old",
-        is_stalled=key_of(STALLS, machine) in items(STALLS),
+        is_stalled=verdict.is_stalled,
         ingress_ports=about.ingress_ports,
         lacks_emulator=about.lacks_emulator,
         engine_is_slow=about.engine_is_slow,

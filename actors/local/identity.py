@@ -47,6 +47,8 @@ class Identity:
     trial_from: str = ""
     #: whether it is known to run only the programs of its own architecture
     lacks_emulator: Callable[[], bool] = lambda: False
+    #: [ADDRESS]:PORT on which its ingress would serve HTTP
+    ingress_http: str = ""
 
     def specifiers(self, boot_id: str) -> MachineSpecifiers:
         """What specifiers and percentages in unit files stand for on this machine."""
@@ -79,5 +81,6 @@ class Identity:
             engine_version=engine_version,
             manages_network=self.manages_network,
             lacks_emulator=self.lacks_emulator(),
+            ingress_http=self.ingress_http,
             reads_compact=not is_older(argosy, _READS_COMPACT),
         )

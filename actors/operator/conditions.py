@@ -11,9 +11,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from fleet.cluster.stalls import STALLS
-from fleet.records import MachineRecord, name_in
-from fleet.troubles.machines import STALLED
+from fleet.records import MachineRecord
+from fleet.troubles.machines import observed_problems
 from kernel.problems import PROBLEM_CHARS_MAX
 
 from ..replica.messages import ReplicaStatus
@@ -53,9 +52,10 @@ async def conditions(
     asked = sorted(members)
     answers = await call.on_all([(member, cluster_verbs.RAFT_STATUS()) for member in asked], ASK_S)
     found = {machine: _condition(r.problems, r.cannot_write) for machine, r in records.items()}
-    for machine in found.keys() & {name_in(STALLS, key) for key in call.fleet.items(STALLS)}:
-        found[machine] = _condition([STALLED, *found[machine].problems], found[machine].cannot_write)
     for member, answer in zip(asked, answers, strict=True):
         if not isinstance(answer, Exception):
             found[member] = of_status(msgspec.convert(answer, ReplicaStatus))
+    for machine, record in records.items():
+        if observed := observed_problems(call.fleet.verdict(machine, record)):
+            found[machine] = _condition([*observed, *found[machine].problems], found[machine].cannot_write)
     return found

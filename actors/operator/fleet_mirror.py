@@ -17,6 +17,7 @@ from fleet.cluster.stalls import STALLS
 from fleet.deploy.restart import RESTARTS
 from fleet.figures.board import Board
 from fleet.ingress.floating import INGRESS_UNITS
+from fleet.machine_verdict import MachineVerdict
 from fleet.records import (
     ALIVE,
     DONE,
@@ -43,6 +44,7 @@ from fleet.records import (
     names_in,
 )
 from fleet.scheduling.placement import Placements
+from fleet.steering.records import PROBES
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.storage.snapshots import SNAPSHOTS
@@ -62,6 +64,7 @@ from ..replica.messages import NO_LEADER, TIMED_OUT, ReplicaError
 from ..replica.window import Window, scan
 from ..store_client import PER_UNIT, Mirror, ReplicaMirror, StoreClient
 from ..stored_units import StoredUnits, template_of, unit_record
+from ..stored_verdicts import verdict_on
 
 #: What a voter mirrors.
 MIRRORED = (
@@ -92,6 +95,7 @@ MIRRORED = (
     APPS,
     ROUND,
     STALLS,
+    PROBES,
 )
 #: Decoded placements and states that are kept, and other records; all of a kind are dropped when there are more.
 OF_UNITS_MAX, RECORDS_MAX = 10_000, 50_000
@@ -420,6 +424,10 @@ class FleetMirror:
         """The name of a machine, or its id if it has none."""
         record = self.find(MachineRecord, MACHINES, machine)
         return record.name if record is not None else machine
+
+    def verdict(self, machine: str, record: MachineRecord) -> MachineVerdict:
+        """Return what a machine can still do, provided that it holds its lease."""
+        return verdict_on(machine, record, lambda prefix, key: self.items(prefix).get(key))
 
     def is_stalled(self, machine: str) -> bool:
         """Whether a machine is up but does not renew its lease, so that the stored states of its units may be wrong."""

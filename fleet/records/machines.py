@@ -63,6 +63,7 @@ class MachineRecord(Record, frozen=True):
     lacks_emulator: bool = False  # it is known to run only the programs of its own architecture
     engine_is_slow: bool = False  # its engine answers late, so other machines are preferred
     engine_waited_s: float = 0.0  # how long an engine that is down had counted as slow; containers wait that much less
+    ingress_http: str = ""  # [ADDRESS]:PORT on which its ingress would serve HTTP; empty before 0.7.0
 
 
 class AliveRecord(Record, frozen=True):

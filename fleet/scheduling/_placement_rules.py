@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from ..container import devices
 from ..ingress.records import UNIT as _INGRESS
+from ..machine_verdict import is_engine_down
 from ..network import attachments
 from ..sizes import format_size
 from ..storage.daemons import STORAGE_UNITS
@@ -51,7 +52,7 @@ def refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
         return "its host process is stalled"
     if machine.shuts_down and not is_here and not state.volumes.is_home(spec, machine.id):
         return "it is shutting down"
-    if spec.container is not None and machine.has_engine and machine.engine_version == "" and not is_here:
+    if spec.container is not None and is_engine_down(machine.has_engine, machine.engine_version) and not is_here:
         return "its engine for containers does not answer"
     if machine.cannot_mount and state.volumes.mounts(spec) and not state.volumes.is_home(spec, machine.id):
         return f"it cannot mount replicated volumes: {machine.cannot_mount}"

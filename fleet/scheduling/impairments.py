@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from ..machine_verdict import is_cut_off, is_engine_down
 from ..records import StateRecord
-from ..storage.doubts import CUT_OFF
 from ..unitfile.spec import UnitSpec
 from .placement import Candidate
 
@@ -18,12 +18,12 @@ Impairment = Callable[[Candidate], bool]
 
 def lacks_engine(machine: Candidate) -> bool:
     """Whether a machine has containers, and their engine does not answer."""
-    return machine.has_engine and machine.engine_version == ""
+    return is_engine_down(machine.has_engine, machine.engine_version)
 
 
 def lacks_storage(machine: Candidate) -> bool:
     """Whether the storage serves other machines, but not this one."""
-    return machine.cannot_mount == CUT_OFF
+    return is_cut_off(machine.cannot_mount)
 
 
 def is_down(spec: UnitSpec, state: StateRecord | None) -> bool:

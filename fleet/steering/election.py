@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 
+from ..machine_verdict import MachineVerdict
 from .ports import Assignment, Obstacle, Server, SteeringError
 from .records import Holder
 
@@ -16,22 +17,42 @@ class Candidate(NamedTuple):
     name: str
     is_leaving: bool  # it is being drained or shut down, is no longer selected for the ingress, or was downgraded
     metadata: Mapping[str, str]
+    verdict: MachineVerdict = MachineVerdict()
 
 
 def staying(candidates: Mapping[str, Candidate]) -> list[str]:
-    """The machines that should get visitors, in the order of their names.  Those that leave are the last resort."""
+    """Return the machines that should get visitors, in the order of their names.
+
+    Those that leave are the last resort.  A silent one is dropped as soon as any machine is known to serve.
+    """
     ordered = sorted(candidates, key=lambda machine: candidates[machine].name)
+    if any(map(is_known_to_serve, candidates.values())):
+        ordered = [machine for machine in ordered if not candidates[machine].verdict.is_ingress_silent]
     return [machine for machine in ordered if not candidates[machine].is_leaving] or ordered
 
 
+def is_known_to_serve(candidate: Candidate) -> bool:
+    """Return whether a machine's HAProxy answers probes, or, without a result, whether its host still watches it."""
+    verdict = candidate.verdict
+    return not verdict.is_stalled if verdict.ingress_answers is None else verdict.ingress_answers
+
+
 def choose(holder: Holder, able: Mapping[str, Candidate], avoided: Collection[str] = (), wish: str = "") -> str:
-    """The machine that should hold the address.  Every move breaks connections, so it stays where it can.
+    """Return the machine that should hold the address.  Every move breaks connections, so it needs a better machine.
 
     ``avoided`` are the machines to which a move has failed recently, and ``wish`` is the one that a test asks for.
     """
-    fit = staying(able)
-    preferred = [machine for machine in fit if machine not in avoided] or fit
-    return next((machine for machine in (wish, holder.chosen, holder.arrived, *preferred) if machine in preferred), "")
+
+    def drawbacks(machine: str) -> tuple[bool, ...]:
+        """Return what speaks against a machine, the worst first.  A stall alone does not count against the holder."""
+        candidate = able[machine]
+        has_address = machine == holder.arrived
+        may_be_down = candidate.verdict.is_ingress_silent if has_address else not is_known_to_serve(candidate)
+        return may_be_down, candidate.is_leaving, machine in avoided, candidate.verdict.is_stalled and not has_address
+
+    by_name = sorted(able, key=lambda machine: able[machine].name)
+    ordered = [machine for machine in (wish, holder.chosen, holder.arrived, *by_name) if machine in able]
+    return min(ordered, key=drawbacks, default="")
 
 
 def server_of(addresses: Sequence[str], servers: Sequence[Server], assignments: Sequence[Assignment]) -> str:

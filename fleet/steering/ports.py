@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from kernel.errors import ArgosyError
 
+from ..ingress.address import Address
 from ..ingress.proxy import Done
 from .records import DnsSettings, Election
 
@@ -34,6 +35,13 @@ class SteeringError(ArgosyError):
     def __init__(self, cause: Obstacle, text: str) -> None:
         super().__init__(text)
         self.cause = cause
+
+
+class RateLimited(SteeringError):
+    """The account has sent too many requests, which says nothing about the server that the last one names."""
+
+    def __init__(self, text: str) -> None:
+        super().__init__(Obstacle.UNAVAILABLE, text)
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +90,7 @@ class RecordSet(Struct, frozen=True):
 
 
 class Providers(Protocol):
-    """The APIs of clouds and of DNS providers."""
+    """What the leader asks: the APIs of clouds and of DNS providers, and the HAProxy of other machines."""
 
     def assignments(self, account: Account, done: Done) -> None:
         """Get the :class:`Assignment` of each of the election's addresses."""
@@ -98,6 +106,9 @@ class Providers(Protocol):
 
     def update_records(self, job: DnsJob, done: Done) -> None:
         """Change the records, and return a :class:`RecordSet` for each name."""
+
+    def probe(self, address: Address, proxy_protocol: tuple[str, ...], done: Done) -> None:
+        """Tell whether a HAProxy answers in time.  It expects a PROXY header from the given ranges."""
 
 
 class LocalAddresses(Protocol):

@@ -18,6 +18,8 @@ TOUR = STEERING + b"tour"
 DNS_SETTINGS = STEERING + b"dns-settings"
 #: :class:`DnsState`; it exists whenever the settings do.
 DNS_STATE = STEERING + b"dns-state"
+#: :class:`Probe` by machine, bound to its lease, while its host cannot vouch for its HAProxy.
+PROBES = STEERING + b"probes/"
 
 #: The names of the secrets.  No unit and no command can name a secret that has a slash.
 SECRETS_PREFIX = "steering/"
@@ -85,6 +87,12 @@ class Holder(Record, frozen=True):
     def is_moving(self) -> bool:
         """Whether the address has yet to be seen on the chosen machine."""
         return not self.chosen or self.chosen != self.arrived
+
+
+class Probe(Record, frozen=True):
+    """What the leader has found by sending requests to a machine's HAProxy."""
+
+    is_answered: bool
 
 
 class Tour(Record, frozen=True):

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from ..cluster.stalls import STALL_S_MAX
 from ..figures.values import Disk
+from ..machine_verdict import MachineVerdict
 from ..problem_codes import ProblemCode
 from ..records import Orders
 from ..volumes import presence
@@ -26,11 +27,20 @@ STALLED = (
     f"{ProblemCode.HOST_STALLED}: the machine is up, but its host process does not renew its lease; its services keep "
     f"running without supervision, and move when its grace period ends (by default after {STALL_S_MAX:g} s)"
 )
+#: The problem of a machine whose HAProxy has missed the leader's probes.
+SILENT_INGRESS = (
+    f"{ProblemCode.INGRESS_SILENT}: its HAProxy does not answer the leader on its HTTP port, so visitors are sent to "
+    "another machine if there is one"
+)
 #: By the summary of a machine's problem: the remedy, and the command that root runs there.
 _REPAIRS: dict[str, tuple[str, str]] = {
     ProblemCode.HOST_STALLED: (
         "Check for a hung disk, and for a lack of CPU or memory. Otherwise restart the host process",
         RESTART_HOST,
+    ),
+    ProblemCode.INGRESS_SILENT: (
+        "Check that the machine has free memory, and that the voters can reach that port. Otherwise reboot it",
+        "systemctl reboot",
     ),
     ProblemCode.STORAGE_UNREACHABLE: (
         "Check the firewalls and the MTU between this machine and the storage's servers. Then restart the host process "
@@ -80,6 +90,12 @@ def lost(machine: str, name: str, orders: Orders) -> Trouble | None:
         argosy("machine", "remove", name),
     )
     return replace(found, severity=Severity.WARNING) if is_drained else found
+
+
+def observed_problems(verdict: MachineVerdict) -> list[str]:
+    """Return the problems that the leader has observed, because the machine cannot report them itself."""
+    applies = {STALLED: verdict.is_stalled, SILENT_INGRESS: verdict.is_ingress_silent}
+    return [problem for problem, is_present in applies.items() if is_present]
 
 
 def of_problems(machine: str, name: str, problems: Sequence[str], cannot_write: bool) -> list[Trouble]:

@@ -9,7 +9,7 @@ import msgspec
 import urllib3
 from msgspec import Struct
 
-from fleet.steering.ports import REQUEST_S, Account, Assignment, Obstacle, Server, SteeringError
+from fleet.steering.ports import REQUEST_S, Account, Assignment, Obstacle, RateLimited, Server, SteeringError
 from fleet.version import VERSION
 
 from .clouds import PAGES_MAX, Cloud, rejected_token, unknown_address
@@ -112,6 +112,8 @@ class DigitalOcean(Cloud):
             raise rejected_token(_NAME)
         if response.status == HTTPStatus.NOT_FOUND and if_missing is not None:
             raise if_missing
+        if response.status == HTTPStatus.TOO_MANY_REQUESTS:
+            raise RateLimited(f"{_NAME} answers with status {response.status}")
         if response.status >= HTTPStatus.MULTIPLE_CHOICES:
             is_refused = response.status in (HTTPStatus.NOT_FOUND, HTTPStatus.UNPROCESSABLE_ENTITY)
             cause = Obstacle.REFUSED if is_refused else Obstacle.UNAVAILABLE

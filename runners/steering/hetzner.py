@@ -12,7 +12,7 @@ from hcloud.floating_ips import FloatingIP
 from hcloud.servers import BoundServer
 from hcloud.servers import Server as HetznerServer
 
-from fleet.steering.ports import REQUEST_S, Account, Assignment, Obstacle, Server, SteeringError
+from fleet.steering.ports import REQUEST_S, Account, Assignment, Obstacle, RateLimited, Server, SteeringError
 from fleet.version import VERSION
 
 from .clouds import Cloud, rejected_token, unknown_address
@@ -20,6 +20,7 @@ from .clouds import Cloud, rejected_token, unknown_address
 _NAME = "Hetzner Cloud"
 _ENDPOINT = "https://api.hetzner.cloud/v1"
 _DENIED = ("unauthorized", "forbidden", "token_readonly", 401, 403)
+_LIMITED = ("rate_limit_exceeded", 429)
 _REFUSED = ("invalid_input", "not_found")
 
 
@@ -74,6 +75,8 @@ class Hetzner(Cloud):
             if error.code in _DENIED:
                 raise rejected_token(_NAME) from None
             code = error.code if re.fullmatch(r"[a-z_]{1,40}|\d{3}", str(error.code)) else "unknown"
+            if error.code in _LIMITED:
+                raise RateLimited(f"{_NAME} answers with the error {code}") from None
             cause = Obstacle.REFUSED if error.code in _REFUSED else Obstacle.UNAVAILABLE
             raise SteeringError(cause, f"{_NAME} answers with the error {code}") from None
         except OSError as error:

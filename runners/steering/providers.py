@@ -10,11 +10,13 @@ from collections.abc import Callable
 import msgspec
 from msgspec import Struct
 
+from fleet.ingress.address import Address
 from fleet.ingress.proxy import Done
 from fleet.steering.ports import DNS_S, Account, Assignment, DnsJob, Obstacle, Providers, RecordSet, SteeringError
 from fleet.steering.records import Provider
 
 from ..notify.port import child_environment
+from .alive import is_alive
 from .clouds import Cloud
 
 
@@ -43,6 +45,9 @@ class HostProviders(Providers):
 
     def update_records(self, job: DnsJob, done: Done) -> None:
         in_thread(lambda: _update_records(job), done)
+
+    def probe(self, address: Address, proxy_protocol: tuple[str, ...], done: Done) -> None:
+        in_thread(lambda: is_alive(address, proxy_protocol), done)
 
 
 def in_thread(work: Callable[[], object], done: Done) -> None:

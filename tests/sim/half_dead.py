@@ -1,7 +1,7 @@
 """Machines whose kernels answer although their services do not work, mixed with stalls and deaths.
 
 Beside the invariants of ``fleet.py``: a volume has one writer, and a service that is down, and that could run elsewhere,
-runs again within the time that docs/reference/faults.md states.
+runs again within the time that docs/reference/faults.md states.  So does a visitor's request at the floating address.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import math
 from collections.abc import Callable, Collection
 from typing import Any
 
+import pytest
 from msgspec.structs import replace
 
 from actors.machine import Identity
@@ -21,7 +22,9 @@ from kernel.replicated import StorageError
 from kernel.sim import Faults, SimMachine, World
 
 from .fleet import Fleet, FleetFailure
+from .ingress.edge import add_proxies
 from .stalls import freeze_disk
+from .steering.cloud import ADDRESS, TOKEN, SimCloud, add_providers
 from .storage.volume_site import VolumeSite
 
 CONTAINER = "[Container]\nImage=app:1\n{container}\n[Service]\nRestart=always\n[X-Argosy]\nPort=http\n{more}\n"
@@ -30,8 +33,12 @@ SOLO = CONTAINER.format(container="", more="OnPartition=stop")
 DB = CONTAINER.format(container="Volume=data:/data", more="VolumeStorage=data block\nOnPartition=keep")
 #: By fault, the virtual seconds within which a service that it has struck runs elsewhere.
 STATED_S = {"stuck": 15.0, "small packets": 15.0, "no storage": 30.0, "no engine": 35.0}
-#: The grace period of the seeds, which is shorter than the default so that they cost less.
-GRACE_S = 20.0
+#: The virtual seconds within which visitors leave a machine that does not answer them.
+VISITORS_S = 30.0
+#: The grace period of the seeds.  It is short so that they cost less, but its end must not be what saves the visitors.
+GRACE_S = 30.0
+#: The faults with which a machine answers no request.
+_SILENCING = ("stuck", "small packets")
 #: In every so many seeds, some hosts have the previous version.
 MIXED_EVERY = 3
 _SAMPLE_S = 0.25
@@ -83,13 +90,14 @@ class HalfDeadSite(VolumeSite):
     def __init__(
         self, world: HalfDeadWorld, seed: int = 1, size: int = 3, agents: int = 0, previous: Collection[str] = ()
     ):
-        def prepare(fleet: Fleet) -> None:
-            fleet.has_engines = True
-            _act_as_previous(fleet, previous)
-
         self.previous = set(previous)
         self.struck = world.struck
-        super().__init__(world, seed, agents, size=size, before=prepare)
+        super().__init__(world, seed, agents, size=size, before=self.prepare)
+
+    def prepare(self, fleet: Fleet) -> None:
+        """Add ports, before the machines start."""
+        fleet.has_engines = True
+        _act_as_previous(fleet, self.previous)
 
     def start(self, **files: str) -> None:
         """Run containers, given by name."""
@@ -125,22 +133,31 @@ class HalfDeadSite(VolumeSite):
 
     def serves(self, unit: str) -> bool:
         """Whether a copy of a unit runs where clients can use it."""
-        fatal = {"stuck", "small packets", "no storage"} if unit == "db" else {"stuck", "small packets"}
-        for name in self.copies(unit):
-            machine = self.machine(name)
-            shim = machine.place.shims[f"{unit}.service"]
-            is_writing = not shim.verdict.refuses and all(map(machine.place.accepts_writes, shim.follows))
-            if self.struck.get(name) not in fatal and (not shim.follows or is_writing):
-                return True
-        return False
+        return any(self.serves_on(name, unit) for name in self.copies(unit))
+
+    def serves_on(self, name: str, unit: str) -> bool:
+        """Whether clients can use a unit on this machine."""
+        fatal = (*_SILENCING, "no storage") if unit == "db" else _SILENCING
+        if name not in self.copies(unit) or self.struck.get(name) in fatal:
+            return False
+        place = self.machine(name).place
+        shim = place.shims[f"{unit}.service"]
+        return not shim.follows or (not shim.verdict.refuses and all(map(place.accepts_writes, shim.follows)))
+
+
+def _as_site(unit: str, text: str) -> str:
+    """Give a unit a route, and a secret without which it cannot start."""
+    return text.replace("[Container]\n", "[Container]\nSecret=password\n") + f"Route={unit}.test,tls=none\n"
 
 
 class HalfDead(HalfDeadSite):
-    """A replicated database, an exclusive service, and two stateless ones."""
+    """A replicated database, an exclusive service and two stateless ones, behind an elected floating address."""
 
-    def __init__(self, world: HalfDeadWorld, seed: int, size: int) -> None:
+    def __init__(self, world: HalfDeadWorld, seed: int, size: int, patch: pytest.MonkeyPatch) -> None:
         names = [*(f"m{number}" for number in range(1, size + 1)), "a1", "a2"]
         previous = world.random.sample(names, world.random.choice((1, 2))) if seed % MIXED_EVERY == 0 else []
+        self.cloud = SimCloud(world, names)
+        self._patch = patch
         super().__init__(world, seed, size, 2, previous)
         self.fleet.replay = "--half-dead"
         self.units = ("db", "solo", "web", "api")
@@ -149,8 +166,41 @@ class HalfDead(HalfDeadSite):
         self.store(STATUS, StorageStatus(Health.DEGRADED))
         if self._judges:
             self.fleet.do("cluster.stall-grace", grace_s=GRACE_S)
-        self.start(db=DB, solo=SOLO, web=WEB, api=WEB)
+        self.fleet.do("secret.set", name="password", value=b"opensesame")
+        self.fleet.do("ingress.enable")
+        files = {"db": DB, "solo": SOLO, "web": WEB, "api": WEB}
+        self.start(**{unit: _as_site(unit, text) for unit, text in files.items()})
         self._stored = self.record("data").stored
+        if not previous:  # 0.5.0 has no elected address
+            self.cloud.holder = world.random.choice(names)
+            options = {"floating_provider": "hetzner", "floating_addresses": [ADDRESS], "floating_token": TOKEN}
+            self.fleet.do("ingress.enable-with-provider", **options)
+        self.wait(lambda: all(map(self.answers_visitor, self.units)))
+
+    def prepare(self, fleet: Fleet) -> None:
+        super().prepare(fleet)
+        self.proxies = add_proxies(fleet, self._patch)
+        add_providers(fleet, self._patch, self.cloud)
+
+    def strike(self, name: str, fault: str, seconds: float = 1000.0) -> None:
+        super().strike(name, fault, seconds)
+        if fault in _SILENCING:
+            self.cloud.hung.add(name)
+
+    def repair(self, name: str) -> None:
+        super().repair(name)
+        self.cloud.hung.discard(name)
+
+    def answers_visitor(self, unit: str) -> bool:
+        """Whether a request for a unit's site succeeds, at the floating address or else at each machine without a fault."""
+        entrances = [self.cloud.holder] if self.cloud.holder else self.proxies.keys() - self.struck.keys()
+        return all(self.cloud.answers(name) and self._forwards(name, unit) for name in entrances)
+
+    def _forwards(self, entrance: str, unit: str) -> bool:
+        """Whether a machine's HAProxy has instances of a unit, and any one that it may choose works."""
+        wanted = self.proxies[entrance].wanted
+        servers = wanted.servers.get(f"{unit}.test", ()) if wanted is not None else ()
+        return bool(servers) and all(self.serves_on(server.host, unit) for server in servers)
 
     def _stated_s(self, fault: str, victim: str) -> float:
         """With 0.5.0 involved, and for a stall without a guard that reports, the times are longer."""
@@ -171,19 +221,30 @@ class HalfDead(HalfDeadSite):
         world, draw = self.world, self.world.random
         fault = draw.choice(sorted(STATED_S))
         (victim,) = self.copies("db" if fault == "no storage" else draw.choice(("db", *self.units)))
+        if self.cloud.holder and fault in _SILENCING and draw.random() < 0.5:
+            victim = self.cloud.holder
+        if self.cloud.holder and draw.random() < 0.25:
+            self.cloud.locked.add(min(self.proxies.keys() - {victim, self.cloud.holder}))
         stated_s, began = self._stated_s(fault, victim), world.now
         for _ in range(draw.randrange(3)):
             self._disturb_others(victim, draw.random() * 8)
-        seconds = max(self._calm_at - began, 0.0) + stated_s + 1.0
+        seconds = (
+            max(self._calm_at - began, 0.0) + max(stated_s, VISITORS_S if victim == self.cloud.holder else 0.0) + 1.0
+        )
         if seconds > 100.0 or draw.random() < 0.25:
             seconds = draw.uniform(1.0, 35.0)
+        had_address = victim == self.cloud.holder
+        spared = [unit for unit in self.units if victim not in self.copies(unit)]
         self.strike(victim, fault, seconds)
-        is_overdue_at = max(began, self._calm_at) + stated_s
         while world.now < max(began + seconds, self._calm_at):
             world.run(_SAMPLE_S)
             self._check_writers()
-            if victim in self.struck and world.now >= is_overdue_at:
+            waited_s = world.now - max(began, self._calm_at)
+            if victim in self.struck and waited_s >= stated_s:
                 self._require_service(f"{stated_s:g} s after {victim} got '{fault}'")
+            if victim in self.struck and waited_s >= (VISITORS_S if had_address else min(stated_s, VISITORS_S)):
+                due = self.units if waited_s >= stated_s else spared
+                self._require_visits(due, f"{waited_s:.0f} s after {victim} got '{fault}'")
         self._settle()
 
     def _disturb_others(self, victim: str, delay_s: float) -> None:
@@ -216,9 +277,14 @@ class HalfDead(HalfDeadSite):
         if down := [unit for unit in self.units if not self.serves(unit)]:
             raise FleetFailure(self.fleet.report(f"{', '.join(down)} still down {when}"))
 
+    def _require_visits(self, units: Collection[str], when: str) -> None:
+        if failed := [unit for unit in units if not self.answers_visitor(unit)]:
+            entrance = self.cloud.holder or "a healthy machine"
+            raise FleetFailure(self.fleet.report(f"visitors of {', '.join(failed)} fail at {entrance} {when}"))
+
     def _settle(self) -> None:
         def is_settled() -> bool:
-            is_served = all(len(self.copies(unit)) == 1 and self.serves(unit) for unit in self.units)
+            is_served = all(len(self.copies(unit)) == 1 and self.answers_visitor(unit) for unit in self.units)
             return is_served and all(
                 row["state"] == "ready" and not row["problems"] for row in self.fleet.do("machine.list")
             )
@@ -229,10 +295,9 @@ class HalfDead(HalfDeadSite):
 
 def play(seed: int, size: int = 3) -> None:
     """One run of a seed; raises :class:`FleetFailure` when an invariant is violated."""
-    with HalfDeadWorld(seed, Faults(clock_rate_spread=0.02)) as world:
-        site = HalfDead(world, seed, size)
+    with HalfDeadWorld(seed, Faults(clock_rate_spread=0.02)) as world, pytest.MonkeyPatch.context() as patch:
         try:
-            site.play_round()
+            HalfDead(world, seed, size, patch).play_round()
         except FleetFailure:
             raise
         except AssertionError as error:  # of a wait

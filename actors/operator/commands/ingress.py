@@ -17,8 +17,9 @@ from fleet.ingress.front import FRONT
 from fleet.ingress.records import CONFIG, SERVING, UNIT, IngressConfig
 from fleet.ingress.settings import check_settings, is_selected
 from fleet.ingress.unit import unit_file
-from fleet.records import SECRETS, UNITS, Desired, Record, key_of
+from fleet.records import MACHINES, SECRETS, UNITS, Desired, MachineRecord, Record, key_of
 from fleet.steering.records import ELECTION, SECRETS_PREFIX, STEERING
+from fleet.troubles.machines import SILENT_INGRESS
 from fleet.unitfile import parser, readings
 from fleet.version import HAS_INGRESS
 from kernel.errors import BadRequest, Failed
@@ -209,7 +210,7 @@ def proxy_rows(fleet: FleetMirror, config: IngressConfig, serving: dict[bytes, I
         elif state is None or state.run_id != record.on(machine).run_id:
             rows.append(ProxyRow(name, "starting"))
         elif state.active in ("active", "reloading") and key_of(SERVING, machine) in serving:
-            rows.append(ProxyRow(name, "serving"))
+            rows.append(_running_proxy(fleet, machine))
         elif state.blame is Cause.NETWORK:  # for a few seconds at most
             rows.append(ProxyRow(name, "starting"))
         elif state.problem or state.active == "failed" or state.sub == "auto-restart":
@@ -218,6 +219,13 @@ def proxy_rows(fleet: FleetMirror, config: IngressConfig, serving: dict[bytes, I
         else:
             rows.append(ProxyRow(name, "starting"))
     return sorted(rows, key=lambda row: row.machine)
+
+
+def _running_proxy(fleet: FleetMirror, machine: str) -> ProxyRow:
+    record = fleet.find(MachineRecord, MACHINES, machine)
+    if record is not None and fleet.verdict(machine, record).is_ingress_silent:
+        return ProxyRow(record.name, "failing", SILENT_INGRESS)
+    return ProxyRow(fleet.machine_name(machine), "serving")
 
 
 async def disable(call: Call, args: DisableArguments) -> bool:

@@ -99,7 +99,7 @@ class Steering:
                 state = "unknown"
             elif machine == holder.chosen:
                 state = "moving" if holder.is_moving else "holding"
-            elif holder.servers.get(machine) == "":
+            elif holder.servers.get(machine) == "" or candidate.verdict.is_ingress_silent:
                 state = "unready"
             else:
                 state = "standby" if holder.problem or (holder.chosen and machine in holder.servers) else "starting"

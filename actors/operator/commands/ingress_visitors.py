@@ -71,6 +71,7 @@ def _plan(call: Call, stored: Steering) -> TourPlan:
     if holder.is_moving or holder.chosen not in able:
         raise Failed("the floating address is being moved; try again when 'argosy ingress list' shows its holder")
     others = [machine for machine in staying(able) if machine != holder.chosen and not able[machine].is_leaving]
+    others = [machine for machine in others if not able[machine].verdict.is_stalled]
     if not others:
         raise Failed("no other machine can hold the floating address now")
     names = [able[machine].name for machine in (*others, holder.chosen)]

@@ -88,6 +88,7 @@ class MachineDetails(MachineRow, kw_only=True):
     leaving: list[str] | UnsetType = UNSET
     running: list[str]
     disks: tuple[Disk, ...]
+    cannot: list[str] | UnsetType = UNSET  # what it is unable to do; absent if it is lost
 
 
 async def list_machines(call: Call, _: Arguments) -> list[MachineRow]:
@@ -195,6 +196,8 @@ async def show(call: Call, args: MachineArguments) -> MachineDetails:
         running=running,
         disks=_figures(fleet, machine).disks,
     )
+    if fleet.is_alive(machine):
+        details.cannot = fleet.verdict(machine, record).inabilities()
     if drain is not None:
         details.drain_reason, details.drain_deadline = drain.reason, drain.deadline
         details.leaving = units

@@ -9,7 +9,6 @@ from fleet.apps.backups import tasks
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord, owner_of
 from fleet.apps.rehearsals.records import REHEARSALS
-from fleet.cluster.stalls import STALLS
 from fleet.ingress.claims import claims_of, family
 from fleet.records import (
     MACHINES,
@@ -196,8 +195,7 @@ class Examiner:
         if record is None:
             return _FINE
         problems, cannot_write = self.told.get(machine) or (record.problems[:PROBLEMS_MAX], record.cannot_write)
-        if key_of(STALLS, machine) in fleet.items(STALLS):
-            problems = [machines.STALLED, *problems]
+        problems = [*machines.observed_problems(fleet.verdict(machine, record)), *problems]
         found = machines.of_problems(machine, record.name, problems, cannot_write)
         if not fleet.is_alive(machine) and (lost := machines.lost(machine, record.name, fleet.orders(machine))):
             found.append(lost)

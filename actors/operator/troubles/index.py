@@ -15,21 +15,7 @@ from msgspec.structs import replace
 
 from fleet.apps.records import APPS
 from fleet.apps.rehearsals.records import REHEARSALS
-from fleet.cluster.stalls import STALLS
-from fleet.records import (
-    ALIVE,
-    DONE,
-    MACHINES,
-    ORDERS,
-    PLACES,
-    ROLLOUTS,
-    STATES,
-    UNITS,
-    VOLUMES,
-    key_of,
-    name_in,
-    names_in,
-)
+from fleet.records import ALIVE, DONE, MACHINES, PLACES, ROLLOUTS, STATES, UNITS, VOLUMES, key_of, name_in, names_in
 from fleet.scheduling.members import keep
 from fleet.troubles import units
 from fleet.troubles.ledger import Entry, Ledger
@@ -37,6 +23,7 @@ from fleet.troubles.trouble import Trouble
 from kernel.turns import Turns
 
 from ...replica.window import scan
+from ...stored_verdicts import EVIDENCE
 from ..conditions import MachineCondition
 from ..fleet_mirror import FleetMirror
 from .examiner import Examiner
@@ -45,7 +32,7 @@ from .examiner import Examiner
 TURN_KEYS, POLL_S = 200, 0.01
 #: If more changes than this wait, and one more for every tenth unit, nobody is asking: they are forgotten.
 BACKLOG_MIN = 10_000
-_FOLLOWED = (MACHINES, ALIVE, ORDERS, APPS, ROLLOUTS, UNITS, STATES, PLACES, DONE, VOLUMES, STALLS, REHEARSALS)
+_FOLLOWED = (*EVIDENCE, ALIVE, APPS, ROLLOUTS, UNITS, STATES, PLACES, DONE, VOLUMES, REHEARSALS)
 
 
 class TroubleIndex:
@@ -138,7 +125,7 @@ class TroubleIndex:
             unit = key.rpartition(b"/")[2].decode()
             self._queue_copies(unit, at)
             self._due[key_of(UNITS, unit)] = self._due[key_of(ROLLOUTS, unit)] = at
-        elif key.startswith((MACHINES, ALIVE, ORDERS, STALLS)):
+        elif key.startswith((*EVIDENCE, ALIVE)):
             machine = key.rpartition(b"/")[2].decode()
             self._due[key_of(MACHINES, machine)] = at
             self._due.update((key_of(UNITS, unit), at) for unit in self.examiner.expected.get(machine, ()))

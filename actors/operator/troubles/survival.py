@@ -14,7 +14,6 @@ from msgspec import Struct
 
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord, Contents
-from fleet.cluster.stalls import STALLS
 from fleet.ingress.records import SERVING
 from fleet.records import MACHINES, UNITS, key_of, name_in
 from fleet.scheduling.placement import Placements
@@ -215,7 +214,7 @@ def _unchecked(why: str) -> Obstacle:
 
 def _of_cluster(fleet: FleetMirror, ties: _Ties, voters: list[str]) -> Iterator[Obstacle]:
     """What keeps the cluster from moving the units."""
-    voting = [voter for voter in voters if fleet.is_alive(voter) and key_of(STALLS, voter) not in fleet.items(STALLS)]
+    voting = [voter for voter in voters if fleet.is_alive(voter) and not fleet.is_stalled(voter)]
     if 2 * (len(voting) - 1) <= len(voters):
         reason = "the cluster would lose its quorum if a voter failed"
         if len(voting) < len(voters):

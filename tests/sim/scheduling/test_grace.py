@@ -245,6 +245,13 @@ def test_the_simulator_notices_a_grace_period_that_outlasts_the_services(monkeyp
         list(map(half_dead.play, range(11, 23)))
 
 
+@pytest.mark.thorough
+def test_the_simulator_notices_an_address_that_stays_on_a_stuck_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("actors.ingress.prober.probe_address", lambda record: None)
+    with pytest.raises(FleetFailure, match=r"visitors of .* fail at"):
+        list(map(half_dead.play, range(1, 60)))
+
+
 def test_the_command_line_sets_and_ends_the_grace_period(site: HalfDeadSite) -> None:
     with in_front_of(site.fleet) as shell:
         assert "at most 30 s" in shell.ok("cluster", "stall-grace", "30s")

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
+from fleet.ingress.records import UNIT
 from fleet.steering.dns import wanted_records
 from fleet.steering.ports import REQUEST_S, Assignment, Obstacle, RecordSet, Server, SteeringError
+from fleet.steering.probes import PROBE_S
 from kernel.sim import SimMachine, World
 
 from ..ingress.edge import Edge
@@ -42,9 +44,17 @@ class SimCloud:
         self.command_s = 1.0
         self.commands: list[tuple[str, bytes]] = []
         self.accepted: dict[str, tuple[str, ...]] = {}
+        self.locked: set[str] = set()  # servers that are busy with another action
+        self.hung: set[str] = set()  # machines whose HAProxy answers nothing
+        self.probes: list[str] = []
+
+    def answers(self, name: str) -> bool:
+        """Whether a machine's HAProxy answers.  It is a process of its own, so a pause of the host does not stop it."""
+        shim = self.world.machines[name].place.shims.get(UNIT)
+        return shim is not None and shim.main is not None and name not in self.hung
 
     def begin_move(self, server: str) -> str:
-        if "running" in self.actions[-1:]:
+        if "running" in self.actions[-1:] or server in self.locked:
             raise SteeringError(Obstacle.UNAVAILABLE, "locked")
         number = len(self.actions)
         self.actions.append("running")
@@ -128,6 +138,13 @@ class SimProviders:
 
         self._request(job.credentials, update, done)
 
+    def probe(self, address, proxy_protocol, done) -> None:
+        cloud = self._cloud
+        cloud.probes.append(address.host)
+        name = next(server.id for server in cloud.servers if address.host in server.networks)
+        is_answered = cloud.answers(name) and (self._machine.name, name) not in cloud.world.cut
+        self._machine.later(0.01 if is_answered else PROBE_S, lambda: done(is_answered, None))
+
     def inspect(self, election, done) -> None:
         done(["10.0.0.1", address_of(self._machine.name)], None)
 
@@ -149,6 +166,19 @@ class SimProviders:
         self._machine.later(min(cloud.command_s, election.command_s), finish)
 
 
+def add_providers(fleet, monkeypatch, cloud: SimCloud) -> None:
+    """Put each machine into the cloud, from its next start on."""
+    ports_of = fleet._ports
+
+    def with_provider(machine):
+        ports, identity, fatal = ports_of(machine)
+        provider = SimProviders(cloud, machine)
+        identity = replace(identity, ingress_http=f"{address_of(machine.name)}:80")
+        return replace(ports, providers=provider, local_addresses=provider), identity, fatal
+
+    monkeypatch.setattr(fleet, "_ports", with_provider)
+
+
 class Rented(Edge):
     """Whole hosts with an ingress, at that provider."""
 
@@ -160,14 +190,7 @@ class Rented(Edge):
 
     def prepare(self, fleet, monkeypatch) -> None:
         super().prepare(fleet, monkeypatch)
-        ports_of = fleet._ports
-
-        def with_provider(machine):
-            ports, *rest = ports_of(machine)
-            provider = SimProviders(self.cloud, machine)
-            return replace(ports, providers=provider, local_addresses=provider), *rest
-
-        monkeypatch.setattr(fleet, "_ports", with_provider)
+        add_providers(fleet, monkeypatch, self.cloud)
 
     def enable(self, **more):
         options = {"floating_provider": "hetzner", "floating_addresses": [ADDRESS], "floating_token": TOKEN}
