@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import dataclasses
 import math
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -219,7 +220,7 @@ class HalfDead(HalfDeadSite):
     def play_round(self) -> None:
         """One machine is half dead for a little longer than its services may be down, or now and then for less."""
         world, draw = self.world, self.world.random
-        fault = draw.choice(sorted(STATED_S))
+        fault = draw.choice((*sorted(STATED_S), "stuck"))
         (victim,) = self.copies("db" if fault == "no storage" else draw.choice(("db", *self.units)))
         if self.cloud.holder and fault in _SILENCING and draw.random() < 0.5:
             victim = self.cloud.holder
@@ -233,6 +234,13 @@ class HalfDead(HalfDeadSite):
         )
         if seconds > 100.0 or draw.random() < 0.25:
             seconds = draw.uniform(1.0, 35.0)
+        self.endure(victim, fault, seconds)
+
+    def endure(self, victim: str, fault: str, seconds: float) -> None:
+        """Strike a machine, and check the invariants until the cluster has recovered."""
+        world = self.world
+        began = world.now
+        stated_s = self._stated_s(fault, victim)
         had_address = victim == self.cloud.holder
         spared = [unit for unit in self.units if victim not in self.copies(unit)]
         self.strike(victim, fault, seconds)
@@ -293,12 +301,19 @@ class HalfDead(HalfDeadSite):
         self.wait(is_settled, 60.0)
 
 
+@contextmanager
+def running(seed: int, size: int = 3) -> Iterator[HalfDead]:
+    """The cluster of a seed, once its sites answer."""
+    with HalfDeadWorld(seed, Faults(clock_rate_spread=0.02)) as world, pytest.MonkeyPatch.context() as patch:
+        yield HalfDead(world, seed, size, patch)
+
+
 def play(seed: int, size: int = 3) -> None:
     """One run of a seed; raises :class:`FleetFailure` when an invariant is violated."""
-    with HalfDeadWorld(seed, Faults(clock_rate_spread=0.02)) as world, pytest.MonkeyPatch.context() as patch:
-        try:
-            HalfDead(world, seed, size, patch).play_round()
-        except FleetFailure:
-            raise
-        except AssertionError as error:  # of a wait
-            raise FleetFailure(str(error)) from None
+    try:
+        with running(seed, size) as site:
+            site.play_round()
+    except FleetFailure:
+        raise
+    except AssertionError as error:  # of a wait
+        raise FleetFailure(str(error)) from None

@@ -241,15 +241,20 @@ def test_a_service_that_is_down_runs_again_in_time(seed: int) -> None:
 @pytest.mark.thorough
 def test_the_simulator_notices_a_grace_period_that_outlasts_the_services(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Grace, "_report", lambda *_: None)
-    with pytest.raises(FleetFailure, match="still down 15 s after"):
-        list(map(half_dead.play, range(11, 23)))
+    with half_dead.running(1) as site, pytest.raises(FleetFailure, match="still down 15 s after"):
+        site.endure(site.where("db"), "stuck", 20)
 
 
 @pytest.mark.thorough
 def test_the_simulator_notices_an_address_that_stays_on_a_stuck_machine(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("actors.ingress.prober.probe_address", lambda record: None)
-    with pytest.raises(FleetFailure, match=r"visitors of .* fail at"):
-        list(map(half_dead.play, range(1, 60)))
+    with half_dead.running(1) as site:
+        # The lease of a machine with one of these services would end early, and the address would move with it.
+        while (holder := site.cloud.holder) in (site.where("db"), site.where("solo")):
+            site.proxies[holder].has_exited = True
+            site.wait(lambda: site.cloud.holder != holder)
+        with pytest.raises(FleetFailure, match=r"visitors of .* fail at"):
+            site.endure(holder, "stuck", 31)
 
 
 def test_the_command_line_sets_and_ends_the_grace_period(site: HalfDeadSite) -> None:
