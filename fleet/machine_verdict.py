@@ -23,6 +23,8 @@ class MachineVerdict(NamedTuple):
     cannot_write: bool = False
     #: Its container engine does not answer.
     lacks_engine: bool = False
+    #: Its container engine answers late, so other machines are preferred.
+    engine_is_slow: bool = False
     #: The replicated storage serves other machines, but not this one.
     lacks_storage: bool = False
     is_draining: bool = False
@@ -59,6 +61,7 @@ def judge(record: MachineRecord, orders: Orders, is_stalled: bool, probe: Probe 
         is_stalled=is_stalled,
         cannot_write=record.cannot_write,
         lacks_engine=is_engine_down(record.engine, record.engine_version),
+        engine_is_slow=record.engine_is_slow,
         lacks_storage=is_cut_off(record.cannot_mount),
         is_draining=orders.drain is not None,
         shuts_down=record.shuts_down,

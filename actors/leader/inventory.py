@@ -139,7 +139,7 @@ def candidate(items: Items, machine: str, is_flapping: bool) -> Candidate:
         is_stalled=verdict.is_stalled,
         ingress_ports=about.ingress_ports,
         lacks_emulator=about.lacks_emulator,
-        engine_is_slow=about.engine_is_slow,
+        engine_is_slow=verdict.engine_is_slow,
         engine_waited_s=about.engine_waited_s,
         addresses=0 if is_loopback(host_of(about.address)) else ADDRESSES_MAX,  # locally, Docker assigns them
     )

@@ -36,12 +36,16 @@ DB = CONTAINER.format(container="Volume=data:/data", more="VolumeStorage=data bl
 STATED_S = {"stuck": 15.0, "small packets": 15.0, "no storage": 30.0, "no engine": 35.0}
 #: The virtual seconds within which visitors leave a machine that does not answer them.
 VISITORS_S = 30.0
+#: The virtual seconds within which a crashed service answers again without a quorum.
+RESTART_S = 10.0
 #: The grace period of the seeds.  It is short so that they cost less, but its end must not be what saves the visitors.
 GRACE_S = 30.0
 #: The faults with which a machine answers no request.
 _SILENCING = ("stuck", "small packets")
 #: In every so many seeds, some hosts have the previous version.
 MIXED_EVERY = 3
+#: In every so many seeds, the cluster also loses its quorum.
+NO_QUORUM_EVERY = 4
 _SAMPLE_S = 0.25
 
 
@@ -255,6 +259,19 @@ class HalfDead(HalfDeadSite):
                 self._require_visits(due, f"{waited_s:.0f} s after {victim} got '{fault}'")
         self._settle()
 
+    def crash_without_a_quorum(self) -> None:
+        """The hosts of all voters but one stall, and a service crashes.  It must restart with its secret."""
+        (home,) = self.copies("web")
+        spared = home if home in self.fleet.members else "m1"
+        for name in self.fleet.members:
+            if name != spared:
+                self.machine(name).pause(LEASE_S + RESTART_S + 1.0)
+        self.world.run(LEASE_S)
+        self.end("web")
+        self.world.run(RESTART_S)
+        self._require_visits(["web", "api"], f"{RESTART_S:g} s after a crash without a quorum")
+        self._settle()
+
     def _disturb_others(self, victim: str, delay_s: float) -> None:
         """Plan a brief fault of another machine, or of all.  No time is stated until it is over."""
         world, draw = self.world, self.world.random
@@ -313,6 +330,8 @@ def play(seed: int, size: int = 3) -> None:
     try:
         with running(seed, size) as site:
             site.play_round()
+            if seed % NO_QUORUM_EVERY == 1:
+                site.crash_without_a_quorum()
     except FleetFailure:
         raise
     except AssertionError as error:  # of a wait
