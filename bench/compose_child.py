@@ -153,6 +153,10 @@ class _Proxy:
         counts = {route: proxy.RouteCounts((), len(instances)) for route, instances in servers.items()}
         done(proxy.Statistics(counts, 0, 0), None)
 
+    def accepting(self, routes: tuple[str, ...], done: proxy.Done) -> None:
+        servers = self.wanted.servers if self.wanted is not None else {}
+        done({(route, server.instance) for route in routes for server in servers.get(route, ())}, None)
+
     def traffic(self, routes: tuple[str, ...], done: proxy.Done) -> None:
         done({}, None)
 

@@ -59,6 +59,11 @@ def record_of(spec: UnitSpec, place: Place, withdrawal: int = 0) -> EndpointReco
     )
 
 
+def fallback_routes(spec: UnitSpec) -> tuple[str, ...]:
+    """Return the routes that may keep a unit in service while its check fails."""
+    return tuple(route.name for route in spec.routes if route.options.fails_open)
+
+
 def _mappings(container: ContainerSpec, place: Place) -> tuple[PortMapping, ...]:
     outer: dict[tuple[int, str], int] = {}  # by the container's own port
     for port in container.publish:
@@ -80,6 +85,7 @@ def is_valid(record: EndpointRecord) -> bool:
     return (
         bool(record.ports or record.mappings or record.container_address or record.routes)
         and len(record.routes) <= UNIT_ROUTES_MAX
+        and all(route in record.routes for route in record.fallback_for or ())
         and len(record.mappings) <= MAPPINGS_MAX
         and all(_WORD.fullmatch(name + port) for name, port in record.routes.items())
         and all(_NAME.fullmatch(name) for name in names)

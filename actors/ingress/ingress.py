@@ -29,6 +29,7 @@ from .messages import (
     OUTDATED,
     AnnounceStop,
     CheckMaintenance,
+    CheckPorts,
     CountInstances,
     FindRequests,
     KeepServing,
@@ -202,6 +203,21 @@ class Ingress(StoreClient):
         routes = self._sources.table.routes if self._sources is not None else {}
         own = (name for name, record in routes.items() if record.service.partition(".")[2] == message.app)
         return all((name in self._in_maintenance) == message.is_on for name in own if not is_stream(name))
+
+    @handles(CheckPorts)
+    async def _on_check_ports(self, message: CheckPorts) -> dict[str, bool]:
+        if self._sources is None:
+            raise ProxyError("HAProxy is not running")
+        table = self._sources.table
+        needed: dict[str, set[tuple[str, str]]] = {}
+        for key in table.endpoint_keys():
+            endpoint = table.endpoint(key)
+            if endpoint is not None and endpoint.unit.startswith(f"{message.app}-") and not endpoint.withdrawal:
+                servers = needed.setdefault(endpoint.unit, set())
+                servers.update((route, instance_id(key)) for route in table.forwarded(key))
+        routes = tuple({route for servers in needed.values() for route, _ in servers})
+        accepting: set[tuple[str, str]] = await self.outcome(partial(self._proxy.accepting, routes))
+        return {unit: servers <= accepting for unit, servers in needed.items()}
 
     def _note_failure(self, error: ProxyError) -> None:
         if self._failing_since is None:

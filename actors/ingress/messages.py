@@ -37,6 +37,13 @@ class CheckMaintenance:
 
 
 @dataclass(frozen=True, slots=True)
+class CheckPorts:
+    """Answer: for each routed unit of an application, whether HAProxy can connect to it on all its routes."""
+
+    app: str
+
+
+@dataclass(frozen=True, slots=True)
 class FindRequests:
     """Answer: the matching requests in HAProxy's log."""
 

@@ -2,19 +2,12 @@
 
 from __future__ import annotations
 
-from brain.store import prefix_end
-from fleet.ingress.records import SERVING
-from fleet.records import name_in
 from transport.router import Router
 
 from ..operator.verbs import ingress as ingress_verbs
-from ..replica.messages import Query
 from ..store_client import StoreClient
+from .ingress_polls import BATCH_MAX, ask_ingresses, serving_machines
 
-#: The maximum number of ingresses that are asked at the same time.
-_BATCH_MAX = 32
-#: The seconds that the ingresses of one batch have to answer.
-_ANSWER_S = 2.0
 #: The seconds after which one poll starts no further batch, so that silent ingresses cannot hold up its caller.
 _POLL_S_MAX = 3.0
 
@@ -31,18 +24,14 @@ async def lagging_ingresses(
     """
     if confirmed is None:
         confirmed = set()
-    query = Query(lambda store: [key for key, _ in store.range(SERVING, prefix_end(SERVING))], linearizable=False)
-    serving = [name_in(SERVING, key) for key in await actor.ask(actor.raft_ref, query, _ANSWER_S)]
+    serving = await serving_machines(actor)
     pending = [machine for machine in serving if machine not in confirmed]
     command = ingress_verbs.CHECK_MAINTENANCE_HERE(app, is_on)
     deadline = actor.now() + _POLL_S_MAX
-    for start in range(0, len(pending), _BATCH_MAX):
+    for start in range(0, len(pending), BATCH_MAX):
         if actor.now() >= deadline:
             break
-        batch = pending[start : start + _BATCH_MAX]
-        controls = [
-            actor.system.find("control") if machine == here else router.ref(machine, "control") for machine in batch
-        ]
-        answers = await actor.ask_all([(control, command) for control in controls], _ANSWER_S)
+        batch = pending[start : start + BATCH_MAX]
+        answers = await ask_ingresses(actor, router, here, batch, command)
         confirmed.update(machine for machine, answer in zip(batch, answers, strict=True) if answer is True)
     return [machine for machine in pending if machine not in confirmed]

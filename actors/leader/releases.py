@@ -17,7 +17,7 @@ from typing import Any, ClassVar
 
 from brain import commands
 from brain.store import Item
-from fleet.apps import one_off, relapses, release, replicas
+from fleet.apps import one_off, readiness, relapses, release, replicas
 from fleet.apps.parts import Seen
 from fleet.apps.records import APPS, RELEASES, AppRecord, Change, Contents, Phase, release_key
 from fleet.deploy.health import Run
@@ -50,6 +50,7 @@ from .fetches import Fetch, Fetches
 from .indexed import IndexedActor
 from .leader_actor import Round, Transaction
 from .maintenance_pages import lagging_ingresses
+from .open_ports import OpenPorts
 from .scheduler import Stranded, Unplaced
 
 logger = logging.getLogger("argosy.releases")
@@ -117,6 +118,8 @@ class Releases(IndexedActor):
         self._page_confirmed: dict[str, float] = {}
         # The ingresses that have confirmed so far, by application, the release's start time and the window's state.
         self._confirmations: dict[tuple[str, float, bool], set[str]] = {}
+        # The routed ports of the releases that wait for nothing else, by application and the release's start time.
+        self._open_ports: dict[tuple[str, float], OpenPorts] = {}
         # The unplaced units that wait for a machine or a volume to come back. They fail only at their deadline.
         self._stranded: set[str] = set()
         # The units that are still on a machine that they have to leave.
@@ -182,7 +185,8 @@ class Releases(IndexedActor):
     async def observe(self) -> None:
         """Collect the facts that are not in the store.
 
-        The scheduler knows why units have no machine, and the ingresses know whether they serve a maintenance page.
+        The scheduler knows why units have no machine, and the ingresses know whether they serve a maintenance page,
+        and which ports they can connect to.
         """
         try:
             scheduler = self.system.find("scheduler")
@@ -195,7 +199,17 @@ class Releases(IndexedActor):
         for name, record in list(self._deploying.items()):
             with suppress(Exception):  # The store is busy; the next poll asks again.
                 await self._observe_window(name, record)
+                await self._observe_ports(name, record)
         self.wake()
+
+    async def _observe_ports(self, name: str, record: AppRecord) -> None:
+        """Ask the ingresses for the application's open ports, once no old instance can be mistaken for a new one."""
+        if record.deployment is None or not readiness.is_due(record.deployment):
+            return
+        key = (name, record.releases[-1].began)
+        if key not in self._open_ports:
+            self._open_ports[key] = OpenPorts(self, self._router, self._machine, name)
+        await self._open_ports[key].poll()
 
     async def _observe_window(self, name: str, record: AppRecord) -> None:
         """Record when all ingresses serve the maintenance page, if the application's release is waiting for that."""
@@ -219,6 +233,7 @@ class Releases(IndexedActor):
         self._troubled_since = {name: units for name, units in self._troubled_since.items() if name in self._deploying}
         self._page_confirmed = {name: began for name, began in self._page_confirmed.items() if name in self._deploying}
         self._confirmations = {key: ids for key, ids in self._confirmations.items() if key[0] in self._deploying}
+        self._open_ports = {key: ports for key, ports in self._open_ports.items() if key[0] in self._deploying}
         self._check_stopping()
         if self._unchecked:  # No decision is made until it is known which units are stopping.
             return Round(again_s=0.0)
@@ -277,7 +292,10 @@ class Releases(IndexedActor):
         restores = [VolumeOperation.load(item.value) for item in restore_items.values()]
         busy = self._still_running(seen) if restore_items or record.deployment.maintenance is not None else []
         shows_page = self._page_confirmed.get(name) == newest.began
-        step = release.step(record, release.Facts(new, old, seen, now, images, is_stopping, restores, busy, shows_page))
+        ports = self._open_ports.get((name, newest.began))
+        closed = ports.closed if ports is not None else lambda units: None
+        facts = release.Facts(new, old, seen, now, images, is_stopping, restores, busy, shows_page, closed)
+        step = release.step(record, facts)
         if step.record == record and not step.edits and not step.proceeds:
             unit_count = sum(len(part.runs) for part in seen.values())
             self._rests_until[name] = self.now() + min(unit_count * _REST_S_PER_UNIT, _REST_S_MAX)

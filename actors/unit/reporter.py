@@ -7,7 +7,7 @@ import math
 from msgspec.structs import replace
 
 from fleet.deploy.health import settling_time
-from fleet.endpoints import Place, record_of
+from fleet.endpoints import Place, fallback_routes, record_of
 from fleet.records import EndpointRecord, StateRecord
 from fleet.service import Service
 from fleet.service_types import Sub
@@ -52,6 +52,7 @@ class Reporter:
         self._latest: StateRecord | None = None
         self._timer: Timer | None = None
         self._settling = self._settled = 0.0  # ``since`` of the last state that was young, and that has lasted
+        self._is_unproven = False  # this host has seen the run start, and has not seen it pass its check
 
     def state(
         self, service: Service | None, loaded: Placement | None, since: float, problem: str, withdrawal: int
@@ -91,6 +92,12 @@ class Reporter:
         is_running = service.is_up or (service.active == "activating" and bool(workload.main_pid))
         is_listed = is_withdrawn or is_healthy or (is_running and service.spec.reachable == "running")
         endpoint = self.endpoint(service.spec, loaded, withdrawal) if is_listed else None
+        if is_healthy:
+            self._is_unproven = False
+        elif health.starting and not health.unchecked:
+            self._is_unproven = True
+        if service.is_up and not is_listed and not self._is_unproven:
+            endpoint = self._fallback_endpoint(service.spec, loaded)
         has_ended = service.is_idle and (workload.empty or service.spec.container is None)  # KillMode= may spare some
         key = service.spec.announcement
         is_announced = key and is_healthy and not is_withdrawn
@@ -134,6 +141,12 @@ class Reporter:
         notes = workload.notes
         place = Place(here.id, here.host, fence, notes.ports, workload.address, workload.exposed, notes.follows_storage)
         return record_of(spec, place, withdrawal)
+
+    def _fallback_endpoint(self, spec: UnitSpec, loaded: Placement | None) -> EndpointRecord | None:
+        """Return the endpoint of a unit whose check has begun to fail, or None if none of its routes fails open."""
+        routes = fallback_routes(spec)
+        endpoint = self.endpoint(spec, loaded, 0) if routes else None
+        return replace(endpoint, fallback_for=routes) if endpoint is not None else None
 
     def forget(self) -> None:
         """Send the next report even if nothing has changed."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from fleet.causes import Cause
+from fleet.endpoints import fallback_routes
 from fleet.records import EndpointRecord, StateRecord
 from fleet.service import Service
 from fleet.service_types import Sub
@@ -91,7 +92,8 @@ class Status:
 
     def is_reachable(self, spec: UnitSpec) -> bool:
         """Whether the store may have an endpoint record of the unit, which is up."""
-        return (self._health.status != "failing" or self._health.unchecked) and self.endpoint(spec) is not None
+        may_be_listed = self._health.status != "failing" or self._health.unchecked or bool(fallback_routes(spec))
+        return may_be_listed and self.endpoint(spec) is not None
 
     def report(self, service: Service | None, is_blocked: bool, was_fenced: bool = False) -> None:
         """Send the state to the machine if it has changed; ``is_blocked``: a hook holds up the start.

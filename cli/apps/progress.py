@@ -68,6 +68,11 @@ def follow(
     release = follower.release_in(status)
     for job in release.interrupted:
         warn(f"warning: release {number} has stopped a run of {job}, which did not end within its deadline")
+    for service in release.not_listening if release.state == "current" else ():
+        warn(
+            f"warning: {service} runs, but its routed port accepts no connections. Check the route's port=, and that "
+            "the program listens on all addresses; 'argosy ingress list' shows when it does"
+        )
     if status.maintenance_advice:
         warn(show.cell(status.maintenance_advice))
     row: dict[str, Any] = msgspec.to_builtins(release)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -59,6 +59,8 @@ class Facts:
     busy: Sequence[str] = ()
     #: Whether every ingress has confirmed that it serves the maintenance page, if the release has a window.
     shows_page: bool = True
+    #: Selects the units whose routed ports accept no connections, and returns None until the ingresses have answered.
+    closed: Callable[[Collection[str]], Collection[str] | None] = lambda units: ()
 
 
 class ReleaseFailure(Exception):

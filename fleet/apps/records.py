@@ -140,6 +140,8 @@ class Release(Record, frozen=True, omit_defaults=True):
     cause: Cause | None = None  # of the failure; hosts before 0.6.0 drop it
     is_partly_undone: bool = False  # its rollback was stopped, because the old version fails too
     conversion: PathConversion | None = None
+    #: the parts whose routed ports it waits for, or has given up waiting for; hosts before 0.7.0 drop them
+    not_listening: tuple[str, ...] = ()
 
     @property
     def is_canceled(self) -> bool:

@@ -27,7 +27,7 @@ from ..records import Desired, RolloutPhase, VolumePhase
 from ..records.rollouts import failure_in
 from ..unitfile import names
 from ..volumes.operations import STOP_WAIT_S, is_waiting
-from . import failed_images, maintenance, replicas
+from . import failed_images, maintenance, readiness, replicas
 from ._release_rollback import RollbackTurn
 from ._release_turn import Facts, ReleaseFailure, Step
 from .parts import Seen
@@ -273,7 +273,7 @@ class _Turn(RollbackTurn):
     def _roll(self) -> Step:
         """Check the parts that were started, and advance those whose dependencies are up.
 
-        When all parts are done, the release becomes the live one, and the pruning phase begins.
+        When all parts are done and listen, the release becomes the live one, and the pruning phase begins.
         """
         waits = self._deployment.waits
         for name in waits:
@@ -287,11 +287,26 @@ class _Turn(RollbackTurn):
             )
             if is_due and self._acquire_storage(name):
                 self._advance(name)
-        if self._edits or any(self._stage(name) is not Stage.DONE for name in waits):
+        if self._edits or any(self._stage(name) is not Stage.DONE for name in waits) or self._awaits_ports():
             return self._step()
         self._record = replace(self._record, current=self._release.number)
         self._deployment = replace(self._deployment, phase=Phase.PRUNING)
         return self._step()
+
+    def _awaits_ports(self) -> bool:
+        """Return whether a routed service without a health check still has time to open its port.
+
+        The release notes those whose ports are closed. After their deadline it goes live all the same, with that note.
+        """
+        facts = self._facts
+        part_of = readiness.awaited(self._deployment, facts.new, facts.seen)
+        closed = facts.closed(part_of) if part_of else ()
+        if closed is None:
+            return True
+        parts = tuple(sorted({part_of[unit] for unit in closed}))
+        self._release = replace(self._release, not_listening=parts)
+        self._record = replace(self._record, releases=(*self._record.releases[:-1], self._release))
+        return any(self._now - self._progress[name].since <= facts.new.parts[name].policy.deadline for name in parts)
 
     def _lets_start(self, first: str, name: str) -> bool:
         """Return whether the part ``first`` has progressed far enough for the part ``name``, which waits for it."""

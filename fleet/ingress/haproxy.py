@@ -13,7 +13,7 @@ from functools import lru_cache
 
 from kernel.host_port import join_host_port
 
-from . import enforcement, listeners, passthrough, request_log, route_rules, waiting_room
+from . import enforcement, listeners, passthrough, relay, request_log, route_rules, waiting_room
 from .address import Address
 from .certificates import names_for
 from .proxy import Layout, Server, short_digest
@@ -175,6 +175,7 @@ def maps(layout: Layout) -> dict[str, str]:
             secure |= challenges
     files = {HTTP_MAP: plain, HTTPS_MAP: secure, route_rules.PATHS_MAP: route_rules.paths(layout), _FLAGS: {}}
     files[passthrough.MAP] = passthrough.entries(layout, backend_name)
+    files[relay.MAP] = relay.entries(layout, backend_name)
     return {
         name: "".join(f"{location} {backend}\n" for location, backend in sorted(entries.items(), reverse=True))
         for name, entries in files.items()
@@ -198,6 +199,7 @@ def _routes_part(
     machine: Machine, layout: Layout, servers: Mapping[str, Iterable[Server]], held: Collection[str]
 ) -> str:
     http = [*route_rules.shared_sections(layout), *(f"backend {name}" for name in sorted(enforcement.markers(layout)))]
+    http += relay.sections(layout, _in_jail(machine, _SUCCESSOR_SOCKET))
     tcp, divided = [_TCP_DEFAULTS], route_rules.divided_hosts(layout)
     hold = f"server {HOLD} {_in_jail(machine, _WAITING_SOCKET)} id {HOLD_ID} pool-max-conn 0 backup"
     for route in sorted(layout.routes):
@@ -259,9 +261,11 @@ frontend {scheme}
 {request_log.rules()}
 {_COUNT_STREAMS}
 {_locate(layout)}{misdirected}
+{relay.rules(HTTP_MAP, HTTPS_MAP)}
   # req.hdr() would take the last value of a list, and the unit perhaps another, or what follows an @.
   use_backend several-hosts if {{ req.fhdr(host) -m sub , @ }}
 {listeners.TO_ALIVE}
+{relay.TO_RELAY}
   use_backend successor if {{ stopping }} {{ str(replaced) -m str -f {_FLAGS} }}
 {listeners.TO_READY}
 {_by_scheme() if listeners.has_proxies(front) else _to_route(map_file)}
@@ -314,7 +318,7 @@ defaults
   timeout http-request 30s
   timeout http-keep-alive 75s
   timeout client 5m
-  timeout server 5m
+  timeout server {route_rules.RESPONSE_S}s
   timeout client-fin 30s
   timeout tunnel 1h
   http-error status 502 content-type text/plain string "502 Bad Gateway: the instance sent no valid response\\n"
@@ -327,8 +331,10 @@ defaults
 backend successor
   server current {_in_jail(machine, _SUCCESSOR_SOCKET)}
 
+# Relayed requests arrive here too.  None reuses a connection to its instance, so none may leave an idle one behind.
 frontend predecessors
   bind unix@{JAIL}/{_SUCCESSOR_SOCKET} mode 600{owner}
+  option http-server-close
 {request_log.rules("%[var(txn.log_client)]")}
   http-request set-var(txn.log_client) req.hdr_ip(x-forwarded-for)
 {_COUNT_STREAMS}

@@ -82,6 +82,7 @@ def visitor_rules(front: Front, scheme: str) -> str:
         f"http-request del-header {_CLIENT_HEADERS} -m reg",
         f"http-request add-header x-forwarded-proto {f'%[var(txn.scheme,{scheme})]' if has_proxies(front) else scheme}",
         "http-request add-header x-forwarded-host %[req.hdr(host)]",
+        "http-request add-header x-real-ip %[src]",
     ]
     return "\n".join(f"  {rule}" for rule in rules)
 

@@ -151,6 +151,10 @@ class Proxy(Protocol):
     def traffic(self, routes: tuple[str, ...], done: Done) -> None:
         """Read the :class:`Traffic` of these routes, by route and instance.  TCP routes have none."""
 
+    def accepting(self, routes: tuple[str, ...], done: Done) -> None:
+        """Find the servers that accepted the last check, as a set of pairs of route and instance."""
+        done(None, ProxyError("this proxy does not check its instances"))
+
     def requests(self, search: Search, routes: tuple[str, ...], done: Done) -> None:
         """Search the log; the result is a list of :class:`~fleet.ingress.request_log.Request`."""
 

@@ -11,7 +11,13 @@ from ..unitfile.secrets import check_name
 from ..unitfile.since import since
 
 #: Options without a value, those that may be repeated, and all of them.
-SWITCHES: tuple[str, ...] = (since("0.4.0", "hsts"), since("0.4.0", "sticky"), since("0.4.0", "strip-prefix"))
+SWITCHES: tuple[str, ...] = (
+    since("0.4.0", "hsts"),
+    since("0.4.0", "sticky"),
+    since("0.4.0", "strip-prefix"),
+    since("0.7.0", "abort-on-close"),
+    since("0.7.0", "fail-open"),
+)
 LISTS: tuple[str, ...] = (since("0.4.0", "allow"), since("0.4.0", "header"))
 KEYS = (
     *SWITCHES,
@@ -51,6 +57,8 @@ class RouteOptions(Record, frozen=True, omit_defaults=True):
     strips_prefix: bool = False
     timeout_s: int = 0
     protocol: str = ""
+    aborts_on_close: bool = False  # a client's disconnect is passed on to the instance
+    fails_open: bool = False  # instances whose checks fail get the requests while there is no healthy one
 
     @property
     def protections(self) -> dict[str, object]:
@@ -68,7 +76,12 @@ class RouteOptions(Record, frozen=True, omit_defaults=True):
             ("timeout", f"{self.timeout_s}s" if self.timeout_s else ""),
             ("protocol", self.protocol),
         ]
-        switches = [("sticky", self.is_sticky), ("strip-prefix", self.strips_prefix)]
+        switches = [
+            ("sticky", self.is_sticky),
+            ("strip-prefix", self.strips_prefix),
+            ("abort-on-close", self.aborts_on_close),
+            ("fail-open", self.fails_open),
+        ]
         return [f"{key}={value}" for key, value in values if value] + [key for key, is_on in switches if is_on]
 
 
@@ -95,6 +108,8 @@ def read(given: Mapping[str, Sequence[str]], is_tcp: bool) -> RouteOptions:
         strips_prefix="strip-prefix" in one,
         timeout_s=_seconds("timeout", one["timeout"]) if "timeout" in one else 0,
         protocol=one.get("protocol", ""),
+        aborts_on_close="abort-on-close" in one,
+        fails_open="fail-open" in one,
     )
 
 

@@ -24,6 +24,8 @@ FLAGS = "flags.acl"
 VISITORS_MAX, WRONG_PASSWORDS_MAX = 100_000, 20
 #: Seconds of silence on a WebSocket or a TCP connection, unless a route says otherwise.
 TUNNEL_S = 3600
+#: Seconds of silence from an instance during a request, unless a route says otherwise.
+RESPONSE_S = 300
 _PREFIX = "x-forwarded-prefix"
 #: For the waiting room, which finds the route of a request by its whole path.
 RESTORE_PREFIX = f"""\
@@ -126,6 +128,8 @@ def http_rules(layout: Layout, route: str) -> Iterator[str]:
         yield f"http-request redirect code 308 location {target}%[pathq]"
     if options.is_sticky:
         yield from _stickiness(route, layout.routes[route])
+    if options.aborts_on_close:
+        yield "option abortonclose"
     if options.timeout_s:
         yield f"timeout server {options.timeout_s}s"
         yield f"timeout tunnel {max(options.timeout_s, TUNNEL_S)}s"

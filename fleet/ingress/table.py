@@ -34,6 +34,7 @@ class RouteTable:
         self._endpoints: dict[bytes, EndpointRecord] = {}
         self._offered: dict[str, dict[Server, str]] = {}  # by route: each server, with its service
         self._servers: dict[str, frozenset[Server]] = {}
+        self._failing: set[str] = set()  # the instances that routes use only for lack of healthy ones
         self._changed: set[str] = set()  # routes
         #: by route without instances, the last one, if it left unannounced
         self._last: dict[str, EndpointRecord] = {}
@@ -55,6 +56,7 @@ class RouteTable:
         self.withdrawn.pop(key, None)
         if before is not None:
             self.required.pop(instance_id(key), None)
+            self._failing.discard(instance_id(key))
         for route, server in self._servers_of(key, before):
             del self._offered[route][server]
             if not self._offered[route]:
@@ -65,6 +67,8 @@ class RouteTable:
         self._endpoints[key] = record
         if required := offers.required(record.routes):
             self.required[instance_id(key)] = required
+        if record.fallback_for:
+            self._failing.add(instance_id(key))
         if record.withdrawal:
             self.withdrawn[key] = record
         for route, server in self._servers_of(key, record):
@@ -118,6 +122,12 @@ class RouteTable:
         """The keys of the endpoints that have routes."""
         return list(self._endpoints)
 
+    def forwarded(self, key: bytes) -> list[str]:
+        """Return the routes whose requests are sent to an endpoint.  The ingress answers a redirect itself."""
+        endpoint = self._endpoints[key]
+        records = ((route, self.routes.get(route)) for route, _ in self._servers_of(key, endpoint))
+        return [route for route, one in records if one and one.admits(endpoint.service) and not one.options.redirect]
+
     def _servers_of(self, key: bytes, record: EndpointRecord | None) -> list[tuple[str, Server]]:
         if record is None or record.withdrawal:
             return []
@@ -126,7 +136,7 @@ class RouteTable:
         return [
             (route, Server(instance_id(key), *found, is_remote and found[0] != self._address, protocol))
             for route, found, protocol in targets
-            if found is not None
+            if found is not None and record.offers(route)
         ]
 
     def servers(self) -> Mapping[str, frozenset[Server]]:
@@ -136,6 +146,8 @@ class RouteTable:
                 self._servers.pop(route, None)
             else:
                 offered = (self._offered.get(route) or self._kept(route)).items()
-                self._servers[route] = frozenset(server for server, service in offered if record.admits(service))
+                admitted = frozenset(server for server, service in offered if record.admits(service))
+                healthy = frozenset(server for server in admitted if server.instance not in self._failing)
+                self._servers[route] = healthy or admitted
         self._changed = set()
         return dict(self._servers)

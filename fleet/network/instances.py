@@ -38,6 +38,8 @@ def instance_of(record: EndpointRecord, containers: IPv4Network | None, bridge: 
 
     ``containers``: the range of the private network, if there is one.  ``bridge``: see :func:`needs_bridge`.
     """
+    if record.fallback_for:  # Its check fails, and only the ingress may still use it.
+        return None
     address, has_own_address = record.address, containers is not None and bool(record.container_address)
     if containers is not None and has_own_address:
         address = record.container_address if IPv4Address(record.container_address) in containers else ""

@@ -46,6 +46,12 @@ class EndpointRecord(Record, frozen=True):
     withdrawal: int = 0
     #: stored only if true: it has routes, and runs without the lease until a successor takes its volumes away
     follows_storage: bool | msgspec.UnsetType = msgspec.UNSET
+    #: stored only while its check fails: the routes with ``fail-open``, which use it if they have no healthy instance
+    fallback_for: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+
+    def offers(self, route: str) -> bool:
+        """Return whether the unit has a route, and its health allows it to get the requests."""
+        return route in self.routes and (not self.fallback_for or route in self.fallback_for)
 
     @property
     def key(self) -> bytes:

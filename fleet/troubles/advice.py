@@ -260,6 +260,18 @@ def no_healing(unit: str, app: str, service: str) -> Problem:
     )
 
 
+def fails_closed(route: str, unit: str, app: str) -> Problem:
+    """A route refuses all visitors, although its unit runs and may still be able to serve them."""
+    return Problem(
+        check=Check.HEALTH_CHECKS,
+        id=f"fails-closed/{route}",
+        summary=f"the route {route} refuses visitors whenever the health check of {unit} fails",
+        reason="the unit still runs, and a check can fail because of load or a minor dependency",
+        remedy=f"To keep its last instances in service, add the route option fail-open, as in {route},fail-open",
+        fix=deploy_again(app),
+    )
+
+
 def no_memory_limit(units: Sequence[str], app: str) -> Problem:
     """Services can take the memory of the storage's servers; ``app``: that of the first."""
     return Problem(

@@ -62,6 +62,9 @@ class HaproxyPort(Proxy):
     def traffic(self, routes: tuple[str, ...], done: Done) -> None:
         self._readings.submit(_run, lambda: self._traffic(routes), done)
 
+    def accepting(self, routes: tuple[str, ...], done: Done) -> None:
+        self._readings.submit(_run, lambda: self._accepting(routes), done)
+
     def requests(self, search: request_log.Search, routes: tuple[str, ...], done: Done) -> None:
         self._readings.submit(_run, lambda: self._requests(search, routes), done)
 
@@ -95,6 +98,17 @@ class HaproxyPort(Proxy):
                 if server != haproxy.HOLD and all(responses):
                     found[route, haproxy.instance_of(server)] = Traffic(int(requests), sum(map(int, responses)))
         return found
+
+    def _accepting(self, routes: tuple[str, ...]) -> set[tuple[str, str]]:
+        """The status alone proves nothing, because a new server is up before its first check."""
+        control = self._control()
+        columns = ("svname", "status", "check_status")
+        return {
+            (route, haproxy.instance_of(server))
+            for route in routes
+            for server, status, check_status in control.table(SERVERS, columns, haproxy.backend_name(route))
+            if status.startswith("UP") and check_status.endswith("OK")
+        }
 
     def _statistics(self, routes: tuple[str, ...]) -> Statistics:
         kinds, columns = FRONTENDS + BACKENDS + SERVERS, ("svname", *_COLUMNS)

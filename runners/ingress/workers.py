@@ -27,6 +27,15 @@ def _of_instances(servers: set[ServerId], instances: Collection[str]) -> set[Ser
     return {(backend, name) for backend, name in servers if haproxy.instance_of(name) in instances}
 
 
+def _is_unreachable(check_status: str, cause: str) -> bool:
+    """Return whether a server's last check shows that its machine does not answer.  One that refuses is alive.
+
+    While the next check runs, HAProxy marks the status with an asterisk and omits the cause.  Only the cause, which is
+    the C library's text, tells a refusal from a missing route.
+    """
+    return check_status.endswith("L4TOUT") or (check_status in ("L4CON", "SOCKERR") and "refused" not in cause)
+
+
 class CurrentWorker:
     """The worker that accepts connections.  After a :class:`ProxyError` its state must be read again."""
 
@@ -45,6 +54,8 @@ class CurrentWorker:
         self._used: dict[str, set[str]] = {name: set() for name in backends if name.startswith(haproxy.ROUTE_PREFIX)}
         #: servers that get no new requests, and when to try next to delete each
         self._leaving: dict[tuple[str, str], float] = {}
+        #: those of them that are being stopped on purpose, and may use their whole grace period
+        self._finishing: set[ServerId] = set()
         self._is_held: dict[str, bool] = {}  # by backend; empty if an earlier version has written the configuration
         for backend, name, status in control.table(SERVERS, ("pxname", "svname", "status")):
             if name == haproxy.HOLD:
@@ -113,6 +124,8 @@ class CurrentWorker:
         ``stopping``: the instances whose streams are closed.
         """
         now = time.monotonic()
+        leaving = set(self._leaving)
+        self._finishing = (self._finishing & leaving) | _of_instances(leaving, stopping)
         due = [server for server, when in self._leaving.items() if when <= now]
         found = open_requests.read(self._control, {backend for backend, _ in due})
         open_requests.close(self._control, _of_instances(found.streaming.intersection(due), stopping))
@@ -128,10 +141,14 @@ class CurrentWorker:
         return {name for _, name in found.busy.intersection(due)}
 
     def _abandon_unreachable(self, backend: str) -> None:
-        """End the requests that wait for a lost machine; one that refuses connections is alive."""
-        rows = self._control.table(SERVERS, ("svname", "status", "lastchg", "last_chk"), backend)
-        for name, status, seconds, cause in rows:
-            is_lost = status.startswith("DOWN") and int(seconds) >= UNREACHABLE_S and "refused" not in cause
+        """End the requests that wait for a lost machine."""
+        rows = self._control.table(SERVERS, ("svname", "status", "lastchg", "check_status", "last_chk"), backend)
+        for name, status, seconds, check_status, cause in rows:
+            if (backend, name) in self._finishing:
+                continue
+            is_lost = (
+                status.startswith("DOWN") and int(seconds) >= UNREACHABLE_S and _is_unreachable(check_status, cause)
+            )
             if is_lost and ((backend, name) in self._leaving or name in self._lost.get(backend, ())):
                 self._control.run(f"shutdown sessions server {backend}/{name}")
 

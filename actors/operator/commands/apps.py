@@ -244,6 +244,7 @@ def _releases(record: AppRecord) -> list[ReleaseRow]:
             one.cause,
             one.is_partly_undone,
             one.conversion.path if one.conversion is not None else "",
+            one.not_listening,
         )
         for one in record.releases
     ]
@@ -284,6 +285,10 @@ def _services(fleet: FleetMirror, name: str, record: AppRecord) -> list[ServiceR
         if deployment is not None and unit in newest.changes:
             if stage := _stage(unit, newest.changes[unit], deployment, one, part):
                 state, detail = stage, _about_stage(unit, stage, deployment, one, part, fleet.wall())
+            elif deployment.phase is Phase.ROLLING and unit in newest.not_listening and not down:
+                state = "starting"
+                detail = f"waiting up to {part.policy.deadline:g} s for its routed port to accept connections"
+                down = units
         state = "unknown" if fleet.is_outdated else state
         cause = _cause(one, down) if state in ("failed", "degraded") else None
         found.append(ServiceRow(unit, state, len(units), len(units) - len(down), detail, cause))

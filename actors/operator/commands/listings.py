@@ -341,7 +341,11 @@ async def _status_rows(call: Call, unit: str) -> list[StatusRow]:
         records = await call.read(read, linearizable=False) if keys and not fleet.is_outdated else []
     except ReplicaError:  # this replica is damaged; the rest of the status is still useful
         records = []
-    addresses = {fleet.machine_name(record.machine): record.addresses() for record in records if not record.withdrawal}
+    addresses = {
+        fleet.machine_name(record.machine): record.addresses()
+        for record in records
+        if not (record.withdrawal or record.fallback_for)
+    }
     return [StatusRow(**asdict(row), endpoints=addresses.get(row.machine, {})) for row in rows(fleet, [unit])]
 
 

@@ -16,9 +16,10 @@ from fleet.ingress.routes import TLS, host_of
 from fleet.ingress.servers import target
 from fleet.records import ENDPOINTS, UNITS, EndpointRecord, key_of, name_in
 from fleet.version import KNOWS_NEW_KEYS
+from kernel.errors import Failed
 from kernel.host_port import join_host_port
 
-from ...ingress.messages import INGRESS, OUTDATED, CountInstances
+from ...ingress.messages import INGRESS, OUTDATED, CheckPorts, CountInstances
 from ...ingress.route_keeper import stored_claims
 from ...ingress.sources import routed_endpoint
 from ...pace import Pace
@@ -65,6 +66,14 @@ class Listing(Struct):
     enabled: bool
     machines: list[ProxyRow]
     routes: list[RouteRow]
+
+
+async def check_ports_here(call: Call, args: ingress_verbs.CheckPortsArguments) -> ingress_verbs.RoutedUnits:
+    """Return which units of an application this machine's HAProxy can connect to."""
+    ingress = call.actor.system.find(INGRESS)
+    if ingress is None:
+        raise Failed("this machine has no ingress")
+    return ingress_verbs.RoutedUnits(await call.ask(ingress, CheckPorts(args.name)))
 
 
 async def count_here(call: Call, _: Arguments) -> dict[str, int]:
@@ -122,7 +131,7 @@ async def _offered(call: Call) -> dict[str, list[EndpointRecord]]:
     pace, offered = Pace(call.actor), dict[str, list[EndpointRecord]]()
     for _, item in items:
         if (endpoint := routed_endpoint(item)) is not None:
-            for route in endpoint.routes:
+            for route in filter(endpoint.offers, endpoint.routes):
                 offered.setdefault(route, []).append(endpoint)
         await pace.count()
     return offered
@@ -180,11 +189,15 @@ def _row(
     fleet: FleetMirror, route: str, record: RouteRecord, endpoints: list[EndpointRecord], config: IngressConfig | None
 ) -> RouteRow:
     instances, problems = [], []
+    if any(record.admits(one.service) and not (one.fallback_for or one.withdrawal) for one in endpoints):
+        endpoints = [one for one in endpoints if not one.fallback_for]
     for endpoint in sorted(endpoints, key=lambda endpoint: endpoint.unit):
         if record.admits(endpoint.service):
             found = target(endpoint, endpoint.routes[route])
             machine, address = fleet.machine_name(endpoint.machine), join_host_port(*found) if found else ""
             instances.append(InstanceRow(endpoint.unit, machine, address, bool(endpoint.withdrawal)))
+            if endpoint.fallback_for:
+                problems.append(f"{endpoint.unit} fails its health check, and serves only because of fail-open")
             if found is None:
                 problems.append(
                     f"{endpoint.unit} is unreachable: add PublishPort=, or run 'argosy network enable' and restart it"

@@ -127,5 +127,5 @@ def _serves(store: Store, service: str, route: str) -> bool:
     items = store.range(prefix, prefix_end(prefix), limit=ENDPOINTS_MAX)
     endpoints = filter(None, (routed_endpoint(item) for _, item in items))
     return len(items) == ENDPOINTS_MAX or any(
-        route in one.routes and not one.withdrawal and target(one, one.routes[route]) for one in endpoints
+        one.offers(route) and not one.withdrawal and target(one, one.routes[route]) for one in endpoints
     )

@@ -169,6 +169,7 @@ class ReleaseRow(Struct):
     cause: Cause | None = None  # of its failure, unless a host before 0.6.0 has recorded that
     is_partly_undone: bool = False  # its rollback was stopped, because the old version fails too
     converts: str = ""  # the host path that it moves into a volume
+    not_listening: tuple[str, ...] = ()  # the services whose routed ports it waits for, or has waited for in vain
 
 
 class InstanceProgress(Struct):

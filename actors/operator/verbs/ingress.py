@@ -71,6 +71,18 @@ class CheckMaintenanceArguments(Arguments, frozen=True):
     is_on: bool
 
 
+class CheckPortsArguments(Arguments, frozen=True):
+    """``name``: the application whose units are checked."""
+
+    name: str
+
+
+class RoutedUnits(Struct, frozen=True):
+    """For each routed unit that an ingress knows, whether its ports accept connections."""
+
+    is_open: dict[str, bool]
+
+
 class Entrance(Struct, frozen=True):
     """The ports on which a machine's HAProxy accepts visitors at any address."""
 
@@ -90,6 +102,7 @@ LOGS_HERE = Verb("host.requests", LogsArguments)
 CHECK_FLOATING_HERE = Verb("host.check-floating", ShareArguments)
 HOLDING_HERE = Verb("host.floating", HoldingArguments)
 CHECK_MAINTENANCE_HERE = Verb("host.check-maintenance", CheckMaintenanceArguments)
+CHECK_PORTS_HERE = Verb("host.check-ports", CheckPortsArguments).answering(RoutedUnits)
 COUNT_HERE = Verb("host.ingress", Arguments)
 ENTRANCES = Verb("ingress.entrances", Arguments)
 FIREWALL_HERE = Verb("host.firewall", Arguments)

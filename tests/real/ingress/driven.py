@@ -94,6 +94,10 @@ class Ingress:
         counted: Statistics = self._call(self.port.statistics, tuple(self.routes))
         return counted
 
+    def accepting(self, route: str) -> set[str]:
+        """The instances of a route that have accepted a check."""
+        return {instance for _, instance in self._call(self.port.accepting, (route,))}
+
     def requests(self, **filters: Any) -> list[Request]:
         """From the log."""
         found: list[Request] = self._call(partial(self.port.requests, Search(**filters)), tuple(self.routes))

@@ -109,6 +109,7 @@ def test_a_client_cannot_forge_its_address(ingress: Ingress) -> None:
             "x-forwarded-for": ["127.0.0.1"],
             "x-forwarded-proto": [scheme],
             "x-forwarded-host": ["headers.test"],
+            "x-real-ip": ["127.0.0.1"],
         }
 
 

@@ -53,6 +53,7 @@ def exchange(port: int, head: str, source: str = STRANGER, first: bytes = b"") -
 
 def visitor(response: str) -> list[str]:
     headers = json.loads(response.partition("\n\n")[2])["headers"]
+    assert headers["x-real-ip"] == headers["x-forwarded-for"]
     return [*headers["x-forwarded-for"], *headers["x-forwarded-proto"]]
 
 

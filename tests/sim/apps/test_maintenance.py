@@ -185,3 +185,34 @@ def test_a_new_leader_continues_a_window(monkeypatch, moment, migrate):
         assert site.ended()["state"] == ("failed" if migrate == "bad" else "current")
         assert site.started.count(f"migrate {migrate}") == 1
         assert (record().window is not None) == (migrate == "bad")
+
+
+def _deploy_without_check_or_listener(site):
+    texts = site.texts(migrate="2", web="2")
+    texts["web@"] = "".join(line for line in texts["web@"].splitlines(True) if not line.startswith("Health"))
+    site.stage.proxies["m1"].can_connect = False
+    site.fleet.do("app.deploy", **units.arguments(texts), maintenance=True)
+    site.stage.wait(lambda: site.record().releases[-1].not_listening, 120)
+
+
+def test_the_window_stays_until_a_service_without_a_check_accepts_connections(site):
+    _deploy_without_check_or_listener(site)
+    site.stage.world.run(10)
+    assert site.pages() and site.record().current == 1
+    [web] = [row for row in site.status()["services"] if "routed port" in row["detail"]]
+    assert (web["unit"], web["state"], web["healthy"]) == ("shop-web@.service", "starting", 0)
+    site.stage.proxies["m1"].can_connect = True
+    site.stage.wait(lambda: not site.pages(), 2)
+    assert site.ended()["state"] == "current" and not site.ended()["not_listening"]
+
+
+def test_a_port_that_never_opens_is_a_warning_and_no_failure(site):
+    _deploy_without_check_or_listener(site)
+    site.stage.wait(lambda: not site.pages(), 310)
+    assert site.ended()["state"] == "current" and list(site.ended()["not_listening"]) == ["shop-web@.service"]
+
+
+def test_a_service_with_a_check_is_judged_by_that_alone(site):
+    site.stage.proxies["m1"].can_connect = False
+    site.in_window(web="2")
+    assert site.ended()["state"] == "current" and not site.ended()["not_listening"]

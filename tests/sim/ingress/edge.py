@@ -100,6 +100,9 @@ class SimProxy:
     def traffic(self, routes: tuple[str, ...], done: Done) -> None:
         done(dict(self.counted), None)
 
+    def accepting(self, routes: tuple[str, ...], done: Done) -> None:
+        done({(route, one) for route in routes for one in self.instances(route) if self.can_connect}, None)
+
     def requests(self, search: Search, routes: tuple[str, ...], done: Done) -> None:
         done(self.logged, ProxyError(self.error) if self.error else None)
 
