@@ -308,6 +308,8 @@ defaults
   option http-no-delay
   balance roundrobin
   option idle-close-on-response
+  # HAProxy 2.6.12 notices a disconnect of HTTP/1 only if the frontend inherits this.  Each route overrides it.
+  {route_rules.abort_option(any(options.aborts_on_close for options in layout.options.values()))}
   # Only a request whose connection was not established is tried on another instance.
   # The attempts outlast the checks that find a server down, so that the last ones reach the waiting room.
   retries 10
@@ -329,6 +331,7 @@ defaults
 {_frontend("https", tls, HTTPS_MAP, layout)}
 # The servers of a replaced worker cannot be changed, so it passes its last requests to the current worker.
 backend successor
+  no option abortonclose
   server current {_in_jail(machine, _SUCCESSOR_SOCKET)}
 
 # Relayed requests arrive here too.  None reuses a connection to its instance, so none may leave an idle one behind.

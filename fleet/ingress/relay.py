@@ -12,7 +12,7 @@ from collections.abc import Callable
 from .listeners import IS_SECURE
 from .proxy import HOLD_S, Layout
 from .route_options import H2C, NO_OPTIONS, RouteOptions
-from .route_rules import FLAGS, RESPONSE_S
+from .route_rules import FLAGS, RESPONSE_S, abort_option
 from .routes import is_stream
 
 #: The map file that leads from the backend of a route to that of its relay.
@@ -61,7 +61,7 @@ def _backend(options: RouteOptions, socket: str) -> str:
     return f"""\
 backend {_name(options)}
   option http-server-close
-  {"" if options.aborts_on_close else "no "}option abortonclose
+  {abort_option(options.aborts_on_close)}
   timeout server {(options.timeout_s or RESPONSE_S) + _MARGIN_S}s
   http-request set-log-level silent
   server current {socket}"""

@@ -128,11 +128,15 @@ def http_rules(layout: Layout, route: str) -> Iterator[str]:
         yield f"http-request redirect code 308 location {target}%[pathq]"
     if options.is_sticky:
         yield from _stickiness(route, layout.routes[route])
-    if options.aborts_on_close:
-        yield "option abortonclose"
+    yield abort_option(options.aborts_on_close)
     if options.timeout_s:
         yield f"timeout server {options.timeout_s}s"
         yield f"timeout tunnel {max(options.timeout_s, TUNNEL_S)}s"
+
+
+def abort_option(is_on: bool) -> str:
+    """Return the line that says whether a client's disconnect ends its request."""
+    return "option abortonclose" if is_on else "no option abortonclose"
 
 
 def _maintenance(page: MaintenancePage) -> Iterator[str]:

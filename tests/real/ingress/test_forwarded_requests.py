@@ -218,6 +218,8 @@ def test_abort_on_close_tells_the_instance_that_the_client_has_left(shop: Shop, 
 
 
 def test_by_default_a_client_that_has_closed_its_side_gets_its_answer(shop: Shop) -> None:
+    shop.ingress.options["neighbor.test"] = RouteOptions(aborts_on_close=True)
+    shop.ingress.route("neighbor.test")
     with socket.create_connection(("127.0.0.1", shop.ingress.http), PATIENCE_S) as client:
         client.sendall(f"POST / HTTP/1.1\r\nHost: {shop.host}\r\nContent-Length: 0\r\n\r\n".encode())
         client.shutdown(socket.SHUT_WR)
