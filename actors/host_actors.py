@@ -42,6 +42,7 @@ from .ingress.route_keeper import RouteKeeper
 from .leader.clones import Clones
 from .leader.etcd_keys import EtcdKeys
 from .leader.file_collector import FileCollector
+from .leader.heartbeat import HeartbeatCaller
 from .leader.notifier import Notifier
 from .leader.reboots import Reboots
 from .leader.releases import Releases
@@ -185,6 +186,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
         system.spawn(CertificateManager, ports, raft, environment.cluster, name="certificates", limit=LIMIT)
     if ports.sender is not None:
         system.spawn(Notifier, environment.cluster, ports.sender, ports, raft, name="notifier", limit=LIMIT)
+        system.spawn(HeartbeatCaller, environment.cluster, ports.sender, ports, raft, name="heartbeat", limit=LIMIT)
     if (servers := ports.storage_servers) is not None:
         system.spawn(StorageKeeper, identity.id, servers, ports, raft, router, name="storage-keeper", limit=LIMIT)
     system.spawn(VolumeUpkeep, identity.id, ports, raft, router, name="volume-upkeep", limit=LIMIT)

@@ -1,8 +1,9 @@
-"""Reads the URLs of notification targets from the cluster's secrets, on a voter."""
+"""Reads the URLs of notification targets and of the heartbeat from the cluster's secrets, on a voter."""
 
 from __future__ import annotations
 
 from fleet.cluster.keyring import SecretError
+from fleet.notify.heartbeat import HEARTBEAT_SECRET
 from fleet.notify.records import SECRETS_PREFIX
 from fleet.records import SECRETS, key_of
 from kernel.errors import Missing
@@ -17,7 +18,15 @@ SECRET_S = 15.0
 
 async def read_url(actor: StoreClient, target: str) -> str:
     """The URL of a target; raises :class:`Missing` if it is gone, or if its key is."""
-    name, again = SECRETS_PREFIX + target, f"argosy notify add --name {target}"
+    return await _read(actor, SECRETS_PREFIX + target, f"argosy notify add --name {target}")
+
+
+async def read_heartbeat_url(actor: StoreClient) -> str:
+    """Return the URL of the heartbeat, like :func:`read_url`."""
+    return await _read(actor, HEARTBEAT_SECRET, "argosy notify heartbeat")
+
+
+async def _read(actor: StoreClient, name: str, again: str) -> str:
     _, found = await actor.ask(actor.raft_ref, Range(key_of(SECRETS, name), linearizable=True), 6.0)
     if not found:
         raise Missing(f"its URL is not stored; give it again: {again}")

@@ -385,6 +385,14 @@ groups:
 
   - name: argosy-notifications
     rules:
+      # One rule for every kind of problem.  The gauge has each kind's delay, and the range bridges an election.
+      - alert: ArgosyProblem
+        expr: max by (cluster, kind, severity, app) (last_over_time(argosy_problems[2m])) > 0
+        labels: {severity: "{{ $labels.severity }}"}
+        annotations:
+          summary: '{{ or $labels.app "The cluster" }} has a problem: {{ $labels.kind }}'
+          description: "'argosy doctor' shows the reason and the remedy."
+
       - alert: ArgosyNotificationsFail
         expr: max by (cluster) (last_over_time(argosy_notification_targets_failing[5m])) > 0
         for: 15m

@@ -101,7 +101,7 @@ def without_sites(found: Troubles) -> Troubles:
 
     def shown(number: int, one: Trouble) -> Trouble:
         if one.subject not in (Subject.ROUTE, Subject.CERTIFICATE):
-            return one
+            return msgspec.structs.replace(one, sites=())
         return Trouble(
             id=id_of(one.kind, str(number)),
             kind=one.kind,

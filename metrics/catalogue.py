@@ -197,6 +197,12 @@ CATALOGUE = {
         ),
         Metric(
             "gauge",
+            "argosy_problems",
+            "Unplanned problems that have outlasted the delay of their kind (leader only, from the second scrape on).",
+            ("kind", "severity", "app"),
+        ),
+        Metric(
+            "gauge",
             "argosy_notification_targets_failing",
             "Notification targets whose last delivery failed (leader only).",
         ),

@@ -1,13 +1,16 @@
 """The notifier: turns the cluster's troubles into notices, and delivers them to each target, on the Raft leader.
 
 ``fleet/notify/`` decides what is due.  A notice is stored before it is sent, and so is the beginning of each attempt.
-Without a target this actor only mirrors an empty range.
+The same look at the troubles feeds the gauge of problems, and tells the heartbeat that they would be reported.  Without
+a target, a scraper or a heartbeat, this actor only mirrors an empty range.
 """
 
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Iterator
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, ClassVar
 
@@ -17,7 +20,8 @@ from brain import commands
 from brain.commands import Operation
 from brain.store import Item, Store
 from fleet.notify import delivery, messages
-from fleet.notify.damping import Damper, Departures
+from fleet.notify.damping import Damper, Departures, during_upgrade
+from fleet.notify.gauge import ProblemGauge
 from fleet.notify.port import SEND_S, Message, Outcome, Sender
 from fleet.notify.records import (
     NOTICES,
@@ -35,12 +39,15 @@ from fleet.notify.records import (
 from fleet.notify.services import stored_service
 from fleet.records import DONE, MACHINES, UNITS, JobEnd, MachineRecord, UnitRecord, key_of, name_in
 from fleet.troubles.trouble import Kind, Troubles
+from fleet.version import REPORTS_OUTAGES, lacking
+from kernel.actor import handles
 from kernel.errors import Missing
 from metrics.sample import Sample
 
 from ..notify_urls import read_url
 from ..operator.verbs import trouble as trouble_verbs
 from ..ports import Ports
+from ..replica.distance import stored_machines
 from ..replica.messages import Query
 from .leader_actor import LeaderActor, Round
 
@@ -50,9 +57,19 @@ logger = logging.getLogger("argosy.notify")
 POLL_S = 2.0
 #: Seconds that the host which began an attempt has to store its result, before another repeats it.
 TAKE_OVER_S = SEND_S + 10.0
-_KINDS = tuple(map(Kind, messages.NOUNS))
+#: Seconds for which the troubles are followed after a scrape, or after a question of the heartbeat.
+WATCHED_S = 600.0
+#: Seconds after which the last look at the troubles no longer counts.
+STALE_S = 20.0
+#: Seconds between two looks at the voters' versions during an upgrade.
+VERSIONS_S = 10.0
 #: The kinds of troubles whose ids have that of a machine in the second place, if the machine is their subject.
-_OF_MACHINES = (Kind.MACHINE_LOST, Kind.DISK_FULL, Kind.CERTIFICATE)
+_OF_MACHINES = (Kind.MACHINE_LOST, Kind.DISK_FULL, Kind.DISK_LOW, Kind.MACHINE_PROBLEM, Kind.CERTIFICATE)
+
+
+@dataclass(frozen=True, slots=True)
+class CheckNotifier:
+    """Ask why a problem would not be reported now.  The answer is empty if it would, and None before the first look."""
 
 
 def _departures(reported: Reported, store: Store) -> Departures:
@@ -89,11 +106,21 @@ class Notifier(LeaderActor):
         self._cluster = cluster
         self._sender = sender
         self._damper = Damper()
+        self._gauge = ProblemGauge()
+        self._watched_until = -math.inf
+        self._looked_at = -math.inf  # when the troubles were last listed
+        self._reported_at = -math.inf  # when all that was due had last been stored
+        self._failure: str | None = None  # of the last look that has failed
+        self._is_upgraded = False
+        self._versions_due = -math.inf
         self._sending: set[str] = set()  # names of targets, also from an earlier term
         self._waiting: dict[str, tuple[int, float]] = {}  # for another's attempt: the target's revision, and until when
 
     def metrics(self) -> Iterator[Sample]:
-        """The targets that ``notify list`` shows as failing; only on the leader."""
+        """The problems, and the targets that ``notify list`` shows as failing; only on the leader."""
+        self.in_turn(self._keep_watching)()
+        if self.active and self.now() < self._looked_at + STALE_S:
+            yield from (Sample("argosy_problems", count, tuple(series)) for series, count in self._gauge.values.items())
         if self.may_decide:
             results = (
                 delivery.last_result(Target.load(item.value), self._test(name_in(TARGETS, key)))
@@ -101,9 +128,30 @@ class Notifier(LeaderActor):
             )
             yield Sample("argosy_notification_targets_failing", sum(bool(one and one.error) for one in results))
 
+    @handles(CheckNotifier)
+    def _on_check(self, _: CheckNotifier) -> str | None:
+        self._keep_watching()
+        if self.now() > self._reported_at + STALE_S:
+            return self._failure
+        targets = [Target.load(item.value) for item in self._below(TARGETS).values()]
+        if targets and all(target.failures for target in targets):
+            return "a notification is waiting, and no target accepts it"
+        return ""
+
+    def _keep_watching(self) -> None:
+        if self.now() > self._watched_until:
+            self.wake()
+        self._watched_until = self.now() + WATCHED_S
+
     def on_lead(self) -> None:
         """What was seen in an earlier term may have changed unseen."""
-        self._damper, self._waiting = Damper(), {}
+        self._damper = Damper()
+        self._gauge = ProblemGauge()
+        self._waiting = {}
+        self._reported_at = -math.inf
+        self._failure = None
+        self._is_upgraded = False
+        self._versions_due = -math.inf
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """The first target may have been added."""
@@ -115,36 +163,55 @@ class Notifier(LeaderActor):
         return self.may_decide and REPORTED in self.items(NOTIFY)
 
     async def reconcile(self) -> Round:
-        """Report and deliver, for as long as there is a target."""
+        """Report and deliver, for as long as there is a target or somebody watches."""
         if not self._has_targets:
             self._damper = Damper()
-            return Round()
+            if self.now() > self._watched_until:
+                return Round()
         try:
             await self._report()
         except Exception as error:  # no quorum, or the control actor is starting
             logger.debug("problems are not reported now: %s", error)
+            self._failure = f"problems cannot be listed or stored: {error}"
+            self._damper.skip(self.now())
+        else:
+            self._reported_at = self.now()
         if self._has_targets:
             self._deliver()
         return Round(again_s=POLL_S)
 
     async def _report(self) -> None:
         term = self.term
-        try:
-            answer = await self.ask(self.system.find("control"), trouble_verbs.LIST_HERE(kinds=_KINDS), 6.0)
-            departures = await self._read_departures()
-        except Exception:
-            self._damper = Damper()  # time without an answer does not count as absence
-            raise
-        if term != self.term or not self._has_targets:
+        answer = await self.ask(self.system.find("control"), trouble_verbs.LIST_HERE(), 6.0)
+        departures = await self._read_departures()
+        if self._has_targets:
+            await self._check_versions()
+        if term != self.term:
             return
+        troubles = msgspec.convert(answer, Troubles)
+        self._gauge.observe(troubles, self.now())
+        self._looked_at = self.now()
+        if not self._has_targets:
+            return
+        if not self._is_upgraded:
+            troubles = during_upgrade(troubles)
         item = self.items(NOTIFY)[REPORTED]
-        reported, troubles = Reported.load(item.value), msgspec.convert(answer, Troubles)
+        reported = Reported.load(item.value)
         changes = self._removals(reported)
         if change := self._damper.observe(troubles, reported, self.now(), self._ports.clock.wall(), departures):
             notice = commands.put(notice_key(change.notice.number), change.notice.dump())
             changes += [notice, commands.put(REPORTED, change.reported.dump())]
         if changes:
             await self.decide([commands.modified_at(REPORTED, item.mod)], changes)
+
+    async def _check_versions(self) -> None:
+        if self._is_upgraded or self.now() < self._versions_due:
+            return
+        machines = await self.ask(self.raft_ref, Query(stored_machines, False), 6.0)
+        self._versions_due = self.now() + VERSIONS_S
+        if not lacking(REPORTS_OUTAGES, machines):
+            self._is_upgraded = True
+            self._damper = Damper()  # What was held back is reported in one message.
 
     async def _read_departures(self) -> Departures:
         item = self.items(NOTIFY).get(REPORTED)

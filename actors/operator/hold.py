@@ -21,6 +21,7 @@ HELD_VERBS = frozenset(
         ingress.ENABLE,
         ingress.ENABLE_WITH_PROVIDER,
         notify.ADD,
+        notify.SET_HEARTBEAT,
         rebuild.BACKUP,
         rebuild.COPY,
         steering.CONFIRM,

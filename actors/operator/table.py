@@ -39,6 +39,7 @@ from .commands import (
     explanations,
     figures,
     formats,
+    heartbeat,
     identity,
     image_digests,
     image_hosts,
@@ -440,6 +441,10 @@ _ROWS = (
     _define(notify_verbs.ADD, ADMINISTER, notify.add),
     _define(notify_verbs.REMOVE, ADMINISTER, notify.remove),
     _define(notify_verbs.TEST, ADMINISTER, notify.send_tests),
+    _define(notify_verbs.SET_HEARTBEAT, ADMINISTER, heartbeat.set_heartbeat),
+    _define(notify_verbs.REMOVE_HEARTBEAT, ADMINISTER, heartbeat.remove_heartbeat),
+    _define(notify_verbs.HEARTBEAT_STATUS, READ, heartbeat.show_heartbeat),
+    _define(notify_verbs.HEARTBEAT_HERE, ADMINISTER, heartbeat.show_here, is_logged=False),
     # replicated storage
     _define(storage_verbs.ENABLE, ADMINISTER, storage.enable),
     _define(storage_verbs.CONFIGURE, ADMINISTER, storage.configure),

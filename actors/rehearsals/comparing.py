@@ -19,7 +19,7 @@ from fleet.sessions import Observation
 from ..operator.verbs import app_rehearsal
 from ..operator.verbs.app_rehearsal import Service
 from .trial import Trial
-from .work import Ended, RunWork, lines
+from .work import Ended, EndedByUnit, RunWork, lines
 
 #: The seconds between two observations.
 _PAUSE_S = 5.0
@@ -63,7 +63,7 @@ class Comparison:
         failure = await self._watch("the live release")
         if failure:
             reason = f"the live release does not work in a sealed clone either: {failure.reason}"
-            raise Ended(Outcome.INCONCLUSIVE, reason, failure.log)
+            raise EndedByUnit(Outcome.INCONCLUSIVE, reason, failure.log)
 
     async def check_new(self) -> Ended | None:
         """Compare the new release with the baseline. Return its failure, or add the result to the run's report."""

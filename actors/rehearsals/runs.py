@@ -31,7 +31,7 @@ from ..operator.verbs.app_rehearsal import UpdatePlan, deployment_of
 from . import updating
 from .comparing import Comparison
 from .trial import POLL_S, Trial, culprit_of, is_image_deleted, remove_clone
-from .work import Ended, RunWork
+from .work import Ended, EndedByUnit, RunWork
 
 #: How often a run is started before it is given up, if it keeps being interrupted, as by the loss of the leader.
 ATTEMPTS_MAX = 3
@@ -162,7 +162,9 @@ async def _rehearse(work: RunWork, candidate: Candidate, subjects: Sequence[Subj
         raise failure
     if failed_after:
         failure = next(iter(failed_after.values()))
-        raise Ended(Outcome.INCONCLUSIVE, f"{failure.reason}, and it fails with the live release too", failure.log)
+        raise EndedByUnit(
+            Outcome.INCONCLUSIVE, f"{failure.reason}, and it fails with the live release too", failure.log
+        )
 
     if work.run.purpose is Purpose.UPDATE:
         updating.require_checks(work, services, subjects)
@@ -204,7 +206,7 @@ async def _follow_release(work: RunWork) -> Ended:
                 await _note_open_window(work)
             work.run = replace(work.run, relapse=one_line(names.shortened(release.relapse)))
             rejects = used_images if _rejects_images(release) else None
-            return Ended(Outcome.ROLLED_BACK, release.reason, rejects=rejects)
+            return EndedByUnit(Outcome.ROLLED_BACK, release.reason, rejects=rejects)
         canary = next((row.unit for row in status.services if row.state == "canary"), "")
         if canary:
             await work.step(f"the canaries are healthy; continue with 'argosy unit rollout {canary} promote'")
@@ -294,6 +296,7 @@ async def _finish(work: RunWork, end: Ended) -> None:
         outcome=end.outcome,
         verdict=_VERDICTS.get(end.outcome, work.run.verdict),
         reason=one_line(names.shortened(end.reason)),
+        is_quotable=not isinstance(end, EndedByUnit) or is_image_deleted(end),
         report=replace(work.run.report, log=end.log),
         ended=work.wall(),
         hold=max(holds.values(), key=lambda hold: hold is DataHold.FORMAT, default=None),

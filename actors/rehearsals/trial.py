@@ -32,7 +32,7 @@ from ..operator.verbs.app_clone import Clone
 from ..operator.verbs.app_rehearsal import Service, deployment_of
 from ..operator.verbs.app_service import Replica
 from ..stored_units import unit_record
-from .work import RUN_S, Ended, RunWork, Work, lines
+from .work import RUN_S, Ended, EndedByUnit, RunWork, Work, lines
 
 #: The maximum seconds for which one request for a status waits for a change.
 POLL_S = 2.0
@@ -54,7 +54,7 @@ _CHANGING = ("fetching", "waiting", "starting", "updating")
 _VERDICT_CAUSES = (Cause.APPLICATION, Cause.IMAGE_DELETED)
 
 
-class _Failed(Ended):
+class _Failed(EndedByUnit):
     """The outcome of a release that has failed in the clone, with the cause and the unit that is to blame."""
 
     def __init__(self, reason: str, log: list[str], cause: Cause, culprit: str) -> None:
@@ -166,7 +166,7 @@ class Trial:
         failure = await self.settle()
         if failure:
             reason = f"the live release does not work in a sealed clone either: {failure.reason}"
-            raise Ended(Outcome.INCONCLUSIVE, reason, failure.log)
+            raise EndedByUnit(Outcome.INCONCLUSIVE, reason, failure.log)
 
     async def deploy(self, candidate: Candidate) -> Ended | None:
         """Deploy a release to the clone, and wait until it is healthy. Return its failure, or None."""
@@ -371,7 +371,7 @@ class Trial:
         await self._note_refusals()
         await self._require_clone()
         if cause not in _VERDICT_CAUSES:
-            raise Ended(Outcome.INCONCLUSIVE, self._shorten(reason))
+            raise EndedByUnit(Outcome.INCONCLUSIVE, self._shorten(reason))
         culprit = self._work.name + unit.removeprefix(self.clone) if unit else ""
         return _Failed(self._shorten(reason), log, cause, culprit)
 

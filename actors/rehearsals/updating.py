@@ -303,7 +303,7 @@ def newest(backups: list[AppBackup]) -> AppBackup | None:
 def news_of(name: str, run: Run, every: str = "") -> Group:
     """Return the notification about the outcome of an update. ``every`` is the calendar expression of its schedule."""
     if run.outcome is not Outcome.LIVE:
-        return _bad_news(name, wording.of_update(name, run, every))
+        return _bad_news(name, replace(wording.of_update(name, run, every), reason=wording.alert_reason(run)))
     summary = one_line(f"release {run.release} of {name} is live, with {wording.images_of(run)}")
     entry = Entry(summary, details=f"argosy app rehearsals {name} {run.number}")
     return Group(UPDATE_LIVE, False, 1, (entry,), (name,))

@@ -72,6 +72,10 @@ class Ended(Exception):
         self.rejects = rejects or {}
 
 
+class EndedByUnit(Ended):
+    """An outcome whose reason may quote a unit's health check, and so is left out of notifications."""
+
+
 def lines(texts: Iterable[str]) -> tuple[str, ...]:
     """Fit texts into a report: keep the last ``LINES_MAX``, and truncate each to ``LINE_CHARS_MAX``."""
     return tuple(text[:LINE_CHARS_MAX] for text in texts)[-LINES_MAX:]

@@ -139,8 +139,8 @@ def ingress_dns_disable(session: ClientSession) -> None:
 def ingress_confirm(session: ClientSession, yes: bool) -> None:
     """Confirm that this restored cluster replaces the old one.
 
-    Until then, it uses no provider's token. Afterwards it takes the floating address and the DNS records, even if
-    the old cluster still runs.
+    Until then, it uses no provider's token, and sends no heartbeat. Afterwards it takes the floating address and the
+    DNS records, even if the old cluster still runs.
     """
     warn("this cluster will take the floating address and the DNS records; switch the old cluster off first")
     _ask_to_continue(yes)

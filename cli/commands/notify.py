@@ -10,13 +10,16 @@ from typing import Any
 
 import click
 
+from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import notify as notify_verbs
+from fleet.notify.heartbeat import BEAT_S, State, check_url
 from fleet.notify.records import check_name
 from fleet.notify.services import URL_CHARS_MAX, service_of
 from kernel.text import TextError, decode
+from transport.errors import RemoteError
 
 from ..output.show import Answer, Columns, Table, age, cell
-from ..session import FAILED, USAGE, ClientSession, die
+from ..session import FAILED, USAGE, ClientSession, die, warn
 from .options import answers, lists, pass_session
 
 #: Seconds that a command may take if it waits for a server, or for the keys of the secrets.
@@ -37,8 +40,8 @@ _COLUMNS: Columns = [
 def notify() -> None:
     """Send alerts by email, chat or webhook.
 
-    The leader reports lost machines, full disks, storage problems, failed releases, restart loops, failed units, failed
-    backups, halted reboots and certificates that cannot be renewed. It also reports when a problem is resolved.
+    The leader reports sites that are down, lost machines, failed backups and other problems, and again when they are
+    resolved. A heartbeat lets an outside monitor notice when the whole cluster is down.
     """
 
 
@@ -63,12 +66,8 @@ def notify_add(session: ClientSession, url: str | None, name: str, file: Path | 
       pagerduty://INTEGRATION-KEY@API-KEY
       matrixs://USER:PASSWORD@matrix.example.com/#ROOM
     """
-    if click.get_current_context().args:  # click's own message would show them
-        die("give one URL, in quotes; write %20 for a space in it", USAGE)
-    if url is not None and file is not None:
-        die("give the URL as an argument or with --file, not both", USAGE)
     try:
-        url = _read(file) if url in (None, "-") else url
+        url = _given_url(url, file)
         service_of(url)
         command = notify_verbs.ADD(url=url, name=name and check_name(name))
     except ValueError as error:
@@ -76,6 +75,44 @@ def notify_add(session: ClientSession, url: str | None, name: str, file: Path | 
     added = session.call(command, max(session.timeout, WAIT_S))
     change = "has this URL already" if added["change"] == "unchanged" else added["change"]
     return Answer(added, f"target {added['name']}: {change}", hint=f"argosy notify test {added['name']}")
+
+
+@notify.command("heartbeat", context_settings={"allow_extra_args": True})
+@click.argument("url", required=False)
+@click.option("--file", type=click.Path(exists=True, dir_okay=False, path_type=Path), help="Read the URL from a file.")
+@click.option("--remove", is_flag=True, help="Stop the heartbeat, and delete its URL.")
+@pass_session
+def notify_heartbeat(session: ClientSession, url: str | None, file: Path | None, remove: bool) -> None:
+    """Call a monitor's URL while the cluster is alive.
+
+    A cluster that is off or has no quorum cannot send a notification. Give it the ping URL of Healthchecks, or the push
+    URL of Uptime Kuma, and that monitor alerts you when the calls stop. Set the monitor's period to one minute.
+
+    The URL is stored as a secret. Without URL, or with -, it is read from standard input.
+    """
+    if remove:
+        if url is not None or file is not None:
+            die("--remove takes no URL", USAGE)
+        was_set = session.fetch(notify_verbs.REMOVE_HEARTBEAT.query())
+        click.echo("heartbeat: removed; pause its monitor too" if was_set else "no heartbeat was set")
+        return
+    try:
+        url = _given_url(url, file)
+        check_url(url)
+    except ValueError as error:
+        die(str(error), USAGE)
+    session.fetch(notify_verbs.SET_HEARTBEAT.query(url), max(session.timeout, WAIT_S))
+    click.echo(f"heartbeat: the monitor has answered, and is now called every {BEAT_S:g} s")
+    if not session.call(notify_verbs.LIST()):
+        warn("the heartbeat goes on while a site is down; to be told of that, run 'argosy notify add'")
+
+
+def _given_url(url: str | None, file: Path | None) -> str:
+    if click.get_current_context().args:  # click's own message would show them
+        die("give one URL, in quotes; write %20 for a space in it", USAGE)
+    if url is not None and file is not None:
+        die("give the URL as an argument or with --file, not both", USAGE)
+    return _read(file) if url is None or url == "-" else url
 
 
 def _read(file: Path | None) -> str:
@@ -112,7 +149,23 @@ def notify_list(session: ClientSession) -> Answer:
     """List notification targets, and the result of their last delivery."""
     rows = session.call(notify_verbs.LIST())
     problems = [_problem(row) for row in rows if row["error"]]
-    return Answer(rows, Table(rows, _COLUMNS), *problems, hint="" if rows else "argosy notify add URL")
+    return Answer(
+        rows, Table(rows, _COLUMNS), *problems, *_heartbeat_lines(session), hint="" if rows else "argosy notify add URL"
+    )
+
+
+def _heartbeat_lines(session: ClientSession) -> list[str]:
+    query = notify_verbs.HEARTBEAT_STATUS.query()
+    try:
+        status = query.read(session.try_call(query.command))
+    except RemoteError as error:
+        return [] if is_unknown_verb(error) else [cell(f"heartbeat: unknown; {error}")]
+    if status.state is State.OFF:
+        return []
+    parts = [f"heartbeat: {status.state}", status.reason]
+    if status.last_success_at is not None:
+        parts.append(f"last accepted {age(max(0.0, time.time() - status.last_success_at))} ago")
+    return [cell("; ".join(filter(None, parts)))]
 
 
 def _problem(row: Mapping[str, Any]) -> str:

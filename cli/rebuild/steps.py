@@ -232,6 +232,7 @@ class Rebuilder:
         self._try_settings("the cluster's settings", Settings(cluster=settings.cluster))
         self._try_settings("the system updates", Settings(system_updates=settings.system_updates))
         self._try_settings("the notifications", Settings(notifications=settings.notifications))
+        self._try_settings("the heartbeat", Settings(heartbeat=settings.heartbeat))
         if all(app.name in restored for app in self._expected):  # a later rebuild must not start from half a cluster
             self._try_settings("the cluster's backups", Settings(backup=settings.backup))
         elif settings.backup is not None:

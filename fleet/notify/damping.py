@@ -12,9 +12,11 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from ..troubles.kinds import KINDS, PROMPT_S
+from ..ingress.claims import family
+from ..troubles.kinds import KINDS, OUTAGE_S, PROMPT_S
+from ..troubles.planned import OUTAGES
 from ..troubles.trouble import Kind, Subject, Trouble, Troubles
-from .messages import NOUNS, one_line
+from .messages import NOUNS, SITE_DOWN, one_line
 from .records import Entry, Group, Notice, Open, Reported
 
 #: Seconds that a trouble must last before it is reported, unless its kind has a longer delay.
@@ -29,6 +31,22 @@ GROUP_S, PAUSE_S = 20.0, 30.0
 ENTRIES_MAX, NAMES_CHARS_MAX = 3, 1500
 #: The most open troubles of a kind (others wait), and the most ended ones that are remembered.
 OPEN_MAX, ENDED_MAX = 200, 500
+#: Troubles that show within so many seconds of the first look existed before it.  Usage figures take that long.
+BACKLOG_S = 15.0
+#: Troubles that can take any site down.
+_COMMON_CAUSES = (Kind.MACHINE_LOST, Kind.DISK_FULL, Kind.STORE_FULL, Kind.MACHINE_PROBLEM, Kind.STORAGE)
+#: Troubles that turn into each other, and the kind that stands for them.
+_SAME_MATTER: dict[str, Kind] = {
+    Kind.UNIT_FAILED: Kind.RESTART_LOOP,
+    Kind.UNIT_UNHEALTHY: Kind.RESTART_LOOP,
+    Kind.DISK_LOW: Kind.DISK_FULL,
+    Kind.BACKUP_OVERDUE: Kind.BACKUP_FAILED,
+}
+#: The kinds that version 0.6.0 reports.  Its leader would announce an open trouble of any other kind as resolved.
+_KINDS_OF_0_6 = frozenset(
+    "machine-lost disk-full storage volume-full release-failed restart-loop unit-failed volume-left backup-failed "
+    "certificate reboots-halted".split()
+)
 
 
 class Change(NamedTuple):
@@ -48,6 +66,13 @@ class Departures(NamedTuple):
 class _Seen(NamedTuple):
     trouble: Open
     entry: Entry
+    owner: str = ""  # the application, or the unit that belongs to none
+
+
+def during_upgrade(troubles: Troubles) -> Troubles:
+    """Hold back the troubles that a voter of the previous version could not follow up."""
+    held = [one if one.kind in _KINDS_OF_0_6 else replace(one, is_planned=True) for one in troubles.troubles]
+    return replace(troubles, troubles=held)
 
 
 class Damper:
@@ -56,12 +81,19 @@ class Damper:
     def __init__(self) -> None:
         self._first_seen: dict[str, float] = {}
         self._last_seen: dict[str, float] = {}  # or when it was last impossible to tell
+        self._first_look: float | None = None
+
+    def skip(self, now: float) -> None:
+        """Note that the troubles could not be listed.  That time does not count as their absence."""
+        self._last_seen = dict.fromkeys(self._last_seen, now)
 
     def observe(
         self, troubles: Troubles, reported: Reported, now: float, wall: float, departures: Departures = Departures()
     ) -> Change | None:
         """The change that is due, if any; the caller stores it.  ``now`` is monotonic."""
         present = _present(troubles)
+        if self._first_look is None:
+            self._first_look = now
         self._note(troubles, present, reported, now, departures.moved)
         room = Counter(one.kind for one in reported.open.values())
         due: dict[str, float] = {}
@@ -69,13 +101,20 @@ class Damper:
             if key not in reported.open and room[seen.trouble.kind] < OPEN_MAX:
                 room[seen.trouble.kind] += 1
                 due[key] = self._first_seen[key] + KINDS[Kind(seen.trouble.kind)].delay_s
+        backlog = [key for key in due if self._first_seen[key] <= self._first_look + BACKLOG_S]
         for key, one in reported.open.items():
             if self._last_seen[key] < now:
                 due[key] = self._last_seen[key] + (FLAP_END_S if one.is_flapping else END_S)
         first = min(due.values(), default=None)
         if first is None or first > now or 0 <= wall - reported.at < PAUSE_S:
             return None
-        if any(now < at <= first + GROUP_S for at in due.values()):
+        deadline = max(first + GROUP_S, now)
+        if backlog:  # What an upgrade or the first target finds is one message, whatever the delays are.
+            slowest = max(due[key] for key in backlog)
+            deadline = max(deadline, min(slowest, self._first_look + BACKLOG_S + OUTAGE_S))
+        for key in backlog + _related(present, due, deadline):
+            due[key] = min(due[key], deadline)
+        if any(now < at <= deadline for at in due.values()):
             return None
         return _change(reported, present, [key for key, at in due.items() if at <= now], wall, departures.removed)
 
@@ -90,31 +129,49 @@ class Damper:
             self._last_seen[key] = now
         lost = {one.name for one in troubles.troubles if one.kind is Kind.MACHINE_LOST}
         lasting = {_matter(seen.trouble) for seen in present.values()}
+        # A reported outage does not end because somebody begins to work on it.
+        lasting |= {_matter(_seen(one).trouble) for one in troubles.troubles if one.is_planned}
         for key, one in reported.open.items():
-            is_hidden = one.kind != Kind.MACHINE_LOST and one.machine in lost and key not in moved
+            is_hidden = (
+                one.kind not in (Kind.MACHINE_LOST, Kind.UNIT_UNPLACED) and one.machine in lost and key not in moved
+            )
             is_known = one.kind not in NOUNS or troubles.is_complete(Kind(one.kind))
             if key not in self._last_seen or is_hidden or not is_known or _matter(one) in lasting:
                 self._last_seen[key] = now
 
 
+def _related(present: dict[str, _Seen], due: dict[str, float], deadline: float) -> list[str]:
+    """Return the unreported causes and effects of the troubles that are due by the deadline."""
+    waiting = {key: present[key] for key in due if key in present}
+    ripe = [seen for key, seen in waiting.items() if due[key] <= deadline]
+    owners = {seen.owner for seen in ripe}
+    has_common_cause = any(seen.trouble.kind in _COMMON_CAUSES for seen in ripe)
+    has_outage = any(seen.trouble.kind in OUTAGES for seen in ripe)
+    return [
+        key
+        for key, seen in waiting.items()
+        if (seen.trouble.kind in OUTAGES and (has_common_cause or seen.owner in owners))
+        or (seen.trouble.kind in _COMMON_CAUSES and has_outage)
+    ]
+
+
 def _matter(trouble: Open) -> tuple[str, str]:
     """Equal for a trouble and one that takes its place: a restart loop is not resolved when its unit gives up."""
-    kind = Kind.RESTART_LOOP if trouble.kind == Kind.UNIT_FAILED else trouble.kind
-    return kind, trouble.name or trouble.summary
+    return _SAME_MATTER.get(trouble.kind, trouble.kind), trouble.name or trouble.summary
 
 
 def _present(troubles: Troubles) -> dict[str, _Seen]:
     """By id.  A kind with too many to list counts as one trouble, since the listed ones are an arbitrary part."""
     present: dict[str, _Seen] = {}
     for kind, (_, plural) in NOUNS.items():
-        listed = [one for one in troubles.troubles if one.kind == kind]
-        if more := troubles.omitted.get(Kind(kind), 0):
+        listed = [one for one in troubles.troubles if one.kind == kind and not one.is_planned]
+        if listed and (more := troubles.omitted.get(Kind(kind), 0)):
             summary, count = f"more than {len(listed)} {plural}", len(listed) + more
             some = one_line(", ".join(one.name for one in listed[:20]))
             entry = Entry(summary, f"they include {some}", details="argosy doctor")
             present[f"many/{kind}"] = _Seen(Open(kind, "", summary, count=count), entry)
         else:
-            present |= {one.id: _seen(one) for one in listed if not one.is_planned}
+            present |= {one.id: _seen(one) for one in listed}
     return present
 
 
@@ -123,9 +180,13 @@ def _seen(trouble: Trouble) -> _Seen:
     machine = name if trouble.subject is Subject.MACHINE else one_line(trouble.machine)
     fix = f"{trouble.fix} (on {trouble.fix_on})" if trouble.fix_on else trouble.fix
     remedy = ": ".join(filter(None, (one_line(trouble.remedy).rstrip(".:"), one_line(fix))))
-    entry = Entry(summary, one_line(trouble.alert_reason or trouble.reason), remedy, one_line(trouble.details))
+    reason = one_line(trouble.alert_reason or trouble.reason)
+    details = one_line(trouble.details) or "argosy doctor"
+    entry = Entry(summary, reason, remedy, details, sites=one_line(", ".join(trouble.sites)))
     unit = one_line(trouble.unit) if trouble.kind is Kind.BACKUP_FAILED else ""
-    return _Seen(Open(trouble.kind.value, name, summary, machine, unit=unit), entry)
+    is_site = trouble.kind is Kind.ROUTE_DOWN and trouble.subject is Subject.ROUTE
+    opened = Open(trouble.kind.value, name, summary, machine, unit=unit, is_site=is_site)
+    return _Seen(opened, entry, trouble.app or (family(trouble.unit) if trouble.unit else name))
 
 
 def _change(
@@ -135,7 +196,7 @@ def _change(
     ended = {key: _Seen(one, Entry(one.summary)) for key in ripe if (one := reported.open.get(key)) is not None}
     recent = {key: at for key, at in reported.ended.items() if abs(wall - at) < FLAP_S}
     for key in begun.keys() & recent.keys():
-        trouble, entry = begun[key]
+        trouble, entry, _ = begun[key]
         begun[key] = _Seen(replace(trouble, is_flapping=True), replace(entry, is_flapping=True))
     recent = {key: at for key, at in recent.items() if key not in begun} | dict.fromkeys(ended, wall)
     matters = {_matter(seen.trouble) for seen in begun.values()}
@@ -158,11 +219,15 @@ def _removals(machines: set[str]) -> list[Group]:
     return [replace(group, is_removed=True) for group in _groups(troubles, True)]
 
 
+def _group_of(seen: _Seen) -> str:
+    return SITE_DOWN if seen.trouble.is_site else seen.trouble.kind
+
+
 def _groups(troubles: dict[str, _Seen], have_ended: bool) -> list[Group]:
-    ranks = {kind: rank for rank, kind in enumerate(NOUNS)}
-    ordered = sorted(troubles.values(), key=lambda seen: (ranks.get(seen.trouble.kind, -1), seen.trouble.name))
+    ranks = {kind: rank for rank, kind in enumerate((SITE_DOWN, *NOUNS))}
+    ordered = sorted(troubles.values(), key=lambda seen: (ranks.get(_group_of(seen), -1), seen.trouble.name))
     groups = []
-    for kind, members in groupby(ordered, lambda seen: seen.trouble.kind):
+    for kind, members in groupby(ordered, _group_of):
         group, names, chars = list(members), [], 0
         for seen in group:
             chars += len(seen.trouble.name) + 2

@@ -20,6 +20,11 @@ NOUNS = {kind.value: KINDS[kind].nouns for kind in NOTIFIED}
 #: Outcomes that are reported once, and have no end.
 UPDATE_LIVE, UPDATE_STOPPED = "update-live", "update-stopped"
 _NEWS = {UPDATE_LIVE: ("updated", "updates"), UPDATE_STOPPED: ("stopped update of", "stopped updates")}
+#: The group of the routes that are down.  It comes first, so that even a message that is cut names the sites.
+SITE_DOWN = "site-down"
+_HEADINGS = NOUNS | _NEWS | {SITE_DOWN: ("outage of", "sites down")}
+#: The user and the password in a URL, as a tool may print them.
+_LOGIN = re.compile(r"(?<=://)[^/\s]*@")
 #: The most characters of a title, and of one text in a notice.
 TITLE_CHARS_MAX, TEXT_CHARS_MAX = 140, 500
 _NOT_IN_TITLE = re.compile(r"[^A-Za-z0-9._@:/-]")
@@ -50,7 +55,7 @@ def compose(
         parts.append(f"{dropped} earlier notices could not be delivered; argosy events shows what happened.")
     taken: list[Notice] = []
     for notice in notices:
-        text = _disarmed("\n".join(_lines(notice, cluster)), service)
+        text = _disarmed(_LOGIN.sub("***@", "\n".join(_lines(notice, cluster))), service)
         if taken and sum(len(part) + 2 for part in parts) + len(text) > service.chars_max:
             break
         parts.append(text)
@@ -72,7 +77,7 @@ def trial(target: str, cluster: str) -> Message:
 
 
 def _heading(group: Group, cluster: str) -> str:
-    one, several = (NOUNS | _NEWS).get(group.kind, (group.kind, group.kind))  # a later version may have written it
+    one, several = _HEADINGS.get(group.kind, (group.kind, group.kind))  # a later version may have written it
     if group.is_removed:
         one, several = "removed machine", "removed machines"
     if group.count != 1 or not group.names:
@@ -92,7 +97,8 @@ def _lines(notice: Notice, cluster: str) -> Iterator[str]:
         for entry in group.entries:
             yield ""
             yield f"{label}: {entry.summary}"  # receivers match these labels
-            labelled = {"Reason": entry.reason, "Remedy": entry.remedy, "Details": entry.details}
+            # The first command only shows something.  A reason or a remedy may name one that replaces data.
+            labelled = {"Sites": entry.sites, "Details": entry.details, "Reason": entry.reason, "Remedy": entry.remedy}
             yield from (f"{label}: {text}" for label, text in labelled.items() if text)
             if entry.is_flapping:
                 yield "It has come back, so its end is reported only after a longer calm."

@@ -33,3 +33,6 @@ class Sender(Protocol):
 
     def send(self, url: str, message: Message | None, done: Callable[[Outcome, None], None]) -> None:
         """Send a message within :data:`SEND_S`; without one, only check the URL."""
+
+    def ping(self, url: str, done: Callable[[Outcome, None], None]) -> None:
+        """Call a heartbeat URL."""

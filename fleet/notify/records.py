@@ -48,6 +48,7 @@ class Entry(Record, frozen=True, omit_defaults=True):
     remedy: str = ""
     details: str = ""
     is_flapping: bool = False
+    sites: str = ""
 
 
 class Group(Record, frozen=True):
@@ -79,6 +80,7 @@ class Open(Record, frozen=True, omit_defaults=True):
     count: int = 1  # more: it stands for too many troubles to list
     is_flapping: bool = False
     unit: str = ""  # of a failed backup; hosts before 0.6.0 drop it
+    is_site: bool = False  # a route that is down
 
 
 class Reported(Record, frozen=True, omit_defaults=True):

@@ -66,12 +66,17 @@ _ALL = (
 SERVICES = {service.name: service for service in _ALL}
 
 
-def service_of(url: str) -> Service:
-    """The service of a URL, without a name if it has no row.  A ``ValueError`` has no part of the URL."""
+def check_characters(url: str) -> None:
+    """Raise ``ValueError``, without any part of the URL, if it is too long or is not one word."""
     if len(url) > URL_CHARS_MAX:
         raise ValueError(f"url_chars_max: the URL has {len(url)} characters, more than {URL_CHARS_MAX}")
     if not url.isprintable() or " " in url:
         raise ValueError("the URL has a space, a line break or a control character; give one URL, with %20 for a space")
+
+
+def service_of(url: str) -> Service:
+    """The service of a URL, without a name if it has no row.  A ``ValueError`` has no part of the URL."""
+    check_characters(url)
     found = _SCHEME.match(url)
     scheme, rest = (found[1].lower(), url[found.end() :]) if found else ("", "")
     for service in _ALL:

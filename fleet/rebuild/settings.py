@@ -42,4 +42,7 @@ def with_secret_names(settings: Settings, names: Mapping[str, str]) -> Settings:
         name: TargetSettings(names.get(target.url_secret, target.url_secret))
         for name, target in settings.notifications.items()
     }
-    return replace(settings, ingress=ingress, notifications=targets)
+    heartbeat = settings.heartbeat
+    if heartbeat is not None:
+        heartbeat = TargetSettings(names.get(heartbeat.url_secret, heartbeat.url_secret))
+    return replace(settings, ingress=ingress, notifications=targets, heartbeat=heartbeat)

@@ -15,6 +15,7 @@ from ..cluster.grace import GRACE_S_MAX
 from ..ingress.front import STOP_NOTICE_S_MAX
 from ..ingress.maintenance_page import RETRY_AFTER_S, RETRY_AFTER_S_MAX
 from ..network.records import Mode
+from ..notify.heartbeat import HEARTBEAT_SECRET
 from ..notify.records import SECRETS_PREFIX
 from ..steering.records import COMMAND_S_MAX, DNS_SECRET, TOKEN_SECRET
 from ..storage.cluster import CLIENT_KEY
@@ -150,7 +151,7 @@ class SystemUpdateSettings(_Section, frozen=True):
 
 
 class TargetSettings(_Section, frozen=True):
-    """A target of notifications."""
+    """A target of notifications, or the heartbeat."""
 
     url_secret: _Secret
 
@@ -227,11 +228,17 @@ class Settings(_Section, frozen=True):
     notifications: dict[_Target, TargetSettings] = {}
     backup: BackupSettings | None = None
     applications: dict[str, AppSettings] = {}
+    heartbeat: TargetSettings | None = None
 
 
 def exported_name(stored: str) -> str:
     """Return the name that an export gives to a credential which a command has stored under a reserved name."""
-    fixed = {TOKEN_SECRET: "floating-token", DNS_SECRET: "dns-credentials", CLIENT_KEY: "ceph-key"}
+    fixed = {
+        TOKEN_SECRET: "floating-token",
+        DNS_SECRET: "dns-credentials",
+        CLIENT_KEY: "ceph-key",
+        HEARTBEAT_SECRET: "heartbeat-url",
+    }
     return fixed.get(stored) or stored.replace("/", "-").replace(".", "_")
 
 
@@ -243,6 +250,7 @@ def supplied_secrets(settings: Settings) -> dict[str, str]:
         TOKEN_SECRET: (ingress.floating or FloatingSettings()).token_secret,
         DNS_SECRET: (ingress.dns or RecordSettings()).credentials_secret,
         CLIENT_KEY: (external or CephSettings()).key_secret,
+        HEARTBEAT_SECRET: settings.heartbeat.url_secret if settings.heartbeat is not None else "",
         **{SECRETS_PREFIX + name: target.url_secret for name, target in settings.notifications.items()},
     }
     return {stored: name for stored, name in found.items() if name}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -13,6 +13,8 @@ from ..ingress.certificates import Source
 from ..ingress.claims import family
 from ..ingress.floating import FLOATING_UNIT, Holding, disagreement
 from ..ingress.records import UNIT, Tls
+from .planned import OUTAGES
+from .report import some
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 from .units import Copy
 
@@ -41,8 +43,33 @@ def route_down(route: str, copy: Copy) -> Trouble:
         reason=f"it has no healthy instance that the ingress can reach; {copy.unit} should serve it",
         remedy="Fix whatever prevents the unit from serving requests, and restart it",
         fix=argosy("unit", "restart", copy.unit),
+        details=argosy("app", "status", copy.app) if copy.app else argosy("ingress", "list"),
+    )
+
+
+def unreachable(route: str, copy: Copy, machines: Sequence[str]) -> Trouble:
+    """A route has instances that count as healthy, but the ingresses of these machines can connect to none."""
+    return replace(
+        route_down(route, copy),
+        reason=f"{copy.unit} is running, but the ingress of {some(machines)} cannot connect to any instance",
+        remedy="Check that it listens on the route's port, and that no firewall blocks that. If it hangs, restart it",
         details=argosy("ingress", "list"),
     )
+
+
+def with_causes(troubles: Sequence[Trouble]) -> list[Trouble]:
+    """Let the alert about a route name the trouble of its unit, which an earlier message may have reported."""
+    causes = {
+        family(trouble.unit): trouble.summary
+        for trouble in troubles
+        if trouble.kind in OUTAGES and trouble.subject is Subject.UNIT
+    }
+    return [
+        replace(trouble, alert_reason=causes.get(family(trouble.unit), ""))
+        if trouble.subject is Subject.ROUTE and not trouble.alert_reason
+        else trouble
+        for trouble in troubles
+    ]
 
 
 def during_deployment(down: Trouble, record: AppRecord | None, now: float) -> Trouble:
@@ -59,7 +86,6 @@ def during_deployment(down: Trouble, record: AppRecord | None, now: float) -> Tr
         reason=f"{down.unit} is being deployed, and no other instance serves the route meanwhile",
         remedy="Wait for the deployment to finish; use two replicas to update without downtime",
         fix=argosy("app", "status", down.app),
-        is_planned=True,
     )
 
 

@@ -15,6 +15,8 @@ from .trouble import Kind
 PROMPT_S = 10.0
 #: Seconds before an alarm about something that a restart or a failover usually ends.
 SETTLE_S = 30.0
+#: Seconds before an alarm about a site that is down for no known cause, which may be a slow restart.
+OUTAGE_S = 45.0
 #: Seconds before an alarm about a level that may be only a peak.
 LASTING_S = 300.0
 
@@ -56,7 +58,8 @@ KINDS = {
         Check.QUORUM,
         ("lost quorum in", "lost quorums"),
         "A voter has had no leader for 4 s.",
-        exemption="Nothing can be stored or sent without a quorum. The heartbeat stops instead.",
+        exemption="Nothing can be stored or sent without a quorum. The heartbeat stops instead, and "
+        "the alert rule `ArgosyNoLeader` fires.",
     ),
     Kind.MACHINE_LOST: Row(
         Check.MACHINES,
@@ -121,10 +124,11 @@ KINDS = {
     Kind.ROUTE_DOWN: Row(
         Check.UNITS,
         ("routing problem of", "routing problems"),
-        "A route has no healthy instance, the ingress is not running anywhere, the floating IP address is not held "
+        "A route has no healthy instance that an ingress can connect to, "
+        "the ingress is not running anywhere, the floating IP address is not held "
         "by exactly one machine, or [that address or the DNS records](../guides/one-address.md) would not follow a "
         "failover.",
-        delay_s=SETTLE_S,
+        delay_s=OUTAGE_S,
     ),
     Kind.VOLUME_LEFT: Row(
         Check.UNITS,
@@ -136,6 +140,12 @@ KINDS = {
         Check.BACKUPS,
         ("failed backup of", "failed backups"),
         "A backup or its verification fails, or a backup is unsafe even though pausing is enabled.",
+    ),
+    Kind.BACKUP_OVERDUE: Row(
+        Check.BACKUPS,
+        ("overdue backup of", "overdue backups"),
+        "A scheduled backup is late by its interval, or by an hour if that is shorter, and is neither running nor "
+        "failed. Its timer or its run may have been stopped. Daily backups get four more hours.",
     ),
     Kind.CERTIFICATE: Row(
         Check.CERTIFICATES,
@@ -151,6 +161,12 @@ KINDS = {
         Check.MACHINES,
         ("halted reboots in", "halted rounds of reboots"),
         "A machine fails during a rolling reboot or a round of security updates.",
+    ),
+    Kind.HEARTBEAT: Row(
+        Check.NOTIFICATIONS,
+        ("missing heartbeat of", "missing heartbeats"),
+        "[The heartbeat](../guides/notifications.md#when-the-whole-cluster-is-down) fails or is withheld.",
+        delay_s=LASTING_S,
     ),
 }
 #: The kinds that send notifications, with causes before their effects.

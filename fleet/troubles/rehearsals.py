@@ -36,12 +36,18 @@ def of_drill(app: str, record: Rehearsals) -> list[Trouble]:
         app=app,
         summary=f"the backup of {app} {'has failed verification' if has_failed else 'could not be verified'}",
         reason=run.reason,
+        alert_reason=alert_reason(run),
         since=run.ended,
         remedy="Remove the cause, make a new backup, and verify that",
         fix=f"{argosy('app', 'backup', app)} && {argosy('app', 'backup', app, '--verify', 'now')}",
         details=argosy("app", "rehearsals", app, str(run.number)),
     )
     return [trouble]
+
+
+def alert_reason(run: Run) -> str:
+    """Return why a run has ended, in words that may leave the cluster."""
+    return run.reason if run.is_quotable else "the application has not passed its checks; the report has their output"
 
 
 def about_proof(app: str, record: Rehearsals) -> str:

@@ -9,6 +9,7 @@ from ..apps.records import AppRecord
 from ..causes import Cause
 from ..records import RolloutPhase, RolloutRecord
 from ..records.rollouts import failure_in
+from .discretion import failure_in_words
 from .maintenance import left_open
 from .trouble import Kind, Severity, Subject, Trouble, argosy, deploy_again, id_of
 
@@ -43,6 +44,7 @@ def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | N
         unit=last.culprit,
         summary=f"release {last.number} of {name} has failed; {outcome if last.ended else 'it is rolling back'}",
         reason=last.failure,
+        alert_reason=failure_in_words(last.cause, last.culprit),
         since=last.ended or None,
         remedy="Fix the cause or revert the change, and deploy again",
         fix=deploy_again(name),
@@ -61,6 +63,7 @@ def _half_restored(name: str, record: AppRecord) -> Trouble:
         app=name,
         summary=f"{name} is stopped, because a rollback has restored only some of its volumes",
         reason=next(one.failure for one in reversed(record.releases) if one.failure),
+        alert_reason="the restore of a volume has failed, so the volumes do not fit each other",
         remedy="Fix the cause, and run the rollback again",
         fix=way_back.command(name),
         details=argosy("app", "releases", name),
@@ -112,6 +115,7 @@ def of_rollout(unit: str, record: RolloutRecord, now: float) -> tuple[Trouble, f
         unit=unit,
         summary=f"the update of {unit} has failed",
         reason=reason,
+        alert_reason=failure_in_words(failure_in(record).cause, unit),
         since=record.ended or None,
         remedy=remedy,
         fix=fix,

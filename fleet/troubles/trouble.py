@@ -30,9 +30,11 @@ class Kind(StrEnum):
     ROUTE_DOWN = "route-down"
     VOLUME_LEFT = "volume-left"  # on a lost machine, by a unit that has started empty on another
     BACKUP_FAILED = "backup-failed"
+    BACKUP_OVERDUE = "backup-overdue"
     CERTIFICATE = "certificate"  # of a host or of the ingress: it cannot be renewed, or has expired
     LOCK_OVERDUE = "lock-overdue"
     REBOOTS_HALTED = "reboots-halted"  # or security updates
+    HEARTBEAT = "heartbeat"
 
 
 class Severity(StrEnum):
@@ -76,6 +78,7 @@ class Trouble(Struct, frozen=True, kw_only=True):
     details: str = ""  # a command that shows more
     is_planned: bool = False  # it is the expected result of what a person has asked for, so it raises no alarm
     alert_reason: str = ""  # replaces ``reason`` in notifications, if that may quote an application's output
+    sites: tuple[str, ...] = ()  # the first routes of its application, if it may affect them
 
 
 class Troubles(Struct, frozen=True):

@@ -47,6 +47,14 @@ class Copy(NamedTuple):
 
 def of_state(copy: Copy, state: StateRecord, now: float) -> Trouble | None:
     """The trouble of a unit that should run, from its state in the wanted run."""
+    found = _of_state(copy, state, now)
+    if found is None or not state.health_detail or state.health_detail not in found.reason:
+        return found
+    details = argosy("unit", "why", copy.unit)
+    return replace(found, alert_reason=f"its health check does not pass; '{details}' shows its output", details=details)
+
+
+def _of_state(copy: Copy, state: StateRecord, now: float) -> Trouble | None:
     if _loops(state) and (state.active != "active" or now < _calm_at(state)):
         return _loop(copy, state)
     if state.active == "failed":
@@ -190,6 +198,7 @@ def refused(trouble: Trouble, refusal: str, obstacle: Obstacle | None = None) ->
             fix = argosy("volume", "restore", volume, "REPOSITORY", "--machine", "MACHINE")
         case Obstacle(ObstacleKind.VOLUME_OPERATION):
             remedy, fix = "Wait for the operation to finish. To see its progress", argosy("volume", "list")
+            trouble = replace(trouble, is_planned=True)
         case Obstacle(ObstacleKind.PINNED):
             remedy = "Add that machine, free resources on it, or pin the unit to another machine and deploy again"
         case Obstacle(ObstacleKind.DRAIN):

@@ -1,4 +1,4 @@
-"""The process that sends one message, or checks one URL: see ``port.py``."""
+"""The process that sends one message, checks one URL, or calls the heartbeat: see ``port.py``."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import sys
 import msgspec
 
 from ..machine import priority
+from .heartbeat import ping
 from .plugins import attempt
 from .port import Request
 
@@ -24,7 +25,8 @@ def main() -> None:
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # it would hold the URL
     resource.setrlimit(resource.RLIMIT_DATA, (DATA_BYTES_MAX, DATA_BYTES_MAX))
     priority.reset()
-    sys.stdout.buffer.write(msgspec.json.encode(attempt(request.url, request.message)))
+    outcome = ping(request.url) if request.is_heartbeat else attempt(request.url, request.message)
+    sys.stdout.buffer.write(msgspec.json.encode(outcome))
 
 
 if __name__ == "__main__":

@@ -159,6 +159,11 @@ def _send(plugin: Any, message: Message) -> bool:
     return bool(sender.notify(message.body, message.title, notify_type=message.level, body_format="text"))
 
 
+def known_cause(text: str) -> Outcome | None:
+    """Return the fixed sentence for a failed connection, if the text of the failure has a known cause."""
+    return next((cause for pattern, cause in _CAUSES if re.search(pattern, text)), None)
+
+
 def _explain(log: str, has_several_recipients: bool) -> Outcome:
     if status := _HTTP_STATUS.search(log):
         outcome = Outcome(f"the server answered with HTTP status {status[1]}")
@@ -167,5 +172,5 @@ def _explain(log: str, has_several_recipients: bool) -> Outcome:
         outcome = Outcome(f"the server answered with SMTP status {status[1]}{hint}")
     else:
         unknown = Outcome("the server has not confirmed the message", may_have_arrived=True)
-        outcome = next((cause for pattern, cause in _CAUSES if re.search(pattern, log)), unknown)
+        outcome = known_cause(log) or unknown
     return Outcome(outcome.error, outcome.may_have_arrived or (has_several_recipients and status is not None))

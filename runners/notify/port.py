@@ -16,6 +16,7 @@ from pathlib import Path
 
 import msgspec
 
+from fleet.notify.heartbeat import CALL_S
 from fleet.notify.port import SEND_S, Message, Outcome, Sender
 
 ROOT = Path(__file__).parents[2]
@@ -29,6 +30,7 @@ class Request(msgspec.Struct):
     url: str
     message: Message | None
     seconds: float
+    is_heartbeat: bool = False
 
 
 class HostSender(Sender):
@@ -38,8 +40,14 @@ class HostSender(Sender):
         self._seconds = seconds
 
     def send(self, url: str, message: Message | None, done: Callable[[Outcome, None], None]) -> None:
-        request = Request(url, message, self._seconds)
-        threading.Thread(target=lambda: done(_run(request), None), name="notify", daemon=True).start()
+        _start(Request(url, message, self._seconds), done)
+
+    def ping(self, url: str, done: Callable[[Outcome, None], None]) -> None:
+        _start(Request(url, None, min(self._seconds, CALL_S), is_heartbeat=True), done)
+
+
+def _start(request: Request, done: Callable[[Outcome, None], None]) -> None:
+    threading.Thread(target=lambda: done(_run(request), None), name="notify", daemon=True).start()
 
 
 def _run(request: Request) -> Outcome:

@@ -200,7 +200,7 @@ def test_every_alert_has_a_threshold_and_an_explanation() -> None:
     names = [rule["alert"] for rule in rules]
     assert len(names) == len(set(names))
     for rule in rules:
-        assert rule["labels"]["severity"] in ("critical", "warning")
+        assert rule["labels"]["severity"] in ("critical", "warning", "{{ $labels.severity }}")
         assert set(rule["annotations"]) == {"summary", "description"}
         for side in re.split(r"^\s*and\s*$", rule["expr"], flags=re.MULTILINE):
             assert COMPARISON.search(side.strip()), f"{rule['alert']}: {side!r} ends in no comparison"

@@ -44,6 +44,7 @@ class Leader:
 @pytest.mark.parametrize("kind", NOUNS)
 def test_a_trouble_and_its_end_are_reported_once(kind: str) -> None:
     leader, one = Leader(), trouble("x", Kind(kind))
+    leader.see(60)
     assert leader.see(KINDS[one.kind].delay_s, one) == []
     assert leader.see(100, one) == [f"{NOUNS[kind][0]} x"]
     assert leader.see(100, trouble("x", Kind(kind), reason="another")) == leader.see(END_S - 2) == []
@@ -63,9 +64,9 @@ def test_a_message_has_reason_and_remedy() -> None:
         "Cluster 01234567, notice 1, 1970-01-01 00:16:52 UTC",
         "",
         "Trouble: m2 is bad",
+        "Details: argosy machine show m2",
         "Reason: why",
         "Remedy: Do: argosy x (on m2)",
-        "Details: argosy machine show m2",
     ]
 
 

@@ -20,6 +20,7 @@ from fleet.ingress.certificate_plan import Inventory
 from fleet.ingress.certificate_status import CertificateRow, State
 from fleet.ingress.certificates import OrderRecord
 from fleet.ingress.records import IngressConfig
+from fleet.notify import heartbeat
 from fleet.records import (
     DistributionState,
     FormerVolume,
@@ -37,11 +38,23 @@ from fleet.storage.cluster import Phase, StorageCluster
 from fleet.storage.ledger import Ledger
 from fleet.storage.status import Notice, StorageStatus
 from fleet.storage.volumes import ReplicatedVolume, VolumeUsage
-from fleet.troubles import advice, distributions, ingress, links, machines, old_copies, releases, storage, units
+from fleet.troubles import (
+    advice,
+    distributions,
+    ingress,
+    links,
+    machines,
+    old_copies,
+    overdue_backups,
+    releases,
+    storage,
+    units,
+)
 from fleet.troubles.links import Reading
 from fleet.troubles.report import CHECK_OF, Check, Findings, Outcome
 from fleet.troubles.trouble import Kind, Severity, Troubles
 from fleet.troubles.units import Copy
+from fleet.unitfile import parser
 from fleet.updates.rounds import RebootRound
 
 NOW, DAY = 1_700_000_000.0, 86400.0
@@ -117,6 +130,11 @@ def everything() -> Iterator[Any]:
     systems = {name: DistributionState("debian 13", name, True, has_timer=True, problem="apt") for name in "ab"}
     yield from distributions.of_distributions([replace(MACHINE, name=n, distribution=s) for n, s in systems.items()])
     yield advice.slow_default()
+    yield ingress.unreachable("shop.test", Copy("a.service", "shop"), ["m1"])
+    timer = parser.load_timer("backup.shop.timer", "[Timer]\nOnCalendar=daily\n")
+    yield from (overdue_backups.overdue(timer, "", is_started, NOW) for is_started in (True, False))
+    for state in heartbeat.State:
+        yield from heartbeat.troubles_of(heartbeat.HeartbeatStatus(state), "c")
     yield advice.failing_target("mail", "refused")
     yield advice.no_memory_limit(["a.service"], "shop")
     yield from (advice.no_backup("/var/lib/db", "m1", False), advice.no_health_check("a.service", "shop"))

@@ -19,6 +19,7 @@ from fleet.ingress import floating as floats
 from fleet.ingress.floating import Floating, Holding
 from fleet.ingress.records import CONFIG, SERVING, IngressConfig
 from fleet.ingress.settings import is_selected
+from fleet.notify.heartbeat import HEARTBEAT, Heartbeat
 from fleet.records import MACHINES, SECRETS, MachineRecord, key_of
 from fleet.steering import election as rules
 from fleet.steering.election import Candidate
@@ -305,7 +306,13 @@ async def confirm(call: Call, _: Arguments) -> list[str]:
     if stored.config is not None and stored.config.acme_dns_cluster not in ("", cluster):
         steps.append(commands.put(CONFIG, replace(stored.config, acme_dns_cluster=cluster).dump()))
         taken.append("the DNS records of wildcard certificates")
-    if steps and not await call.transaction(stored.unchanged(ELECTION, DNS_SETTINGS, CONFIG), steps):
+    guards = stored.unchanged(ELECTION, DNS_SETTINGS, CONFIG)
+    heartbeat = await call.read(lambda store: store.live.get(HEARTBEAT))
+    if heartbeat is not None and Heartbeat.load(heartbeat.value).cluster != cluster:
+        guards.append(commands.modified_at(HEARTBEAT, heartbeat.mod))
+        steps.append(commands.put(HEARTBEAT, Heartbeat(cluster).dump()))
+        taken.append("the heartbeat")
+    if steps and not await call.transaction(guards, steps):
         raise Failed("the ingress was changed at the same time; try again")
     return taken
 

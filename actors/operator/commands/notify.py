@@ -13,7 +13,7 @@ from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Store, prefix_end
 from fleet.notify import delivery, messages
-from fleet.notify.port import Message, Outcome
+from fleet.notify.port import Message, Outcome, Sender
 from fleet.notify.records import (
     NOTIFY,
     REPORTED,
@@ -78,11 +78,16 @@ def _checked(name: str) -> str:
         raise BadRequest(str(error)) from None
 
 
-async def _send(call: Call, url: str, message: Message | None) -> Outcome:
+def sender_of(call: Call) -> Sender:
+    """Return the sender of this host, or raise :class:`BadRequest` if it has none."""
     sender = call.host.ports.sender
     if sender is None:
         raise BadRequest("this host runs only the store, and sends no notifications")
-    outcome: Outcome = await call.actor.outcome(partial(sender.send, url, message))
+    return sender
+
+
+async def _send(call: Call, url: str, message: Message | None) -> Outcome:
+    outcome: Outcome = await call.actor.outcome(partial(sender_of(call).send, url, message))
     return outcome
 
 

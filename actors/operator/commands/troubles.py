@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable
 import msgspec
 from msgspec.structs import replace
 
+from fleet.notify.heartbeat import troubles_of
 from fleet.records import LOCKS, MACHINES, UnitRecord, name_in
 from fleet.scheduling.obstacles import Obstacle
 from fleet.storage.status import STATUS
@@ -25,14 +26,17 @@ from ...lock_manager import GroupStatus, LockStatus
 from ...pace import Pace
 from ...replica.messages import ReplicaStatus
 from ...storage.access import status_of
+from ..arguments import Arguments
 from ..call import Call
 from ..conditions import conditions
+from ..troubles.circumstances import with_circumstances
 from ..troubles.index import TroubleIndex
 from ..troubles.ingress import IngressTroubles
 from ..troubles.losses import with_lost_volumes
 from ..troubles.relapses import with_relapses
 from ..verbs import trouble as trouble_verbs
 from ..verbs.trouble import LIMIT_MAX, TroublesArguments
+from . import heartbeat
 
 #: Seconds to wait for the leader's answer, for the index, and for another actor of this host.
 LEADER_S, INDEX_S, ACTOR_S = 4.0, 1.5, 1.0
@@ -129,6 +133,9 @@ class _Survey:
                 self._found += await fleet.index(IngressTroubles).find(call, self._index.examiner, is_complete)
             except Exception as error:
                 self._skip(_OF_INGRESS, f"the records of the ingress could not be read: {error}")
+        if Kind.HEARTBEAT in self._kinds:
+            await self._check_heartbeat()
+        self._found = await with_circumstances(call, self._index.examiner, self._found)
 
     async def _read_index(self, status: ReplicaStatus) -> None:
         call, index = self._call, self._index
@@ -181,6 +188,12 @@ class _Survey:
             return
         if item is not None:
             self._found += reclaimed.of_reclaimed(Reclaimed.load(item.value), self._call.wall())
+
+    async def _check_heartbeat(self) -> None:
+        try:
+            self._found += troubles_of(await heartbeat.show_here(self._call, Arguments()), self._call.host.cluster)
+        except Exception as error:
+            self._skip([Kind.HEARTBEAT], f"the state of the heartbeat is not known: {error}")
 
     async def _check_locks(self) -> None:
         try:

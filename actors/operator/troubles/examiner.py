@@ -11,17 +11,21 @@ from fleet.apps.records import APPS, AppRecord, owner_of
 from fleet.apps.rehearsals.records import REHEARSALS
 from fleet.ingress.claims import claims_of, family
 from fleet.records import (
+    DONE,
     MACHINES,
     PLACES,
     ROLLOUTS,
     STATES,
+    TIMERS,
     UNITS,
     VOLUMES,
     Desired,
+    JobEnd,
     MachineRecord,
     PlaceRecord,
     RolloutRecord,
     StateRecord,
+    TimerRecord,
     UnitRecord,
     VolumeCopy,
     key_of,
@@ -29,7 +33,7 @@ from fleet.records import (
     names_in,
 )
 from fleet.scheduling.members import Members, keep
-from fleet.troubles import app_backups, hung_jobs, machines, releases, units, unsafe_backups
+from fleet.troubles import app_backups, hung_jobs, machines, overdue_backups, releases, units, unsafe_backups
 from fleet.troubles.old_copies import left_behind
 from fleet.troubles.rehearsals import of_drill
 from fleet.troubles.trouble import Trouble
@@ -81,6 +85,8 @@ class Examiner:
     def _examine(self, key: bytes, now: float) -> Verdict:
         if key.startswith(STATES):
             return self._of_copy(*names_in(STATES, key), now)
+        if key.startswith(key_of(UNITS, "backup")) and key.endswith(b".timer"):
+            return self._of_backup_timer(name_in(UNITS, key), now)
         if key.startswith(UNITS):
             return self._of_unit(name_in(UNITS, key))
         if key.startswith(MACHINES):
@@ -99,6 +105,10 @@ class Examiner:
     def copy(self, unit: str, machine: str = "") -> Copy:
         """A unit with its application, and the name of a machine."""
         return Copy(unit, app_of(self._fleet, unit), machine and self._fleet.machine_name(machine))
+
+    def routes_of(self, unit: str) -> list[str]:
+        """Return the routes of a unit that should run."""
+        return self._routes.get(unit, [])
 
     def _of_copy(self, machine: str, unit: str, now: float) -> Verdict:
         fleet = self._fleet
@@ -150,6 +160,33 @@ class Examiner:
         volume = _first_volume(unit, record) if placed_on else ""
         return Verdict([units.unplaced(self.copy(unit, placed_on[0] if placed_on else ""), volume)])
 
+    def _of_backup_timer(self, name: str, now: float) -> Verdict:
+        fleet = self._fleet
+        timer = fleet.unit(name)
+        spec = _timer_spec(name, timer)
+        service = fleet.unit(spec.unit) if spec is not None else None
+        if (
+            timer is None
+            or spec is None
+            or service is None
+            or not overdue_backups.is_backup(spec.unit, service.content)
+        ):
+            return _FINE
+        is_started = timer.desired is Desired.LAUNCHED
+        states = fleet.states_of(spec.unit).values()
+        if service.desired is Desired.LAUNCHED and any(state.is_busy or state.active == "failed" for state in states):
+            return _FINE  # A run that hangs or has failed is a trouble of its own.
+        end = fleet.find(JobEnd, DONE, spec.unit)
+        last_success = end.at if end is not None else 0.0
+        schedule = fleet.find(TimerRecord, TIMERS, name)
+        if schedule is None and is_started:
+            return _FINE  # The leader is about to start the timer.
+        since = max(last_success, schedule.since if schedule is not None else 0.0)
+        due = overdue_backups.overdue_at(spec, since)
+        if due is None or now < due:
+            return Verdict([], due)
+        return Verdict([overdue_backups.overdue(spec, service.content, is_started, last_success)])
+
     def _is_attended(self, unit: str) -> bool:
         """Whether it is a one-off container whose client sees what becomes of it."""
         return bool(self._fleet.items(UNITS)[key_of(UNITS, unit)].lease)
@@ -165,10 +202,7 @@ class Examiner:
     def note_timer(self, timer: str) -> set[str]:
         """Note which service a timer starts; returns the services that may be judged differently now."""
         before, record = self._targets.pop(timer, ""), self._fleet.unit(timer)
-        try:
-            spec = parser.load_timer(timer, record.content) if record is not None else None
-        except ValueError:  # another version has accepted it
-            spec = None
+        spec = _timer_spec(timer, record)
         if (others := self._started_timers.get(before, {})).pop(timer, None) and not others:
             del self._started_timers[before]
         if now := spec.unit if spec is not None else "":
@@ -216,6 +250,13 @@ def app_of(fleet: FleetMirror, unit: str) -> str:
     """The application that has deployed a unit or its template; empty if none has."""
     records = (fleet.unit(name) for name in (unit, family(unit)))
     return next((owner for record in records if record is not None and (owner := owner_of(record))), "")
+
+
+def _timer_spec(timer: str, record: UnitRecord | None) -> TimerSpec | None:
+    try:
+        return parser.load_timer(timer, record.content) if record is not None else None
+    except ValueError:  # another version has accepted it
+        return None
 
 
 def _first_volume(unit: str, record: UnitRecord) -> str:

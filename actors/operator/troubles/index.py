@@ -15,7 +15,20 @@ from msgspec.structs import replace
 
 from fleet.apps.records import APPS
 from fleet.apps.rehearsals.records import REHEARSALS
-from fleet.records import ALIVE, DONE, MACHINES, PLACES, ROLLOUTS, STATES, UNITS, VOLUMES, key_of, name_in, names_in
+from fleet.records import (
+    ALIVE,
+    DONE,
+    MACHINES,
+    PLACES,
+    ROLLOUTS,
+    STATES,
+    TIMERS,
+    UNITS,
+    VOLUMES,
+    key_of,
+    name_in,
+    names_in,
+)
 from fleet.scheduling.members import keep
 from fleet.troubles import units
 from fleet.troubles.ledger import Entry, Ledger
@@ -32,7 +45,7 @@ from .examiner import Examiner
 TURN_KEYS, POLL_S = 200, 0.01
 #: If more changes than this wait, and one more for every tenth unit, nobody is asking: they are forgotten.
 BACKLOG_MIN = 10_000
-_FOLLOWED = (*EVIDENCE, ALIVE, APPS, ROLLOUTS, UNITS, STATES, PLACES, DONE, VOLUMES, REHEARSALS)
+_FOLLOWED = (*EVIDENCE, ALIVE, APPS, ROLLOUTS, UNITS, STATES, PLACES, DONE, VOLUMES, REHEARSALS, TIMERS)
 
 
 class TroubleIndex:
@@ -121,7 +134,7 @@ class TroubleIndex:
             machine, unit = names_in(STATES if key.startswith(STATES) else PLACES, key)
             keep(self.examiner.expected, machine, unit, False)
             self._due[key_of(STATES, machine, unit)] = self._due[key_of(UNITS, unit)] = at
-        elif key.startswith((UNITS, DONE)):
+        elif key.startswith((UNITS, DONE, TIMERS)):
             unit = key.rpartition(b"/")[2].decode()
             self._queue_copies(unit, at)
             self._due[key_of(UNITS, unit)] = self._due[key_of(ROLLOUTS, unit)] = at
@@ -139,6 +152,8 @@ class TroubleIndex:
         if key.endswith(b".timer") and key.startswith(UNITS):
             for service in self.examiner.note_timer(name_in(UNITS, key)):
                 self._queue_copies(service, changed_at)
+        elif key.startswith(key_of(UNITS, "backup")):  # Its timer has the trouble of an overdue backup.
+            self._due[key.removesuffix(b".service") + b".timer"] = changed_at
         troubles, until = self.examiner.examine(key, now)
         self.ledger.set(key, troubles, changed_at if self._is_complete else None)
         if until is not None and (key not in self._alarm_at or until < self._alarm_at[key]):

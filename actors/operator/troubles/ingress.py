@@ -4,18 +4,22 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from copy import copy
 from functools import partial
 from itertools import islice
 
+import msgspec
+
 from brain.store import Item, Store, prefix_end
+from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord
 from fleet.ingress.certificate_plan import Inventory
 from fleet.ingress.certificate_status import rows
 from fleet.ingress.certificates import Source
-from fleet.ingress.records import CONFIG, INGRESS, ROUTES, RouteRecord
+from fleet.ingress.records import CONFIG, INGRESS, ROUTES, SERVING, RouteRecord
 from fleet.ingress.servers import target
-from fleet.records import endpoints_prefix, key_of
+from fleet.records import endpoints_prefix, key_of, name_in
 from fleet.troubles import ingress
 from fleet.troubles.steering import of_steering
 from fleet.troubles.trouble import Trouble
@@ -26,6 +30,7 @@ from ..commands.certificates import unreadable_secrets
 from ..commands.ingress_election import Steering
 from ..commands.ingress_front import holdings
 from ..fleet_mirror import FleetMirror
+from ..verbs import ingress as ingress_verbs
 from .examiner import Examiner
 
 #: Records, and routes, that are read in one turn.
@@ -36,6 +41,12 @@ ENDPOINTS_MAX = 50
 REST, REST_S_MAX = 20.0, 30.0
 #: Seconds that a machine has to say whether it holds the floating address.
 HOLDING_S = 1.5
+#: The most ingresses that are asked which instances they can connect to.
+ASKED_MAX = 8
+#: Seconds that they have to answer.
+COUNT_S = 1.0
+#: Seconds before they are asked again, if they could connect to every route.
+RECOUNT_S = 10.0
 
 
 class IngressTroubles:
@@ -51,6 +62,7 @@ class IngressTroubles:
         """Forget the result."""
         self._found: list[Trouble] = []
         self._valid_until = -math.inf
+        self._recount_at = -math.inf
 
     async def find(self, call: Call, examiner: Examiner, is_complete: bool) -> list[Trouble]:
         """The troubles; none while the ingress is disabled.  ``is_complete``: the examiner has seen all units."""
@@ -58,13 +70,35 @@ class IngressTroubles:
         if began < self._valid_until:
             return self._found
         is_enabled = await call.read(lambda store: CONFIG in store.live, linearizable=False)
-        found, now = await _find(call, examiner) if is_enabled else [], call.actor.now()
+        found = []
+        if is_enabled:
+            unconnected = await _unconnected(call) if examiner.routed and began >= self._recount_at else {}
+            found = await _find(call, examiner, unconnected)
+            if began >= self._recount_at and unconnected.keys().isdisjoint(examiner.routed):
+                self._recount_at = began + RECOUNT_S
+        now = call.actor.now()
         if is_complete:
             self._found, self._valid_until = found, now + min(REST * (now - began), REST_S_MAX)
         return found
 
 
-async def _find(call: Call, examiner: Examiner) -> list[Trouble]:
+async def _unconnected(call: Call) -> dict[str, list[str]]:
+    """Return, by route, the machines whose HAProxy can connect to no instance.  No record shows that."""
+    serving = await call.read(
+        lambda store: store.range(SERVING, prefix_end(SERVING), limit=ASKED_MAX), linearizable=False
+    )
+    machines = [name_in(SERVING, key) for key, _ in serving]
+    answers = await call.on_all([(machine, ingress_verbs.COUNT_HERE()) for machine in machines], COUNT_S)
+    found: dict[str, list[str]] = {}
+    for machine, answer in zip(machines, answers, strict=True):
+        with suppress(msgspec.ValidationError):  # It has not answered.
+            for route, count in msgspec.convert(answer, dict[str, int]).items():
+                if not count:
+                    found.setdefault(route, []).append(call.fleet.machine_name(machine))
+    return found
+
+
+async def _find(call: Call, examiner: Examiner, unconnected: dict[str, list[str]]) -> list[Trouble]:
     inventory, by_id = await _inventory(call), dict[str, Trouble]()
     unreadable = await unreadable_secrets(call) if not call.fleet.last_seen_s else {}  # it needs a quorum
     for part in _parts(inventory):
@@ -80,9 +114,16 @@ async def _find(call: Call, examiner: Examiner) -> list[Trouble]:
     found += of_steering(steering.problems(call.host.cluster), steering.holder.is_moving)
     routes = iter(list(examiner.routed))
     while some := list(islice(routes, TURN_ROUTES)):
-        for route in await call.read(partial(_unserved, some), linearizable=False):
-            if unit := next(iter(examiner.routed.get(route, ())), ""):
-                down = ingress.route_down(route, examiner.copy(unit))
+        unserved = set(await call.read(partial(_unserved, some), linearizable=False))
+        for route in some:
+            if (route in unserved or route in unconnected) and (unit := next(iter(examiner.routed.get(route, ())), "")):
+                server = examiner.copy(unit)
+                if key_of(CLONES, server.app) in call.fleet.items(CLONES):
+                    continue
+                if route in unserved:
+                    down = ingress.route_down(route, server)
+                else:
+                    down = ingress.unreachable(route, server, unconnected[route])
                 record = call.fleet.find(AppRecord, APPS, down.app) if down.app else None
                 found.append(ingress.during_deployment(down, record, call.wall()))
     return found

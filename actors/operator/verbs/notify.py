@@ -1,6 +1,8 @@
-"""Verbs about the targets of notifications."""
+"""Verbs about the targets of notifications, and about the heartbeat."""
 
 from __future__ import annotations
+
+from fleet.notify.heartbeat import HeartbeatStatus
 
 from ..arguments import Arguments
 from ..verb import Verb
@@ -26,7 +28,18 @@ class TrialArguments(Arguments, frozen=True):
     name: str = ""
 
 
+class HeartbeatArguments(Arguments, frozen=True):
+    """The URL, which is a secret, or the name of the secret that has it."""
+
+    url: str = ""
+    url_secret: str = ""
+
+
 ADD = Verb("notify.add", AddArguments)
 LIST = Verb("notify.list", Arguments)
 REMOVE = Verb("notify.remove", TargetArguments)
 TEST = Verb("notify.test", TrialArguments)
+SET_HEARTBEAT = Verb("heartbeat.set", HeartbeatArguments).answering(HeartbeatStatus)
+REMOVE_HEARTBEAT = Verb("heartbeat.remove", Arguments).answering(bool)
+HEARTBEAT_STATUS = Verb("heartbeat.status", Arguments).answering(HeartbeatStatus)
+HEARTBEAT_HERE = Verb("host.heartbeat", Arguments).answering(HeartbeatStatus)

@@ -124,6 +124,7 @@ class Run(Record, frozen=True, omit_defaults=True):
     held: tuple[NewImage, ...] = ()  # the new images that it leaves out, because nothing checks a service
     lacks_checks: bool = False  # it was held for that reason
     maintenance: bool = False  # the release of this update gets a maintenance window
+    is_quotable: bool = False  # ``reason`` has no output of the application; hosts before 0.7.0 drop it
 
 
 class Schedule(Record, frozen=True, omit_defaults=True):

@@ -22,6 +22,8 @@ class Server:
     delay_s: float = 0.1
     attempts: list[float] = dataclasses.field(default_factory=list)
     messages: list[Message] = dataclasses.field(default_factory=list)
+    #: When each message, or each call of a heartbeat, has arrived.
+    arrivals: list[float] = dataclasses.field(default_factory=list)
 
     @property
     def titles(self) -> list[str]:
@@ -33,12 +35,20 @@ class SimSender:
         self._world, self._machine, self._servers = fleet.world, machine, servers
 
     def send(self, url: str, message: Message | None, done: Callable[[Outcome, None], None]) -> None:
-        world, machine, life = self._world, self._machine, self._machine.life
         checked = Outcome(service=service_of(url).name or url.partition(":")[0], chars_max=200)
         server = self._servers[url] if message is not None else Server(checked)
+        self._reach(server, message, done)
+
+    def ping(self, url: str, done: Callable[[Outcome, None], None]) -> None:
+        self._reach(self._servers[url], None, done)
+
+    def _reach(self, server: Server, message: Message | None, done: Callable[[Outcome, None], None]) -> None:
+        world, machine, life = self._world, self._machine, self._machine.life
         server.attempts.append(world.now)
         if not (outcome := server.outcome).error:
-            server.messages.append(message)
+            server.arrivals.append(world.now)
+            if message is not None:
+                server.messages.append(message)
         world.call_later(server.delay_s, lambda: machine.alive and machine.life == life and done(outcome, None))
 
 

@@ -42,7 +42,7 @@ from fleet.volumes.backup_policy import Policy as BackupPolicy
 KEYS = {
     "exported": """
         electorate stall-grace orders locks update-policy apps app-releases app-rehearsals
-        ingress network notify storage config front floating steering targets cluster volumes
+        ingress network notify storage config front floating steering targets heartbeat cluster volumes
     """,
     "credentials, and who has them": "access tokens agents secrets secret-key secret-versions release-trust",
     "certificates": "certificates authority acme-account acme-pause",
@@ -93,6 +93,7 @@ OPTIONS = {
     "storage connect": (model.CephSettings, "key_file", ""),
     "ingress dns enable": (model.RecordSettings, "credentials", "dry_run"),
     "notify add": (model.TargetSettings, "url name file", ""),
+    "notify heartbeat": (model.TargetSettings, "url file", "remove"),
     "release policy": (model.SystemUpdateSettings, "", ""),
     "app update": (model.UpdateSettings, "name compares", "check"),
     "app backup": (model.BackupSettings, "name daily weekly monthly dump_s verify tests", "take_over"),
@@ -129,11 +130,11 @@ VERBS = {
         app.backup app.deploy app.keep app.maintenance app.update app.verify cluster.backup cluster.history
         cluster.stall-grace cluster.voters ingress.dns.disable ingress.dns.enable ingress.enable-with-provider
         lock.set-max machine.metadata network.enable notify.add release.policy storage.configure storage.connect
-        storage.enable unit.destroy volume.localize volume.replicate volume.resize
+        heartbeat.set storage.enable unit.destroy volume.localize volume.replicate volume.resize
     """,
     "the same setting, by another verb": "ingress.enable",
     "removes a feature or a machine, which a file never does": """
-        app.remove ingress.disable machine.remove notify.remove storage.disable
+        app.remove ingress.disable machine.remove notify.remove heartbeat.remove storage.disable
     """,
     "credentials and certificates, and who has them": """
         access.grant access.revoke authority.keys certificate.add certificate.authority certificate.reissue

@@ -92,6 +92,8 @@ async def _plan_cluster(planner: Planner, current: model.Settings, wanted: model
         await section("system-updates", cluster_steps.plan_system_updates(planner, current.system_updates, rules))
     for name in wanted.notifications:
         await section(f"notifications.{name}", cluster_steps.plan_target(planner, name, current, wanted))
+    if wanted.heartbeat is not None:
+        await section("heartbeat", cluster_steps.plan_heartbeat(planner, current.heartbeat, wanted.heartbeat))
 
 
 async def _plan_machines(planner: Planner, wanted: dict[str, model.MachineSettings]) -> None:

@@ -8,6 +8,7 @@ from msgspec.structs import asdict, replace
 from brain import locks, retention
 from fleet.cluster.voters import VOTERS_ACCEPTED
 from fleet.network.records import NetworkConfig
+from fleet.notify.heartbeat import HEARTBEAT_SECRET, check_url
 from fleet.notify.records import SECRETS_PREFIX, TARGETS_MAX
 from fleet.notify.services import service_of
 from fleet.settings import model
@@ -166,3 +167,11 @@ async def plan_target(planner: Planner, name: str, current: model.Settings, want
             raise Failed(f"the target {other} has the same URL; remove one of them")
     change = f"{'replace the URL with that' if exists else 'add, with the URL'} in the secret {secret}"
     planner.step([change], notify_verbs.ADD(url="", name=name, url_secret=secret))
+
+
+async def plan_heartbeat(planner: Planner, current: model.TargetSettings | None, wanted: model.TargetSettings) -> None:
+    """Plan the heartbeat.  The same URL changes nothing, so applying a file does not confirm a restored cluster."""
+    secret = wanted.url_secret
+    if url := await planner.new_credential(HEARTBEAT_SECRET, secret, can_keep=current is not None):
+        check_url(url)
+        planner.step([f"call the URL in the secret {secret}"], notify_verbs.SET_HEARTBEAT(url_secret=secret))

@@ -20,6 +20,7 @@ from fleet.ingress.floating import FLOATING, Floating
 from fleet.ingress.front import FRONT, Front
 from fleet.ingress.maintenance_page import MaintenancePage
 from fleet.network import records as network_records
+from fleet.notify.heartbeat import HEARTBEAT, HEARTBEAT_SECRET
 from fleet.notify.records import SECRETS_PREFIX, TARGETS
 from fleet.records import (
     ELECTORATE,
@@ -63,6 +64,7 @@ _KEYS = (
     FLOATING,
     ELECTION,
     DNS_SETTINGS,
+    HEARTBEAT,
 )
 _PREFIXES = (
     APPS,
@@ -117,6 +119,7 @@ class StoredSettings:
             notifications={
                 name: model.TargetSettings(exported_name(SECRETS_PREFIX + name)) for name in self._names[TARGETS]
             },
+            heartbeat=model.TargetSettings(exported_name(HEARTBEAT_SECRET)) if HEARTBEAT in self._values else None,
             backup=replace(backup, dump_timeout=None, max_pause=None) if backup is not None else None,
         )
 

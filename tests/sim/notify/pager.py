@@ -1,0 +1,94 @@
+"""The two rules of alerting, as the person on call sees them.
+
+1. An unplanned outage of over two minutes has sent a notification, or has stopped the heartbeat.
+2. A run without a problem has sent no alarm, and has not stopped the heartbeat.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from dataclasses import dataclass
+from itertools import pairwise
+
+from ..fleet import Fleet
+from .senders import Server
+
+TARGET_URL = "json://127.0.0.1/pager"
+HEARTBEAT_URL = "http://127.0.0.1/heartbeat"
+#: Seconds within which somebody must know of an outage.
+TOLD_S = 120.0
+#: Seconds without a call after which the monitor counts the heartbeat as stopped.
+SILENCE_S = 60.0
+
+
+@dataclass
+class Outage:
+    site: str
+    began: float
+    last_seen: float
+
+
+class Pager:
+    """Subscribes to a running cluster.  ``servers`` is what ``add_senders`` has returned before its start."""
+
+    def __init__(self, fleet: Fleet, servers: dict[str, Server]) -> None:
+        self._world = fleet.world
+        self._first_problem = math.inf
+        self._current: dict[str, Outage] = {}
+        self.outages: list[Outage] = []
+        self.target = servers[TARGET_URL]
+        self.monitor = servers[HEARTBEAT_URL]
+        fleet.do("notify.add", url=TARGET_URL, name="pager")
+        fleet.do("heartbeat.set", url=HEARTBEAT_URL)
+
+    def note_problem(self) -> None:
+        """Note that the test breaks something, so that alarms are justified from now on."""
+        self._first_problem = min(self._first_problem, self._world.now)
+
+    def note_visit(self, site: str, is_fine: bool) -> None:
+        """Note what a visitor gets.  A site that is down on purpose, as in a person's window, counts as fine."""
+        now = self._world.now
+        if is_fine:
+            self._current.pop(site, None)
+        elif site in self._current:
+            self._current[site].last_seen = now
+        else:
+            self._current[site] = Outage(site, now, now)
+            self.outages.append(self._current[site])
+
+    def watch(self, site: str, is_fine: Callable[[], bool]) -> None:
+        """Visit a site every second from now on.  ``is_fine`` must not run the world."""
+        self.note_visit(site, is_fine())
+        self._world.call_later(1.0, lambda: self.watch(site, is_fine))
+
+    def check(self) -> None:
+        """Assert both rules for the run so far."""
+        calls = [*self.monitor.arrivals, self._world.now]
+        silences = [
+            (last + SILENCE_S, following) for last, following in pairwise(calls) if following - last > SILENCE_S
+        ]
+        for outage in self.outages:
+            if outage.last_seen - outage.began > TOLD_S:
+                has_stopped = any(noticed <= outage.began + TOLD_S and end > outage.began for noticed, end in silences)
+                assert has_stopped or self._was_notified(outage), f"nobody was told of {outage}: {self.target.titles}"
+        for at, message in zip(self.target.arrivals, self.target.messages, strict=True):
+            assert message.level != "failure" or at >= self._first_problem, f"a false alarm: {message.body}"
+        for noticed, _ in silences:
+            assert noticed >= self._first_problem, f"the heartbeat had stopped at {noticed:.0f} s, without a problem"
+
+    def _was_notified(self, outage: Outage) -> bool:
+        """Return whether an alarm came in time, or an earlier one about the site had not been resolved."""
+        standing: set[str] = set()
+        for at, message in zip(self.target.arrivals, self.target.messages, strict=True):
+            if at > outage.began + TOLD_S:
+                break
+            if at >= outage.began and message.level == "failure":
+                return True
+            for paragraph in message.body.split("\n\n"):
+                label, _, summary = paragraph.partition("\n")[0].partition(": ")
+                if label == "Trouble" and outage.site in paragraph:
+                    standing.add(summary)
+                elif label == "Resolved":
+                    standing.discard(summary)
+        return bool(standing)
