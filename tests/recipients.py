@@ -39,6 +39,8 @@ class Webhook:
     address: str = ""
     status: int = 200
     posts: list[Post] = field(default_factory=list)
+    gets: list[str] = field(default_factory=list)  # their paths
+    answer: bytes = b"ok"
     closed: threading.Event = field(default_factory=threading.Event)
 
     @property
@@ -57,7 +59,14 @@ def webhook(tls: ssl.SSLContext | None = None, host: str = "127.0.0.1") -> Itera
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             hook.posts.append(Post(self.path, self.headers, self.rfile.read(int(self.headers["Content-Length"]))))
-            body = b"ok" if hook.status == 200 else self.path.encode()
+            self._answer()
+
+        def do_GET(self) -> None:
+            hook.gets.append(self.path)
+            self._answer()
+
+        def _answer(self) -> None:
+            body = hook.answer if hook.status == 200 else self.path.encode()
             self.send_response(hook.status or 200)
             self.send_header("Content-Length", str(len(body) if hook.status else 10**6))
             self.end_headers()

@@ -104,7 +104,7 @@ from .commands.clones import names as clone_names
 from .commands.clones import removal as clone_removal
 from .commands.clones import targets as clone_targets
 from .commands.settings import api as settings
-from .troubles import watches
+from .troubles import own_proxies, watches
 from .verb import A, Verb
 from .verbs import access as access_verbs
 from .verbs import (
@@ -312,6 +312,7 @@ _ROWS = (
     _define(trouble_verbs.DOCTOR, LOOK, doctor.check),
     _define(trouble_verbs.CLOCK_HERE, ADMINISTER, doctor.clock_here, is_logged=False),
     _define(trouble_verbs.PROBE_HERE, ADMINISTER, doctor.probe_here, is_logged=False),
+    _define(trouble_verbs.OWN_PROXY_HERE, ADMINISTER, own_proxies.inspect_here, is_logged=False),
     _define(trouble_verbs.WATCHES_HERE, ADMINISTER, watches.count_here, is_logged=False),
     # services
     _define(service.LIST, LOOK, services.list_services),

@@ -65,6 +65,7 @@ VIEWS = frozenset(
 ACTIONS = frozenset(
     verb.name
     for verb in (
+        app.MAINTENANCE,
         app.RESTART,
         app.ROLLBACK,
         deploy.ROLLBACK,
@@ -85,3 +86,5 @@ def check(command: Command) -> None:
         raise Forbidden(f"the console does not show Argosy's own keys, below {OWN_PREFIX.decode()}")
     if command.verb == volume.BACKUPS.name and command.args.get("repository"):  # it would get the stored password
         raise Forbidden("the console lists only the repository that a volume is backed up to")
+    if command.verb == app.MAINTENANCE.name and command != app.MAINTENANCE(str(command.args.get("name")), is_on=False):
+        raise Forbidden("the console can only end a maintenance window; use 'argosy app maintenance'")

@@ -28,7 +28,7 @@ from .terminal import terminal_of, visible
 _WORDS = {
     "green": "active ready passing running idle create start done good current resolved",
     "yellow": "unknown trial draining rebooting activating deactivating reloading auto-restart update paused waiting "
-    "rolling-back",
+    "rolling-back maintenance",
     "red": "failing problem refused destroy bad rolled-back",
     "bold red": "failed lost unreachable cannot-write halted",
     "cyan": "downloading drained rolling canary",

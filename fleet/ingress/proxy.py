@@ -10,6 +10,7 @@ from typing import NamedTuple, Protocol
 from kernel.errors import ArgosyError
 
 from ..cluster.firewall_commands import FirewallKind
+from .coalescing import OwnProxy
 from .front import Front
 from .maintenance_page import MaintenancePage
 from .offers import Protection
@@ -157,6 +158,9 @@ class Proxy(Protocol):
 
     def requests(self, search: Search, routes: tuple[str, ...], done: Done) -> None:
         """Search the log; the result is a list of :class:`~fleet.ingress.request_log.Request`."""
+
+    def drawn_hosts(self, proxy: OwnProxy, done: Done) -> None:
+        """Connect to an instance of a ``tls:`` route; the result lists the foreign hosts whose requests it takes."""
 
     def remove(self) -> None:
         """Delete the files, and with them the keys."""

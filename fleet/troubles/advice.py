@@ -284,6 +284,20 @@ def no_memory_limit(units: Sequence[str], app: str) -> Problem:
     )
 
 
+def draws_requests(route: str, unit: str, app: str, hosts: Sequence[str]) -> Problem:
+    """The proxy behind a ``tls:`` route answers for the hosts of other services."""
+    return Problem(
+        check=Check.CERTIFICATES,
+        id=f"coalescing/{route}",
+        summary=f"{unit} can receive the requests for {some(hosts)}",
+        reason=f"it offers HTTP/2 on {route} with a certificate that also covers those names, so browsers reuse the "
+        "connection, and the ingress never sees their requests",
+        remedy="Give it a certificate for its own names only, let it answer 421 for other hosts, or turn off HTTP/2",
+        fix=deploy_again(app),
+        details=argosy("ingress", "list"),
+    )
+
+
 def failing_target(name: str, error: str) -> Problem:
     """The last notification to a target was not delivered."""
     return Problem(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import cached_property
@@ -11,11 +12,12 @@ from pathlib import Path
 from fleet.cluster.firewall_commands import FirewallKind
 from fleet.ingress import haproxy, listeners, request_log
 from fleet.ingress.address import Address
+from fleet.ingress.coalescing import OwnProxy
 from fleet.ingress.proxy import Done, Proxy, ProxyError, RouteCounts, Statistics, Traffic, Wanted
 
 from ..machine.firewall import firewall_kind
 from ..units.credentials import Credentials
-from . import logged_requests, requirements
+from . import coalescing, logged_requests, requirements
 from .control import BACKENDS, FRONTENDS, SERVERS, Control, NotRunning
 from .driver import Driver
 from .files import Files
@@ -67,6 +69,12 @@ class HaproxyPort(Proxy):
 
     def requests(self, search: request_log.Search, routes: tuple[str, ...], done: Done) -> None:
         self._readings.submit(_run, lambda: self._requests(search, routes), done)
+
+    def drawn_hosts(self, proxy: OwnProxy, done: Done) -> None:
+        # An instance that hangs must not delay the readings of HAProxy.
+        threading.Thread(
+            target=_run, args=(lambda: coalescing.drawn_hosts(proxy), done), name="own-proxy", daemon=True
+        ).start()
 
     def remove(self) -> None:
         self._changes.submit(self._remove)

@@ -130,6 +130,7 @@ def everything() -> Iterator[Any]:
     systems = {name: DistributionState("debian 13", name, True, has_timer=True, problem="apt") for name in "ab"}
     yield from distributions.of_distributions([replace(MACHINE, name=n, distribution=s) for n, s in systems.items()])
     yield advice.slow_default()
+    yield advice.draws_requests("tls:a.test", "a.service", "shop", ["b.test"])
     yield ingress.unreachable("shop.test", Copy("a.service", "shop"), ["m1"])
     timer = parser.load_timer("backup.shop.timer", "[Timer]\nOnCalendar=daily\n")
     yield from (overdue_backups.overdue(timer, "", is_started, NOW) for is_started in (True, False))

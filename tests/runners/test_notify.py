@@ -23,6 +23,7 @@ from fleet.notify.messages import compose, one_line
 from fleet.notify.port import Message, Outcome
 from fleet.notify.records import Entry, Group, Notice
 from fleet.notify.services import SERVICES, stored_service
+from runners.notify.heartbeat import ping
 from runners.notify.plugins import attempt
 from runners.notify.port import HostSender
 
@@ -275,3 +276,27 @@ def test_the_process_trusts_the_authorities_of_the_machine(tmp_path: Path, monke
 def test_the_process_is_ended_if_an_answer_never_does(hook: Webhook) -> None:
     hook.status = 0
     assert sent(hook.url, 2.0) == Outcome("no answer within 2 s", may_have_arrived=True)
+
+
+@pytest.mark.parametrize(
+    ("status", "answer", "error"),
+    [
+        (200, b"OK", ""),
+        (200, b'{"ok":true}', ""),
+        (200, b"OK (not found)", "the monitor has no check with this URL"),
+        (404, b"", "the server answered with HTTP status 404"),
+        (302, b"", "the server answered with HTTP status 302"),
+    ],
+)
+def test_a_heartbeat_is_one_get_whose_errors_hide_the_url(status: int, answer: bytes, error: str) -> None:
+    path = f"/api/push/{TOKEN}?status=up&msg=OK&ping="
+    with webhook() as monitor:
+        monitor.status = status
+        monitor.answer = answer
+        assert ping(f"http://{monitor.address}{path}").error == error and monitor.gets == [path]
+
+
+def test_a_heartbeat_that_finds_no_server_says_so() -> None:
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        assert ping(f"http://127.0.0.1:{closed.getsockname()[1]}/{TOKEN}").error == "the connection was refused"

@@ -120,6 +120,7 @@ class AppStatus(AppRow):
     sites: list[Site] = []  # only on request, and with a quorum
     maintenance: Window | None = None
     maintenance_advice: str = ""  # why the window is open, and how to close it
+    maintenance_steps: list[str] = []  # the same, sentence by sentence
 
 
 # -- showing -----------------------------------------------------------------------------------------
@@ -170,6 +171,7 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
         status.way_back = "{}: '{}'".format(*way_back.advice(name, record, call.wall()))
     status.maintenance = record.window
     status.maintenance_advice = maintenance.advice(name, record, call.wall())
+    status.maintenance_steps = maintenance.advice_items(name, record, call.wall())
     status.schedules = schedules(fleet, filter(is_timer, units))
     if cpus := [one.cpu for one in instances if one.cpu is not None]:
         status.cpu = round(sum(cpus), 4)

@@ -27,7 +27,17 @@ from ...pace import Pace
 from ...storage.access import cluster_of
 from ..arguments import Arguments
 from ..call import Call
-from ..troubles import host_paths, hung_services, limits, losses, precautions, refusing_routes, shared_names, survival
+from ..troubles import (
+    host_paths,
+    hung_services,
+    limits,
+    losses,
+    own_proxies,
+    precautions,
+    refusing_routes,
+    shared_names,
+    survival,
+)
 from ..troubles.network import MEMBERS_MAX, Network
 from ..troubles.probes import probe_all
 from ..troubles.stopped import stopped_services
@@ -75,6 +85,7 @@ async def check(call: Call, _: Arguments) -> Report:
         findings.add(list(hung_services.problems(call.fleet, troubles.troubles)))
         findings.add(list(refusing_routes.problems(call.fleet, troubles.troubles)))
         await _check_rehearsals(call, findings)
+        await own_proxies.check(call, findings)
         findings.add(await limits.problems(call))
         for one in _OF_RECORDS if not status.leader else ():
             findings.skip(one, next(iter(troubles.unchecked.values()), "the leader does not answer"))

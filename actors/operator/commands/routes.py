@@ -45,7 +45,7 @@ class InstanceRow(Struct):
 
 
 class RouteRow(Struct):
-    """A route: ``serving``, ``unreachable``, ``no instance``, ``no ingress`` or ``disabled``."""
+    """A route: ``serving``, ``maintenance``, ``unreachable``, ``no instance``, ``no ingress`` or ``disabled``."""
 
     route: str
     host: str
@@ -98,12 +98,15 @@ async def list_routes(call: Call, _: Arguments) -> Listing:
     rows, older = [], [name for name in call.fleet.lacking(KNOWS_NEW_KEYS) if name in reached]
     for route in sorted(claims):
         current = published.get(key_of(ROUTES, route))
-        record = record_of(claims[route], RouteRecord.load(current.value) if current is not None else None, created)
+        stored = RouteRecord.load(current.value) if current is not None else None
+        record = record_of(claims[route], stored, created)
         row = _row(call.fleet, route, record, offered.get(route, []), config)
         if record.tls is not Tls.NONE and not covered.isdisjoint(names_for(row.host)):
             row.tls = Source.OPERATOR
         if config is not None:
             _judge(row, {machine: counts[route] for machine, counts in reached.items() if route in counts})
+            if row.ingresses and stored is not None and stored.maintenance is not None:
+                row.state = "maintenance"
             if lacking := [machine for machine, counts in reached.items() if route not in counts]:
                 row.problems.append(f"HAProxy does not have it yet on {', '.join(lacking)}")
             if row.tls == Tls.ACME and not config.acme:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from fleet.ingress.coalescing import OwnProxy
 from fleet.troubles.trouble import Kind
 
 from ..arguments import Arguments
@@ -24,9 +25,16 @@ class ProbeArguments(Arguments, frozen=True):
     machines: tuple[str, ...]
 
 
+class OwnProxyArguments(Arguments, frozen=True):
+    """The instance of a ``tls:`` route that a host should inspect."""
+
+    proxy: OwnProxy
+
+
 LIST = Verb("troubles", TroublesArguments)
 LIST_HERE = Verb("host.troubles", TroublesArguments)
 DOCTOR = Verb("doctor", Arguments)
 CLOCK_HERE = Verb("host.clock", Arguments)
 PROBE_HERE = Verb("host.probe", ProbeArguments)
+OWN_PROXY_HERE = Verb("host.own-proxy", OwnProxyArguments).answering(list[str])
 WATCHES_HERE = Verb("host.watches", Arguments)

@@ -67,6 +67,19 @@ export const rollBackApp = (name, to = 0) => ({
   },
 });
 
+/** `migration` is the release that may have changed the data in this window, if there is one. */
+export const endMaintenance = (name, migration) => ({
+  label: "End maintenance",
+  title: `End the maintenance of ${name}`,
+  effect: migration
+    ? `Release ${migration} may have changed the data, and is not live. Restore the data first: a later restore discards what visitors write from now on.`
+    : "Visitors reach the application again.",
+  verb: "app.maintenance",
+  args: () => ({ name, is_on: false }),
+  command: () => `argosy app maintenance off ${quoted(name)}`,
+  done: ({ warnings }) => ["The window is closed.", ...warnings.map((text) => `Warning: ${text}.`)].join(" "),
+});
+
 export const drain = (machine) => ({
   label: "Drain",
   title: `Drain ${machine}`,

@@ -19,6 +19,7 @@ import { CERTIFICATE_COLUMNS, lastBackup, ROUTE_COLUMNS, VOLUME_COLUMNS, volumeK
 import { badge } from "../parts/states.js";
 import { pagedTable, table } from "../parts/table.js";
 import { pastTrouble, troublesOf } from "../parts/troubles.js";
+import { failoverObstacles, maintenanceWindow } from "./availability.js";
 import { failedRelease, releaseTable } from "./releases.js";
 
 export function apps() {
@@ -94,9 +95,11 @@ export function app({ name, query }) {
   const newest = status?.releases?.at(-1), earlier = status?.releases?.findLast(({ state, release }) => state === "superseded" && release < status.release);
   const units = () => serverListing("unit.page", { app: name }, "Find a unit", (rows) => unitTable(rows, ["Application"]));
   const overview = () => [
+    status?.maintenance && maintenanceWindow(status),
     mayRead && status && newest.reason && failedRelease(status),
     troublesOf((trouble) => trouble.app === name && !(mayRead && trouble.kind === "release-failed")),
     mayRead ? loaded(asked, services) : units(),
+    status?.release > 0 && status.survival && failoverObstacles(status.survival),
     status && graphs({ app: name }, range),
     pastTrouble("Problems in this range", { app: name }, range),
     mayRead && status && resources(status),

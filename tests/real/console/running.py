@@ -15,13 +15,14 @@ from urllib.parse import urlsplit
 from ...answers import Answer
 from ...waiting import PATIENCE_S
 from ..cluster import Cluster, argosy_command, environment
+from ..network.site import Site
 
 
 @contextmanager
-def console(cluster: Cluster, *args: str, context: Path | None = None, endpoint: str = "") -> Iterator[str]:
+def console(cluster: Cluster | Site, *args: str, context: Path | None = None, endpoint: str = "") -> Iterator[str]:
     """The URL of a console, by default the administrator's; Ctrl-C must end it cleanly."""
     command = [argosy_command(), "--context", str(context or cluster.context), "console", "--no-browser", *args]
-    env = environment(cluster.home, ARGOSY_ENDPOINT=endpoint)
+    env = environment(cluster.folder if isinstance(cluster, Site) else cluster.home, ARGOSY_ENDPOINT=endpoint)
     env.pop("SUDO_UID", None)
     with subprocess.Popen(command, env=env, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
         assert process.stdout is not None and process.stderr is not None

@@ -60,6 +60,7 @@ def test_a_window_closes_only_the_routes_of_its_application(site):
     assert not site.switch(True, html="<p>soon", retry_after_s=600)["warnings"]
     site.stage.wait(lambda: site.pages() == {"shop.test": MaintenancePage("<p>soon", 600)})
     assert "other.test" in site.stage.routes() and site.status()["state"] == "maintenance"
+    assert [row["state"] for row in site.stage.ask("ingress.list")["routes"]] == ["no instance", "maintenance"]
     record = site.record()
     assert not troubles.reminders("shop", record, record.window.since + 60)
     assert troubles.reminders("shop", record, record.window.since + 7200)[0].fix == "argosy app maintenance off shop"

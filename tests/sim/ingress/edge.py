@@ -11,6 +11,7 @@ from actors.operator.access import FromToken
 from actors.operator.command import Command
 from actors.operator.commands import ingress
 from fleet.cluster.firewall_commands import FirewallKind
+from fleet.ingress.coalescing import OwnProxy
 from fleet.ingress.floating import FLOATING_UNIT, Holding, Share
 from fleet.ingress.proxy import Applied, Done, ProxyError, RouteCounts, Statistics, Traffic, Wanted
 from fleet.ingress.records import ROUTES, RouteRecord
@@ -105,6 +106,9 @@ class SimProxy:
 
     def requests(self, search: Search, routes: tuple[str, ...], done: Done) -> None:
         done(self.logged, ProxyError(self.error) if self.error else None)
+
+    def drawn_hosts(self, proxy: OwnProxy, done: Done) -> None:
+        done([], None)
 
     def remove(self) -> None:
         self.wanted = None

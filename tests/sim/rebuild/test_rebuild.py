@@ -37,6 +37,7 @@ from .disaster import PASSWORD, REPOSITORY, Backups, Site, open_site
 
 CONFIRM = "--old-machines-are-off"
 HOOK = "json://127.0.0.1/hook"
+MONITOR = "http://127.0.0.1/monitor"
 ACME = "https://acme.test/directory"
 _OWN = "[X-Argosy]\nApplication={}\nUpdate=monitor 1s\n"
 _CONTAINER = "[Container]\nImage=r.example/app:1\nNetwork=none\n"
@@ -79,6 +80,7 @@ def _configure(old: Site, folder: Path) -> None:
     old.enable()
     old.ask("ingress.dns.enable", names=["a.test"], zones=["test"], provider="rfc2136", credentials=TOKEN)
     old.ask("notify.add", url=HOOK, name="ops")
+    old.ask("heartbeat.set", url=MONITOR)
     old.ask("access.grant", name="ci", role="operator", applications=["shop"])
     old.ask("kv.put", key="/config", value="kept")
     old.ask("kv.put", key="/session", value="gone", ttl=86400)
@@ -173,7 +175,7 @@ def test_a_copy_touches_nothing_until_it_is_confirmed_and_then_comes_back_whole(
         assert new.fleet.storage.volumes[volume.name].data == b"rows", "staging's backup is newer"
         assert new.shell.ok("cluster", "export") == production.settings.replace("  scratch: {}\n", "")
         until(new.shell, lambda: new.cloud.holder in ("m1", "m2", "m3") and new.where("mailer"))
-        assert new.ask("notify.test") and new.hooks[HOOK].messages
+        assert new.ask("notify.test") and new.hooks[HOOK].messages and new.hooks[MONITOR].arrivals
         assert not new.acme.orders and new.records(AUTHORITY) == {AUTHORITY: production.records[AUTHORITY]}
 
         records = new.records()
@@ -207,6 +209,7 @@ def test_a_held_copy_refuses_the_commands_that_would_reach_production(small, pro
         "ingress.dns.enable": {"names": ["a.test"], "zones": ["test"], "provider": "rfc2136", "credentials": TOKEN},
         "ingress.enable": {"floating_addresses": [ADDRESS]},
         "ingress.enable-with-provider": {"floating_provider": "hetzner", "floating_token": TOKEN},
+        "heartbeat.set": {"url": MONITOR},
         "notify.add": {"url": HOOK},
         "storage.connect": {"monitors": ["10.0.0.1"], "user": "argosy", "value": b"key", "pool": "p", "size": 1},
         "volume.init-repository": {"volume": "data", "repository": REPOSITORY},
@@ -222,6 +225,7 @@ def test_a_held_copy_refuses_the_commands_that_would_reach_production(small, pro
         "floating-token": TOKEN,
         "dns-credentials": TOKEN,
         "notify-ops": HOOK,
+        "heartbeat-url": MONITOR,
         "dns": "x",
         "eab": "x",
     }.items():

@@ -1,0 +1,29 @@
+// What keeps visitors from an application now, and what would if a machine failed.
+
+import { h } from "../core/dom.js";
+import { endMaintenance } from "../parts/actions.js";
+import { command } from "../parts/copy.js";
+import { actionButton } from "../parts/dialog.js";
+import { icon } from "../parts/icons.js";
+import { ago, faint, panel } from "../parts/layout.js";
+
+/** A sentence in which each quoted command can be copied. */
+const withCommands = (text) => text.split(/'(argosy [^']*)'/).map((part, at) => (at % 2 ? command(part) : part && h("span", null, part)));
+
+const card = (tone, ...content) => h("div", { class: `trouble ${tone}` }, icon(tone), h("div", null, ...content));
+
+/** The open window, with the steps that end it in their order. Hosts before 0.7.0 send them as one text. */
+export function maintenanceWindow({ app, releases, maintenance, maintenance_advice, maintenance_steps = [maintenance_advice] }) {
+  const hasFailed = maintenance.migration > 0 && releases.at(-1).state !== "deploying";
+  const opener = maintenance.release ? `release ${maintenance.release}` : maintenance.who;
+  return panel("", card(hasFailed ? "bad" : "warn",
+    h("div", { class: "summary" }, h("h3", null, "Visitors get the maintenance page"), faint(`opened by ${opener} · `, ago(maintenance.since))),
+    maintenance_steps.map((step) => h("div", { class: "fix" }, withCommands(step))),
+    h("div", { class: "fix" }, actionButton(endMaintenance(app, maintenance.migration)))));
+}
+
+export function failoverObstacles({ obstacles = [] }) {
+  return obstacles.length > 0 && panel("Obstacles to failover", obstacles.map(({ reason, remedy, fix, is_certain }) => card("warn",
+    h("div", { class: "summary" }, h("h3", null, reason), !is_certain && faint("Argosy cannot tell whether this matters")),
+    h("div", { class: "fix" }, faint(`${remedy}${fix ? ":" : "."}`), fix && command(fix)))));
+}
