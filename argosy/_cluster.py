@@ -69,9 +69,13 @@ class Apps(_Subject):
         options = [f"--name={name}", *(f"--profile={one}" for one in profiles), *(["--pull"] if pull else [])]
         return self._run(["app", "deploy", "--json", *options, "--", os.fspath(path)], Deployment)
 
-    def rollback(self, name: str, *, to: int = 0) -> Deployment:
-        """Roll back to a release, by default the previous one, however long it takes."""
-        return self._run(["app", "rollback", "--json", f"--to={to}", "--", name], Deployment)
+    def rollback(self, name: str, *, to: int = 0, old_routes: bool = False) -> Deployment:
+        """Roll back to a release, by default the previous one, however long it takes.
+
+        Routes keep their present protections, unless ``old_routes`` is set.
+        """
+        options = ["--old-routes"] if old_routes else []
+        return self._run(["app", "rollback", "--json", f"--to={to}", *options, "--", name], Deployment)
 
     def restart(self, name: str) -> Sequence[Unit]:
         """Restart the services, instance by instance."""

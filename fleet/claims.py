@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from .apps import way_back
 from .apps.backups.tasks import restore_unit
 from .apps.records import AppRecord, Phase
 from .apps.rehearsals.records import Purpose, Run
@@ -50,12 +51,22 @@ def of_partial_rollback(name: str, app: AppRecord) -> Claim | None:
     if app.half_restored is None:
         return None
     restored = ", ".join(list(app.half_restored.copies)[:_NAMED_MAX])
+    repeat = way_back.command(name, before=app.releases[-1].undoes)
     refusal = (
         f"a rollback has restored only {restored}, so the volumes of {name} do not fit each other. Repeat "
-        f"'argosy app rollback {name} --data', with --leave VOLUME if one is to stay as it is, or run "
+        f"'{repeat}', with --leave VOLUME if one is to stay as it is, or run "
         f"'argosy app restore {name}'"
     )
     return Claim(Kind.PARTIAL_ROLLBACK, f"the data rollback of {name}", refusal, (name,))
+
+
+def of_failed_migration(name: str, app: AppRecord) -> Claim | None:
+    """Describe a failed migration whose maintenance window is still open."""
+    if not app.failed_migration:
+        return None
+    migration = f"the failed migration of release {app.failed_migration}"
+    refusal = f"updates wait while {name} is in maintenance after {migration}; 'argosy app status {name}' has advice"
+    return Claim(Kind.FAILED_MIGRATION, migration, refusal, (name,))
 
 
 def of_restore(name: str) -> Claim:

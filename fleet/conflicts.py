@@ -20,6 +20,7 @@ class Kind(StrEnum):
     FAILED_RELEASE = "failed release"
     DATA_ROLLBACK = "data rollback"
     PARTIAL_ROLLBACK = "partial data rollback"
+    FAILED_MIGRATION = "failed migration"
     REMOVAL = "removal"
     REHEARSAL = "rehearsal"
     REHEARSED_RELEASE = "rehearsed release"
@@ -192,6 +193,11 @@ TABLE: dict[Kind, Row] = {
         _refuse(
             "The volumes do not fit each other.", Kind.DEPLOYMENT, Kind.REHEARSAL, Kind.CLONE, Kind.BACKUP, Kind.START
         ),
+    ),
+    Kind.FAILED_MIGRATION: Row(
+        "a release that has failed in a maintenance window after it may have changed the data, until the window closes",
+        "A deployment, a data rollback or a restore may be the repair. Backups go on, and are marked.",
+        _refuse("New images do not repair the data. `app update` is refused too.", Kind.SCHEDULED_UPDATE),
     ),
     Kind.REMOVAL: Row(
         "`app remove`",

@@ -20,6 +20,7 @@ from brain.store import Item
 from fleet.apps import one_off, readiness, relapses, release, replicas
 from fleet.apps.parts import Seen
 from fleet.apps.records import APPS, RELEASES, AppRecord, Change, Contents, Phase, release_key
+from fleet.apps.remembered import REMEMBERED
 from fleet.deploy.health import Run
 from fleet.records import (
     ALIVE,
@@ -311,8 +312,10 @@ class Releases(IndexedActor):
         app_key = key_of(APPS, name)
         updated = step.record
         writes.append(commands.put(app_key, updated.dump()) if updated is not None else commands.delete(app_key))
-        if step.replaces_live:
-            writes.append(commands.put(release_key(name, record.current), new.dump()))
+        if step.replaces_live and updated is not None:
+            writes.append(commands.put(release_key(name, updated.current), new.dump()))
+        if record.deployment.ends_remembering and updated is not None and updated.current == newest.number:
+            writes.append(commands.delete(key_of(REMEMBERED, name)))
         conversion = newest.conversion
         if record.deployment.phase is Phase.PRUNING and conversion and conversion.pin:
             # The data has left its host path, so nothing needs to keep the units on that machine any more.

@@ -16,6 +16,7 @@ from fleet.apps.clones.records import CLONES, CloneRecord
 from fleet.apps.project import scoped
 from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, Phase, owner_of
 from fleet.apps.rehearsals.records import CANDIDATES, REHEARSALS, Purpose, Rehearsals
+from fleet.apps.remembered import REMEMBERED
 from fleet.deploy.restart import RESTARTS
 from fleet.files import records as files
 from fleet.images import names as image_names
@@ -198,6 +199,12 @@ async def _release(change: _Change, key: bytes, value: bytes | None) -> None:
         change.texts |= {unit: part.content for unit, part in new.parts.items()}
 
 
+async def _remembered(change: _Change, key: bytes, value: bytes | None) -> None:
+    """An administrator's next deployment acts on this record, so only a removal writes it, from the live release."""
+    if name_in(REMEMBERED, key) not in change.removed:
+        raise Forbidden("only administrators can change what is remembered of a removed application")
+
+
 async def _clone(change: _Change, key: bytes, value: bytes | None) -> None:
     """The record gives the operators of the source the clone, unless that is restricted."""
     record = CloneRecord.load(value) if value is not None else None
@@ -263,6 +270,7 @@ _RULES: dict[bytes, _Rule] = {
     RESTARTS: _restart,
     APPS: _application,
     RELEASES: _release,
+    REMEMBERED: _remembered,
     CLONES: _clone,
     REHEARSALS: _rehearsals,
     CANDIDATES: _candidate,

@@ -12,6 +12,7 @@ from typing import ClassVar
 
 from brain import commands
 from brain.store import Item
+from fleet import claims
 from fleet.apps.records import APPS, AppRecord
 from fleet.apps.rehearsals import updates
 from fleet.apps.rehearsals.records import CANDIDATES, LINE_CHARS_MAX, REHEARSALS, Purpose, Rehearsals, Run
@@ -88,7 +89,10 @@ class Rehearser(LeaderActor):
         for due, name, purpose, stored_app in sorted(scheduled):
             if due > now:
                 return Round(deletions, min(due - now, SLEEP_S_MAX))
-            if AppRecord.load(stored_app).deployment is None:
+            application = AppRecord.load(stored_app)
+            if purpose is Purpose.UPDATE and claims.of_failed_migration(name, application):
+                continue
+            if application.deployment is None:
                 self._start(name, updating.search if purpose is Purpose.UPDATE else _add_drill)
                 break
         return Round(deletions)

@@ -191,7 +191,7 @@ class Work:
         earlier = self.record.active
         if run is None or (earlier is not None and earlier.number == run.number):
             return []
-        running = [claims.of_release(self.name, self.app)]
+        running = [claims.of_release(self.name, self.app), claims.of_failed_migration(self.name, self.app)]
         if earlier is not None:
             running.append(claims.of_run(self.name, earlier, self.app))
         request = Request(claims.kind_of_run(run.purpose, run.is_scheduled), (self.name,))

@@ -189,6 +189,8 @@ class VolumeUpkeep(LeaderActor):
             )
             known, guards = ledger.snapshots_of(record), self._recording(record, Snapshots())[0]
             old = snapshots.expired(known, self._ports.clock.wall(), app.current if app else 0, _ways_back(apps))
+            held = {name for one in apps for name in way_back.held_copies(one)}
+            old = [one for one in old if one.name not in held]
             old += [one for one in known if _is_stray(one, volume, apps)]
             found = await self._workers.snapshots(self._taker(), record.stored, delete=[one.name for one in old])
             self._due[record.name] = self.now() + LIST_S
@@ -230,6 +232,7 @@ class VolumeUpkeep(LeaderActor):
         for volume, record in ledger.volumes.items():
             app = self._application(volume)
             found |= {one.name for one in snapshots.precious(ledger.snapshots_of(record), app.current if app else 0)}
+            found |= way_back.held_copies(app) if app is not None else set()
         return found
 
     def _spared(self, ledger: Ledger) -> set[str]:

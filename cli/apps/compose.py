@@ -206,7 +206,8 @@ def read_translator(
         deployed: Deployed | None = None,
         joins: Sequence[Choice] = (),
     ) -> Project:
-        choices = changes.applied_to([*(deployed.choices if deployed is not None else ()), *joins])
+        in_effect = set(deployed.choices).difference(deployed.suspended) if deployed is not None else ()
+        choices = changes.applied_to([*sorted(in_effect), *joins])
         given = dataclasses.replace(
             source, is_upgraded=is_upgraded, version=version, deployed=deployed, choices=choices
         )

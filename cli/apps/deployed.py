@@ -7,6 +7,7 @@ import msgspec
 from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import unit as unit_verbs
+from actors.operator.verbs.app import Waiting
 from fleet.apps import project_networks
 from fleet.apps.choices import Choice
 from fleet.apps.deployed import SECOND_TRANSLATION, Deployed
@@ -17,6 +18,7 @@ from transport.errors import RemoteError
 
 from ..machine_versions import machines_lacking
 from ..session import ClientSession
+from .data import checkout_of
 
 _FAILURES = (RemoteError, ClientTimeout, UnreachableError)
 
@@ -31,6 +33,19 @@ def read_deployed(session: ClientSession, application: str) -> Deployed | None:
         answer = session.call(app_verbs.DEPLOYED(application))  # it explains the error, if that has not passed
     deployed: Deployed | None = msgspec.convert(answer, Deployed | None)
     return deployed
+
+
+def read_waiting(session: ClientSession, project: Project, is_named: bool = True) -> Waiting:
+    """Return the remembered and suspended choices of a project's application.  Hosts before 0.7.0 know of none."""
+    units = [f"{project.name}-{file}" for file in project.files if file.endswith(".container")]
+    command = app_verbs.WAITING(project.name, units, is_named, checkout_of(project))
+    try:
+        answer = session.try_call(command)
+    except _FAILURES as error:
+        if is_unknown_verb(error):
+            return Waiting()
+        answer = session.call(command)  # it explains the error, if that has not passed
+    return msgspec.convert(answer, Waiting)
 
 
 def networks_to_join(session: ClientSession, project: Project) -> list[Choice]:

@@ -7,6 +7,7 @@ and secrets in those files, so that their text alone defines the release, and up
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -14,7 +15,7 @@ import msgspec
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import ingress as ingress_verbs
 from actors.operator.verbs.app import DeployArguments
-from fleet.apps.choices import Changes
+from fleet.apps.choices import Changes, Kind
 from fleet.apps.deployed import FIRST_TRANSLATION, SECOND_TRANSLATION
 from fleet.apps.project import Note, Project, ProjectError, check_name, scoped
 from fleet.apps.records import Reading
@@ -32,7 +33,7 @@ from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import edits
 from .compose import Translator, compose_file, read_translator
 from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
-from .deployed import networks_to_join, read_deployed
+from .deployed import networks_to_join, read_deployed, read_waiting
 from .folder import Units, read_folder, units_of
 
 #: Notes that every Compose project gets, about differences from Docker Compose.
@@ -87,7 +88,7 @@ def _read_project(
         translate = read_translator(path, name, profiles, files, env_files, adopt_routes=adopt_routes, changes=changes)
         project = translate()  # This first translation reports errors in the file without contacting the cluster.
         if session is not None:
-            project = _for_cluster(session, translate, project)
+            project = _for_cluster(session, translate, project, is_named=bool(name))
         return msgspec.structs.replace(
             project, notes=[*project.notes, *_warn_of_unit_files(Path(project.directory)), _VARIABLES, _NEW_CONTAINERS]
         )
@@ -108,7 +109,7 @@ def _read_project(
     return project
 
 
-def _for_cluster(session: ClientSession, translate: Translator, project: Project) -> Project:
+def _for_cluster(session: ClientSession, translate: Translator, project: Project, is_named: bool) -> Project:
     """Translate a Compose project again, as far as this cluster requires it, and return the result.
 
     The translation must be readable by the oldest machine, and consistent with the live release. If the caller may
@@ -135,6 +136,11 @@ def _for_cluster(session: ClientSession, translate: Translator, project: Project
     joins = networks_to_join(session, project) if may_join else []
     if older or joins or deployed is not None or version != VERSION:
         project = translate(is_upgraded=not older, version=version, deployed=deployed, joins=joins)
+    waiting = read_waiting(session, project, is_named)
+    attempts = (waiting.choices, [choice for choice in waiting.choices if choice.kind != Kind.ROUTE])
+    for chosen in filter(None, attempts) if waiting.applies else ():
+        with suppress(ProjectError):  # The host adds those of the missing choices that fit, and suspends the others.
+            return translate(is_upgraded=not older, version=version, deployed=deployed, joins=[*joins, *chosen])
     if deployed is None or not deployed.is_restricted or not is_older(deployed.version, version):
         return project
     is_first = deployed.version == FIRST_TRANSLATION
@@ -165,6 +171,7 @@ def _without_choices(session: ClientSession, project: Project, changes: Changes)
     """
     deployed = read_deployed(session, project.name)
     stored = [choice.key for choice in deployed.choices] if deployed is not None else []
+    stored += [choice.key for choice in read_waiting(session, project).choices if choice.key not in stored]
     for kind, subject in changes.removed:
         if (kind, subject) not in stored:
             known = ", ".join(name for other_kind, name in stored if other_kind == kind) or "none"

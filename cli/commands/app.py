@@ -31,7 +31,16 @@ from ._app_options import (
 )
 from ._app_output import describe_relapse, follow_release, show_plan, survival_lines
 from .lazy import LazyGroup
-from .options import answers, as_json_option, lists, no_block_option, no_keep_option, pass_session, tests_option
+from .options import (
+    answers,
+    as_json_option,
+    lists,
+    no_block_option,
+    no_keep_option,
+    old_routes_option,
+    pass_session,
+    tests_option,
+)
 
 _APP_COLUMNS: show.Columns = [
     ("APP", "app"),
@@ -228,10 +237,10 @@ def app_deploy(
     if rehearses:
         plan = rehearsals.deploy(session, release, tests, backs_up, no_block, as_json)
     else:
-        if backs_up and session.call(app_verbs.PLAN.of(release))["changes"]:
+        if backs_up and (planned := session.call(app_verbs.PLAN.of(release)))["changes"]:
             from .app_backups import back_up_now
 
-            release = replace(release, backed_up=back_up_now(session, project.name))
+            release = replace(release, backed_up=back_up_now(session, project.name, planned["release"]))
         plan = session.call(app_verbs.DEPLOY.of(release))
     notes = loading.notes(project) if as_json or show.is_for_person() else loading.merged_notes(project)
     plan["notes"] = notes + imported + plan.get("notes", [])
@@ -268,6 +277,7 @@ def app_deploy(
 @click.option("--before", default=0, type=click.IntRange(0), help="With --data: the number of the release to undo.")
 @click.option("--leave", multiple=True, metavar="VOLUME", help="With --data: do not roll back this volume.")
 @no_keep_option
+@old_routes_option
 @click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation before replacing data.")
 @no_block_option
 @as_json_option
@@ -283,10 +293,12 @@ def app_rollback(
     leave: tuple[str, ...] = (),
     no_keep: bool = False,
     yes: bool = False,
+    old_routes: bool = False,
 ) -> None:
     """Roll back to an earlier release, without running its jobs.
 
-    If a deployment is in progress, that deployment is rolled back.
+    If a deployment is in progress, that deployment is rolled back. The earlier routes return, but a route that is
+    protected now keeps its protections, and its port stays closed.
 
     With --data, which only administrators may use, the application is stopped, and its volumes return to their state
     before the bad release or the mistaken `argosy app restore`. The data that this replaces is kept for 7 days.
@@ -294,12 +306,12 @@ def app_rollback(
     if data:
         from ..apps.rollbacks import begin_with_data
 
-        request = DataRollbackArguments(name, to, before, leave, no_keep)
+        request = DataRollbackArguments(name, to, before, leave, no_keep, old_routes=old_routes)
         follow_release(session, begin_with_data(session, request, yes), no_block, as_json)
         return
     if before or leave or no_keep:
         die("--before, --leave and --no-keep need --data", USAGE)
-    plan = session.call(app_verbs.ROLLBACK(name, to=to))
+    plan = session.call(app_verbs.ROLLBACK(name, to=to, old_routes=old_routes))
     if plan["rows"]:
         follow_release(session, plan, no_block, as_json)
         return
@@ -406,15 +418,22 @@ def app_restart(session: ClientSession, name: str, no_block: bool, services: tup
 @click.argument("name", metavar="APP", shell_complete=complete.applications)
 @click.option("--volumes", is_flag=True, help="Also delete its volumes, with all their data.")
 @click.option("--secrets", is_flag=True, help="Also delete its secrets.")
+@click.option("--yes", "-y", is_flag=True, help="In a terminal, do not count down before deleting the volumes.")
 @no_block_option
 @answers
 @pass_session
-def app_remove(session: ClientSession, name: str, volumes: bool, secrets: bool, no_block: bool) -> Answer:
+def app_remove(
+    session: ClientSession, name: str, volumes: bool, secrets: bool, no_block: bool, yes: bool = False
+) -> Answer:
     """Remove an application with its units and releases.
 
-    Its volumes and secrets are kept, and a new deployment of the same name uses them. Scheduled backups stop, but
-    existing backups are kept. A clone is always removed with its volumes and secrets.
+    Its volumes, secrets, stored routes and omissions are kept, and a new deployment of the same name uses them.
+    Scheduled backups stop, but existing backups are kept. A clone is always removed with its volumes and secrets.
     """
+    if volumes and not yes and show.is_for_person():
+        from ..apps.removal import count_down
+
+        count_down(session, name)
     command = app_verbs.REMOVE(name, within=session.timeout, no_block=no_block, volumes=volumes, secrets=secrets)
     answer = session.call(command, session.timeout + 5)
     lines = []
@@ -423,6 +442,11 @@ def app_remove(session: ClientSession, name: str, volumes: bool, secrets: bool, 
             lines.append(f"{key.replace('_', ' ')}: {', '.join(answer[key])}")
     for unit, repository in answer.get("ended_backups", {}).items():
         lines.append(f"{unit} makes no more backups; those in {repository} are kept")
+    if answer.get("remembered"):  # Hosts before 0.7.0 do not send these keys.
+        lines.append(show.cell(f"remembered for its next deployment: {', '.join(answer['remembered'])}"))
+    if answer.get("forgotten"):
+        why = "the cluster is being upgraded, so its next deployment needs the options for these again"
+        warn(show.cell(f"warning: {why}: {', '.join(answer['forgotten'])}"))
     is_in_progress = no_block and not volumes and not secrets
     outcome = "being removed" if is_in_progress else "removed"
     return Answer(answer, f"{name} is {outcome}", *lines)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Mapping
 from typing import NoReturn
 
 import click
@@ -15,6 +16,7 @@ from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.app_backup import RestoreArguments, Task
 from actors.operator.verbs.app_rehearsal import NOW, ScheduleArguments
+from fleet.apps import way_back
 from fleet.apps.backups.catalog import AppBackup
 from fleet.apps.backups.parts import oldest_data
 from fleet.apps.rehearsals.records import Purpose
@@ -31,7 +33,7 @@ from ..output.show import Answer, Table
 from ..session import FAILED, TIMED_OUT, USAGE, ClientSession, die, warn
 from . import complete
 from .backup_options import check_change, cluster_cell, confirm_takeover, keep_option, policy_options
-from .options import answers, lists, no_block_option, no_keep_option, pass_session, tests_option
+from .options import answers, lists, no_block_option, no_keep_option, old_routes_option, pass_session, tests_option
 
 #: Seconds for several machines to open a repository, for one poll, and between two.
 REPOSITORY_S, ANSWER_S, POLL_S = 300.0, 10.0, 0.5
@@ -40,6 +42,7 @@ _LOG_LINES = 1000
 _DETAILS = {
     "partial": "data is left out, such as paths of a machine",
     "apart": "its replicated volumes are not of one moment",
+    "failed_migration": "made after a failed migration, so restoring it opens the maintenance window",
 }
 _COLUMNS: show.Columns = [
     ("SNAPSHOT", "snapshot"),
@@ -47,7 +50,7 @@ _COLUMNS: show.Columns = [
     ("RELEASE", "release"),
     ("VOLUMES", lambda row: len(row["volumes"])),
     ("CLUSTER", cluster_cell),
-    ("STATE", lambda row: f"unsafe: {row['unsafe']}" if row["unsafe"] else "partial" if row["partial"] else "safe"),
+    ("STATE", lambda row: f"unsafe: {row['unsafe']}" if row["unsafe"] else _flag(row)),
     ("DETAIL", lambda row: "; ".join(text for key, text in _DETAILS.items() if row[key])),
     (
         "VERIFIED",
@@ -56,6 +59,10 @@ _COLUMNS: show.Columns = [
 ]
 _app_argument = click.argument("name", metavar="APP", shell_complete=complete.applications)
 _repository_argument = click.argument("repository", default="", required=False)
+
+
+def _flag(row: Mapping[str, object]) -> str:
+    return "marked" if row["failed_migration"] else "partial" if row["partial"] else "safe"
 
 
 @click.command("backup")
@@ -147,6 +154,7 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
             "unsafe": one.unsafe,
             "partial": one.omits_data,
             "apart": one.is_apart,
+            "failed_migration": one.failed_migration or None,
             "cluster": one.cluster,
             "own": one.is_own,
             "damaged": one.is_damaged,
@@ -181,6 +189,7 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
     help="Also restore what needs access outside the application, such as bind mounts of host paths.",
 )
 @no_keep_option
+@old_routes_option
 @click.option("--yes", "-y", is_flag=True, help="Do not ask before replacing data or giving up replication.")
 @no_block_option
 @answers
@@ -191,6 +200,8 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
     The application keeps running until the whole backup has been downloaded. Then its data is replaced, and the
     backed-up release starts. The cluster finishes the restore even if this command is interrupted. In a new cluster,
     pass REPOSITORY and set the secret restic-password first.
+
+    An application that exists keeps its stored routes, its omitted services and the protections of its routes.
     """
     args = msgspec.convert(options, RestoreArguments)
     warn_of_password(args.repository)
@@ -222,8 +233,8 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
     return task_outcome(session, task, no_block, message, undo)
 
 
-def back_up_now(session: ClientSession, name: str) -> str:
-    """Make a backup in the repository of the last one, and return its id; exits unless that succeeds."""
+def back_up_now(session: ClientSession, name: str, release: int = 0) -> str:
+    """Make a backup for a release in the repository of the last one, and return its id; exits unless that succeeds."""
 
     def newest() -> list[AppBackup]:
         backups = session.fetch(verbs.BACKUPS.query(name, ""), REPOSITORY_S)
@@ -245,7 +256,7 @@ def back_up_now(session: ClientSession, name: str) -> str:
         die(f"nothing was deployed, because {task.unit} has made no backup: {task.reason or 'see its log'}", FAILED)
     if made[0].unsafe:
         warn(f"backup {made[0].id[:8]} is unsafe ({made[0].unsafe})")
-    warn(f"created backup {made[0].id[:8]}; 'argosy app rollback {name} --data' restores it")
+    warn(f"created backup {made[0].id[:8]}; '{way_back.command(name, before=release)}' restores it")
     return made[0].id
 
 

@@ -18,6 +18,11 @@ directory = click.option(
     "--dir", "folder", default=default_dir, show_default=".argosy", help="Where the local cluster keeps its state."
 )
 group_option = click.option("--group", default="", help="A lock group; 'default' if not given.")
+old_routes_option = click.option(
+    "--old-routes",
+    is_flag=True,
+    help="Bring back routes, ports and omitted services exactly as they were, even if that removes a protection.",
+)
 no_keep_option = click.option(
     "--no-keep",
     is_flag=True,

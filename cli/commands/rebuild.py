@@ -112,7 +112,9 @@ def cluster_rebuild(
             rebuilder.take_over()
         elif verify:
             verified = rebuilder.verify()
-    missing = list(report.missing(lost, session.fetch(verbs.EXAMINE.query(), REPOSITORY_S), skipped))
+    target = session.fetch(verbs.EXAMINE.query(), REPOSITORY_S)
+    restored = [name for name in lost.state.applications if name in target.applications]
+    missing = [*report.missing(lost, target, skipped), *report.closed(session, restored), *rebuilder.pending]
     data = {"found": found, "verified": verified, "failed": rebuilder.failures, "held": not is_confirmed}
     lines = [f"the backup of {name} starts in a sealed clone" for name in verified]
     lines += _about_missing(missing, is_confirmed)

@@ -254,7 +254,7 @@ def volume_snapshots(session: ClientSession, name: str, delete: str) -> Answer:
     columns: Columns = [
         ("SNAPSHOT", "snapshot"),
         ("TIME", lambda row: _utc(row["time"])),
-        ("EXPIRES", lambda row: _utc(row["expires"])),
+        ("EXPIRES", lambda row: "not during maintenance" if row.get("is_held") else _utc(row["expires"])),
         ("SIZE", lambda row: format_size(row["size"])),
     ]
     return Answer(rows, Table(rows, columns))

@@ -8,7 +8,9 @@ from collections.abc import Collection, Iterator
 from msgspec import Struct
 
 from actors.operator.access import FOUNDER
+from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.rebuild import Target
+from fleet.apps import choices
 from fleet.apps.backups.parts import oldest_data
 from fleet.settings.model import AppSettings
 from fleet.sizes import format_size
@@ -18,7 +20,9 @@ from fleet.troubles.report import some
 from fleet.troubles.trouble import argosy
 from fleet.volumes.backups import without_password
 
+from ..apps.deployed import read_deployed
 from ..output import show
+from ..session import ClientSession
 from .lost_cluster import LostCluster, SavedApplication
 
 COLUMNS: show.Columns = [
@@ -59,6 +63,8 @@ def _found_application(app: SavedApplication) -> FoundPart:
     details = [f"release {app.backup.release}, {format_size(sum(app.volume_sizes().values()))}"]
     if app.backup.unsafe:
         details.append(f"unsafe: {app.backup.unsafe}")
+    if app.backup.failed_migration:
+        details.append(f"marked: made after the failed migration of release {app.backup.failed_migration}")
     if app.backup.omits_data:
         details.append("partial: it leaves out data, such as paths of a machine")
     return FoundPart(app.name, app.backup.id, oldest_data(app.backup), "; ".join(details))
@@ -84,6 +90,17 @@ def missing(lost: LostCluster, target: Target, skipped: Collection[str]) -> Iter
         yield MissingPart(f"the credentials of {name}", problem.fix)
     if not target.is_key_saved:
         yield MissingPart("a copy of this cluster's new recovery key", "argosy secret recovery-key > recovery.key")
+
+
+def closed(session: ClientSession, applications: Collection[str]) -> Iterator[MissingPart]:
+    """List what keeps visitors from the restored applications: an open window, or a route that does not fit."""
+    for name in applications:
+        if advice := session.fetch(app_verbs.STATUS.query(name)).maintenance_advice:
+            yield MissingPart(f"the end of a maintenance window ({advice})", argosy("app", "status", name))
+        deployed = read_deployed(session, name)
+        if deployed is not None and (waiting := deployed.suspended):
+            what = f"{choices.listed(waiting)} of {name}, which its backup's release cannot take"
+            yield MissingPart(what, argosy("app", "deploy", "PATH", "--name", name))
 
 
 def _missing_application(lost: LostCluster, app: SavedApplication, is_skipped: bool) -> Iterator[MissingPart]:

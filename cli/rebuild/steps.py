@@ -42,6 +42,7 @@ from ..output.show import cell
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from ..settings.applying import apply_steps, plan_settings, show_plan
 from .lost_cluster import LostCluster, SavedApplication
+from .report import MissingPart
 
 _Result = TypeVar("_Result")
 #: The most applications that are restored at once.  Each restore is a process on a voter.
@@ -81,6 +82,8 @@ class Rebuilder:
         self._loses_replication = False
         #: what has failed, and can be tried again by repeating the command
         self.failures: list[str] = []
+        #: the settings that only the administrator can apply
+        self.pending: list[MissingPart] = []
 
     def check(self) -> None:
         """Exit before any change if a program is missing, the data cannot fit, or something is in its way."""
@@ -247,7 +250,7 @@ class Rebuilder:
             self._try_settings(f"the volumes of {name}", Settings(applications={name: volumes}))
         backups = (saved.backup for saved in self._lost.applications if saved.name == name)
         if any(backup is not None and backup.time > self._lost.header.time for backup in backups):
-            app = replace(app, routes=None)  # those of the restored release are newer
+            app = replace(app, routes=None, omit=None, heal=None)  # those of the restored release are newer
         self._try_settings(f"the settings of {name}", Settings(applications={name: replace(app, volumes={})}))
 
     def _examine(self) -> verbs.Target:
@@ -283,6 +286,7 @@ class Rebuilder:
             apply_steps(self._session, plan.steps)
         if plan.pending:
             show_plan(replace(plan, steps=[]), err=True)
+        self.pending += [MissingPart(f"{step.subject}: {step.reason}", step.remedy) for step in plan.pending]
 
     @contextmanager
     def _saved_credentials(self, settings: Settings) -> Iterator[dict[str, str]]:

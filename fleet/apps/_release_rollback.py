@@ -114,6 +114,6 @@ class RollbackTurn(Turn):
             policy = replace(part.policy, canary=0, monitor=min(part.policy.monitor, TRIAL_S), on_failure="continue")
             edits = [Roll(name, part, policy, is_undo=True)]
         else:
-            edits = start_edits(name, part, seen, part.is_job, retries=False)
+            edits = start_edits(name, part, seen, part.is_job, retries=False, stopped=self._deployment.stopped)
             reached = Stage.RETURNED
         self._edit_part(name, edits, Stage.BEGUN, reached)

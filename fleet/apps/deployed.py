@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from ..unitfile import first_versions
 from . import choices, confinement
+from .choices import Choice
 from .records import Reading
 
 #: The releases whose translations differ from those before them.
@@ -40,6 +41,11 @@ class Deployed(Struct, frozen=True):
     def choices(self) -> list[choices.Choice]:
         """What the options of earlier commands have chosen."""
         return choices.read(self.texts.values())
+
+    @property
+    def suspended(self) -> list[Choice]:
+        """Those of the choices that did not fit the live release."""
+        return list(choices.suspended(self.texts.values()))
 
     @property
     def is_of_first(self) -> bool:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
-from ..unitfile import syntax
+from ..unitfile import names, syntax
 from ..unitfile.dialect import unmarked
 from .records import Checkout
 
@@ -33,6 +33,18 @@ def is_same_project(ours: Checkout, theirs: Checkout, new: Mapping[str, str], li
     has_unchanged = bool(live.keys() - {unit for unit, _, _ in before ^ after})
     has_same_file = bool(ours.digest) and ours.digest == theirs.digest
     return has_same_file or (bool(before) and before <= after) or (is_namesake and has_unchanged)
+
+
+def may_continue(ours: Checkout | None, theirs: Checkout | None, new: Iterable[str], removed: Iterable[str]) -> bool:
+    """Whether a project may be that of a removed application, given the names of their units.
+
+    It gets that application's data in any case, so in doubt it gets its protections too.
+    """
+    if ours is None or theirs is None or ours.has_own_name:
+        return True
+    if ours.place == theirs.place or (ours.lineage and theirs.lineage):
+        return is_same_project(ours, theirs, {}, {})
+    return not {names.parse(unit).prefix for unit in new}.isdisjoint(names.parse(unit).prefix for unit in removed)
 
 
 def only_renames(ours: Checkout, theirs: Checkout, new: Mapping[str, str], live: Mapping[str, str]) -> bool:

@@ -6,7 +6,7 @@ See docs/decisions/119-maintenance.md.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -18,6 +18,8 @@ from .records import AppRecord, Change, Contents, Phase, Stage, Window
 LEAD_S = 3.0
 #: The most seconds for which a release waits until every ingress serves the page.
 LEAD_S_MAX = 30.0
+#: The most open routes and ports that the advice names.
+_NAMED_MAX = 5
 
 
 def page_of(record: AppRecord) -> MaintenancePage | None:
@@ -63,18 +65,83 @@ def after_step(before: AppRecord, after: AppRecord, new: Contents) -> AppRecord:
     has_own_window = bool(work.maintenance and work.maintenance.since)
     phase = after.deployment.phase if after.deployment is not None else None
     if phase is Phase.PRUNING and work.phase is not Phase.PRUNING:
-        if has_own_window:
-            window = replace(window, migration=0)
+        if has_own_window and not (work.needs_way_back and before.failed_migration):  # An update repairs nothing.
+            window = Window(window.who, window.since, window.release)
     elif phase is not None or not newest.failure:
         has_started = after.deployment is not None and any(
             progress.stage is not Stage.PLACED and name in new.parts
             for name, progress in after.deployment.progress.items()
         )
         if has_own_window and phase is Phase.ROLLING and has_started:
-            return replace(after, window=replace(window, migration=newest.number))
+            return replace(after, window=with_attempt(window, newest.number))
         return after
     # The release has gone live, or its rollback has ended.
     return replace(after, window=None if window.release and not window.migration else window)
+
+
+def with_attempt(window: Window, release: int) -> Window:
+    """Note that a release may change the data.  After a failed attempt, it only finds what that one has left."""
+    if window.migration and not window.is_restored:
+        return window
+    return Window(window.who, window.since, window.release, release)
+
+
+def inherited(record: AppRecord) -> Window | None:
+    """Return an application's window for a successor that lacks its history of releases."""
+    window = record.window
+    if window is None or not window.migration:
+        return window and replace(window, release=0)
+    first = record.first_attempt
+    return replace(window, is_inherited=True, backup=first.backed_up if first is not None else window.backup)
+
+
+def with_data(window: Window | None, saved: Window | None) -> Window | None:
+    """Return the window once the data is replaced.  ``saved`` is the window that belongs to the new data, if any."""
+    if window is None:
+        return saved
+    if saved is None or not saved.migration:
+        return replace(window, is_restored=bool(window.migration))
+    if window.migration:
+        return replace(window, is_restored=False)
+    return replace(saved, who=window.who, since=window.since, release=window.release)
+
+
+def before_data_rollback(record: AppRecord, now: float) -> AppRecord:
+    """Open the window again if the newest release is about to bring back what a failed migration has left."""
+    if not (migration := _migration_in_returning_data(record)):
+        return record
+    attempt = record.find_release(migration)
+    is_inherited = attempt is None or not attempt.failure or not attempt.before or bool(attempt.before.migration)
+    saved = Window(record.releases[-1].who, now, migration, migration, is_inherited)
+    return replace(record, window=with_data(record.window, saved))
+
+
+def after_data_rollback(record: AppRecord) -> AppRecord:
+    """Note that the newest release has replaced what a failed migration has left."""
+    return record if _migration_in_returning_data(record) else replace(record, window=with_data(record.window, None))
+
+
+def _migration_in_returning_data(record: AppRecord) -> int:
+    undone = record.find_release(record.releases[-1].undoes)
+    return undone.before.migration if undone is not None and undone.before is not None else 0
+
+
+def about_damaged(name: str, data: str, migration: int) -> str:
+    """Warn whoever brings back data from the time of a failed migration."""
+    return (
+        f"{data} is from after the failed migration of release {migration}, and may be half-migrated, so {name} "
+        "will be in maintenance"
+    )
+
+
+def outlasts_release(name: str, record: AppRecord) -> str:
+    """Warn that a release without a window of its own does not end that of a failed migration."""
+    return f"{_reason(name, record)}; only a deployment with --maintenance, or '{off_command(name)}', ends that"
+
+
+def _reason(name: str, record: AppRecord) -> str:
+    origin = "the former release" if record.window is not None and record.window.is_inherited else "release"
+    return f"{name} stays in maintenance, because {origin} {record.failed_migration} may have changed the data"
 
 
 def is_left_open(record: AppRecord) -> bool:
@@ -89,24 +156,28 @@ def off_command(name: str) -> str:
     return shlex.join(["argosy", "app", "maintenance", "off", name])
 
 
-def advice(name: str, record: AppRecord, now: float) -> str:
+def advice(name: str, record: AppRecord, now: float, still_open: Sequence[str] = ()) -> str:
     """Say in one text why the window is open and how to close it; the text is empty if it is closed."""
-    return ". ".join(advice_items(name, record, now))
+    return ". ".join(advice_items(name, record, now, still_open))
 
 
-def advice_items(name: str, record: AppRecord, now: float) -> list[str]:
+def advice_items(name: str, record: AppRecord, now: float, still_open: Sequence[str] = ()) -> list[str]:
     """Return why the window is open, followed by each thing that the user can do, with its command.
 
-    The items have no final period. The list is empty if the window is closed.
+    The items have no final period. The list is empty if the window is closed. ``still_open`` names the routes and ports
+    that a window does not close.
     """
     window = record.window
     if window is None:
         return []
+    more = f" and {len(still_open) - _NAMED_MAX} more" if len(still_open) > _NAMED_MAX else ""
+    gaps = [f"Visitors still reach {', '.join(still_open[:_NAMED_MAX])}{more}"] if still_open else []
     if not is_left_open(record):
-        return [f"{name} is in maintenance, and its routes answer 503; '{off_command(name)}' ends that"]
-    reason = f"{name} stays in maintenance, because release {window.migration} may have changed the data"
-    if not record.releases[-1].failure:
-        return [reason, f"If the data fits release {record.current}, run '{off_command(name)}'"]
+        routes = "only its HTTP routes" if still_open else "its routes"
+        return [f"{name} is in maintenance, and {routes} answer 503; '{off_command(name)}' ends that", *gaps]
+    reason = _reason(name, record)
+    if window.is_restored:
+        return [reason, f"If the data fits release {record.current}, run '{off_command(name)}'", *gaps]
     sentence, command = way_back.advice(name, record, now)
     stop = shlex.join(["argosy", "app", "stop", name])
     return [
@@ -114,4 +185,5 @@ def advice_items(name: str, record: AppRecord, now: float) -> list[str]:
         f"{sentence}: '{command}'",
         f"Then run '{off_command(name)}'",
         f"Meanwhile the old release's workers run again, unless you run '{stop}'",
+        *gaps,
     ]

@@ -265,6 +265,15 @@ def order(
     return waits
 
 
+def stopped_by_hand(new: Contents, seen: Mapping[str, Seen]) -> tuple[str, ...]:
+    """Return the units that a person has stopped, except for those without which a running service cannot restart."""
+    parts = new.parts
+    running = [name for name in parts if not parts[name].is_job and any(map(seen[name].is_up, parts[name].units))]
+    needed = {other for name in running for other in _reachable(name, lambda other_part: parts[other_part].requires)}
+    runs = (pair for name in parts if name not in needed for pair in seen[name].runs.items())
+    return tuple(unit for unit, run in runs if not run.is_launched)
+
+
 def outdated_for(
     new: Contents, changed: Mapping[str, Change], waits: Mapping[str, Collection[str]]
 ) -> dict[str, list[str]]:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import islice
 
 from ..storage.ledger import Ledger
+from ..storage.snapshots import RELEASE
 from ..unitfile.spec import UnitSpec
 from ..volumes.usage import mounted
 from . import way_back
@@ -24,6 +27,7 @@ class Precautions:
     dropped: tuple[str, ...] = ()
     local: tuple[str, ...] = ()
     disposable: tuple[str, ...] = ()  # local ones that a replica can start without
+    is_first: bool = False  # no release is live, so there is none to roll back to
 
     @property
     def without_snapshot(self) -> tuple[str, ...]:
@@ -46,6 +50,11 @@ class Precautions:
         found, cause = [], "runs a job" if runs_job else "changes an image"
         if snapshots:
             how = f"'{way_back.command(name, () if is_backed_up else self.without_snapshot, number)}'"
+            if self.is_first:
+                restores = (
+                    ["argosy", "volume", "restore", one, "--snapshot", f"{RELEASE}-{number}"] for one in snapshots
+                )
+                how = " and ".join(f"'{shlex.join(words)}'" for words in islice(restores, _NAMED_MAX))
             found.append(
                 f"note: the release {cause}, so it first takes a snapshot of {_listed(snapshots)}; {how} restores it"
             )
@@ -72,6 +81,7 @@ def of_release(
         dropped=tuple(sorted((leaving - coming) & stored)),
         local=tuple(sorted(local - disposable)),
         disposable=tuple(sorted(local & disposable)),
+        is_first=not live,
     )
 
 

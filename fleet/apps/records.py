@@ -76,6 +76,10 @@ class Contents(Record, frozen=True):
         """The same texts, by the names of their files."""
         return {name: part.content for name, part in self.parts.items()}
 
+    def replicas(self) -> dict[str, int]:
+        """The number of instances of each template."""
+        return {name: part.replicas for name, part in self.parts.items() if part.replicas is not None}
+
 
 class Change(StrEnum):
     """What a release does with a part."""
@@ -96,6 +100,7 @@ class Moment(Record, frozen=True, omit_defaults=True):
     copies: dict[str, str] = {}
     problem: str = ""  # why there are none, or why they may not fit each other
     local: tuple[str, ...] = ()  # the first of the volumes that can have no snapshot
+    migration: int = 0  # the failed release that may have damaged the data by then
 
 
 class Reading(Record, frozen=True, omit_defaults=True):
@@ -197,7 +202,13 @@ class Window(Record, frozen=True, omit_defaults=True):
     who: str
     since: float
     release: int = 0  # that has opened it; 0 if a person has
-    migration: int = 0  # the release that has started a job or a service in it, and has not gone live
+    migration: int = 0  # the first release that has started a job or a service in it, and has not gone live
+    #: That release is not in the application's history: its data came from a backup, or has outlived a removal.
+    is_inherited: bool = False
+    #: Data from another time has replaced what that release has left.
+    is_restored: bool = False
+    #: Of an inherited migration: the id of the last backup from before it, if that is known.
+    backup: str = ""
 
 
 class MaintenancePlan(Record, frozen=True, omit_defaults=True):
@@ -227,6 +238,10 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     restores: tuple[str, ...] = ()
     stopping_since: float = 0.0
     maintenance: MaintenancePlan | None = None
+    #: It has the remembered choices of its application, whose record is deleted when it goes live.
+    ends_remembering: bool = False
+    #: The units that a person has stopped, and that get their new files without being started.
+    stopped: tuple[str, ...] = ()
 
 
 class Checkout(Record, frozen=True, omit_defaults=True):
@@ -260,6 +275,31 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
     def kept(self) -> set[int]:
         """The releases whose contents are stored."""
         return {release.number for release in self.releases if not release.failure or not release.ended}
+
+    @property
+    def failed_migration(self) -> int:
+        """The first release that has failed in the open window after it may have changed the data; 0 if none has."""
+        if self.window is None:
+            return 0
+        newest = self.releases[-1]
+        is_running = self.window.migration == newest.number and not newest.failure and not self.window.is_inherited
+        return 0 if is_running else self.window.migration
+
+    @property
+    def first_attempt(self) -> Release | None:
+        """The entry of that release.  The data from before it does not expire."""
+        if self.window is None or self.window.is_inherited:
+            return None
+        return self.find_release(self.failed_migration)
+
+    @property
+    def damaged_by(self) -> int:
+        """As :attr:`failed_migration`, but 0 once the data has been restored."""
+        return 0 if self.window is None or self.window.is_restored else self.failed_migration
+
+    def find_release(self, number: int) -> Release | None:
+        """The entry of a release, if the history still has it."""
+        return next((release for release in self.releases if release.number == number), None)
 
     def reading_of(self, number: int) -> Reading | None:
         """How the Compose file of a release was read, if that is known."""

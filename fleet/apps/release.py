@@ -236,9 +236,10 @@ class _Turn(RollbackTurn):
         self._deployment = replace(self._deployment, phase=Phase.ROLLING, restores=(), stopping_since=0.0)
         if self._release.conversion is not None:  # From now on, a failure must not bring the host path back.
             return Step(self._step().record, replaces_live=True)
-        # From now on, a failure must not bring the undone release back.
+        # From now on, a failure must not bring the undone release back, nor take the present protections away.
         self._record = replace(self._record, current=self._release.restores, half_restored=None)
-        return self._step()
+        self._record = maintenance.after_data_rollback(self._record)
+        return Step(self._step().record, replaces_live=True)
 
     def _stop_all(self) -> Step:
         """Stop the application's units, and let the volume operations proceed once all processes have exited."""
@@ -268,6 +269,7 @@ class _Turn(RollbackTurn):
         stopped_at = self._record.half_restored.time if self._record.half_restored is not None else self._now
         release = replace(self._release, before=replace(self._release.before or Moment(), time=stopped_at))
         self._record = replace(self._record, releases=(*self._record.releases[:-1], release))
+        self._record = maintenance.before_data_rollback(self._record, self._now)
         return Step(self._step().record, proceeds=True)
 
     def _roll(self) -> Step:
@@ -379,7 +381,7 @@ class _Turn(RollbackTurn):
             self._edit_part(name, [Roll(name, part, policy)], Stage.BEGUN, Stage.ROLLING)
         elif not is_at_work(part, seen) or self._now - self._release.began > part.policy.deadline:
             # A job that is running with its old file may finish first, but is interrupted at the deadline.
-            edits = start_edits(name, part, seen, self._skips_run(name), retries=not has_rolled)
+            edits = start_edits(name, part, seen, self._skips_run(name), not has_rolled, self._deployment.stopped)
             reached = Stage.UP if has_rolled and not edits else Stage.STARTED
             self._edit_part(name, edits, Stage.ROLLING if has_rolled else Stage.BEGUN, reached)
             if is_at_work(part, seen) and name in self._edited and name not in self._release.interrupted:
@@ -412,7 +414,7 @@ class _Turn(RollbackTurn):
         for unit in part.units:
             run = seen.runs.get(unit)
             if run is None or not run.is_launched:
-                if progress.stage is Stage.DONE:
+                if progress.stage is Stage.DONE or unit in self._deployment.stopped:
                     continue
                 raise ReleaseFailure(unit, "another command has stopped it", Cause.COMMAND)
             is_moving = run.state.is_pending and progress.stage is not Stage.STARTED

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from ..records import Desired, RolloutPolicy
@@ -74,12 +75,17 @@ def stop_edits(name: str, part: Part, seen: Seen) -> list[Edit]:
     ]
 
 
-def start_edits(name: str, part: Part, seen: Seen, skips: bool, retries: bool) -> list[Edit]:
-    """The edits that give a part its file and start its units.  ``retries``: also those that have failed."""
+def start_edits(
+    name: str, part: Part, seen: Seen, skips: bool, retries: bool, stopped: Collection[str] = ()
+) -> list[Edit]:
+    """The edits that give a part its file and start its units, except for the ``stopped`` ones.
+
+    ``retries``: also those that have failed.
+    """
     edits: list[Edit] = []
     if "@." in name and (seen.hash, seen.replicas) != (part.hash, part.replicas):
         edits.append(Put(name, part))
-    wanted = set(part.units)
+    wanted = set(part.units).difference(stopped)
     for unit in dict.fromkeys([*part.units, *seen.runs, *([] if "@." in name else [name])]):
         run = seen.runs.get(unit)
         is_stale = run is None or run.state.version != part.hash

@@ -30,7 +30,9 @@ def begin(
         inherited.update(unreturned(record.deployment.progress))
         record = finish(record, release.began)
     if record.current:
-        before = replace(release.before or Moment(), live=record.current)
+        # A restore has replaced the data before its release begins, and this moment has what it has replaced.
+        migration = release.before.migration if release.backup and release.before else record.damaged_by
+        before = replace(release.before or Moment(), live=record.current, migration=migration)
         if (half := record.half_restored) is not None:  # the application has not run since that attempt
             before = replace(before, time=half.time, copies=before.copies | half.copies)
         release = replace(release, before=before)
@@ -60,6 +62,8 @@ def finish(record: AppRecord, now: float) -> AppRecord:
 def trimmed(record: AppRecord) -> AppRecord:
     """The record without the releases that it need not keep."""
     good = [release.number for release in record.releases if not release.failure][-record.keep :]
+    if (first := record.first_attempt) is not None and first.before is not None:
+        good += [first.number, first.before.live]
     kept = tuple(one for one in record.releases if one.number in good or one in record.releases[-record.keep :])
     return replace(record, releases=kept)
 

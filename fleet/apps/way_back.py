@@ -13,7 +13,22 @@ from .records import AppRecord, Release
 
 
 def release_to_undo(record: AppRecord, to: int = 0) -> Release | None:
-    """The release that has ended the time of release ``to``; by default the last one that was a step forward."""
+    """The release that has ended the time of release ``to``; by default the last one that was a step forward.
+
+    Of several attempts at a migration it is the first, because the others have found the data as that one left it.
+    """
+    if not to and record.damaged_by and record.half_restored is None and (first := record.first_attempt):
+        return first
+    undone = _last_step(record, to)
+    if undone is None or undone.before is None or undone.backup or record.half_restored is not None:
+        return undone
+    first = record.find_release(undone.before.migration)
+    if first is not None and first.failure and first.before is not None and first.before.live == undone.before.live:
+        return first
+    return undone
+
+
+def _last_step(record: AppRecord, to: int) -> Release | None:
     newest = record.releases[-1]
     if not to and newest.failure and newest.undoes:  # another attempt
         return next((one for one in record.releases if one.number == newest.undoes), None)
@@ -34,8 +49,21 @@ def _has_copies(release: Release) -> bool:
 
 
 def alternatives(record: AppRecord, now: float) -> list[int]:
-    """The releases from before which there may still be data."""
-    return [one.number for one in record.releases if one.backed_up or (_has_copies(one) and now < one.began + KEPT_S)]
+    """The releases from before which there may still be data, and the unit files that belong to it."""
+    kept = record.kept
+    first = record.first_attempt
+    return [
+        one.number
+        for one in record.releases
+        if one.before is not None and one.before.live in kept
+        if one.backed_up or (_has_copies(one) and (one is first or now < one.began + KEPT_S))
+    ]
+
+
+def held_copies(record: AppRecord) -> set[str]:
+    """The snapshots that do not expire, because they have the data from before a failed migration."""
+    first = record.first_attempt
+    return set(first.before.copies.values()) if first is not None and first.before is not None else set()
 
 
 def command(name: str, leave: Sequence[str] = (), before: int = 0) -> str:
@@ -49,12 +77,17 @@ def command(name: str, leave: Sequence[str] = (), before: int = 0) -> str:
 def advice(name: str, record: AppRecord, now: float) -> tuple[str, str]:
     """For an application whose data may not fit its release: a sentence, and the command that it introduces."""
     undone = release_to_undo(record)
+    if record.window is not None and record.window.backup and record.damaged_by:
+        restore = ["argosy", "app", "restore", name, "--snapshot", record.window.backup[:8]]
+        return "To return to the data from before the migration, restore its last backup", shlex.join(restore)
+    if undone is not None and undone.before is not None and undone.before.migration and record.damaged_by:
+        undone = None  # Its copies have the damage.
     if undone is not None and undone.before is not None and undone.number in alternatives(record, now):
         text = f"If release {undone.number} has changed the data, restore the data from before that release"
         local = () if undone.backed_up else undone.before.local
         if undone.backed_up or not undone.before.problem:
             if local:
                 text += f", except in {', '.join(local)}, which has no copy"
-            return text, command(name, local)
+            return text, command(name, local, undone.number)
     text = "There is no snapshot to return to. Deploy a version that works with the data as it is, or restore a backup"
     return text, f"argosy app backups {shlex.quote(name)}"

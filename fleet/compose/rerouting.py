@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from ..apps import choices
 from ..apps.choices import Choice, Kind
+from ..apps.exposure.files import insertion
 from ..apps.namespace import Namespace, split_lines
 from ..apps.project import Note
 from ..apps.records import Part
@@ -27,8 +28,6 @@ from .text import UnitText
 from .traefik.entry_points import HTTP, HTTPS
 
 _SECTION = "[X-Argosy]"
-#: What follows the translated file in a stored unit: the comment that names its first companion or drop-in.
-_COMPANION = "\n\n# "
 
 
 class ComposeFileNeeded(Exception):
@@ -44,6 +43,9 @@ class Rerouted(NamedTuple):
 
 def reroute(application: str, parts: Mapping[str, Part], wanted: Collection[Choice]) -> Rerouted:
     """Give a release exactly these stored routes; raises ``ValueError`` or :class:`ComposeFileNeeded`."""
+    for choice in choices.suspended(part.content for part in parts.values()):
+        if choice.kind == Kind.ROUTE:
+            raise ComposeFileNeeded(f"the stored route {choice.subject} does not fit the live release")
     by_file: dict[str, list[Choice]] = {}
     for choice in sorted(wanted):
         by_file.setdefault(_file_of(application, parts, choice), []).append(choice)
@@ -128,7 +130,7 @@ class _ServiceFile:
             numbers = [setting.line for setting in self._find("Container", "PublishPort")]
             edits |= {number: [] for number in numbers} | {numbers[0]: self._publications(unit.service.ports)}
         lines = [line for choice in wanted for line in blocks[choice]]
-        edits |= {first_stored: lines} if first_stored else self._insertion(lines)
+        edits |= {first_stored: lines} if first_stored else insertion(self._text, lines)
         return "\n".join(new for number, line in enumerate(self._lines, 1) for new in edits.get(number, [line]))
 
     def _published(self) -> list[Port]:
@@ -183,13 +185,3 @@ class _ServiceFile:
         text = UnitText("Container", (), Report("", ()))  # its notes were shown when the ports were deployed
         networking.add_ports(Unit(self._stem, self._stem, Service(ports=ports), text, False, None))
         return [line for line, _ in text.lines() if line.startswith("PublishPort=")]
-
-    def _insertion(self, lines: list[str]) -> dict[int, list[str]]:
-        """Return the edit that puts the first stored routes where the translation has them."""
-        own = split_lines(self._text.partition(_COMPANION)[0].rstrip("\n"))
-        if _SECTION not in own:
-            return {len(own): [own[-1], "", _SECTION, *lines]}
-        number = own.index(_SECTION) + 1
-        while number < len(own) and own[number].startswith(f"{choices.KEY}={Kind.OMISSION} "):
-            number += 1
-        return {number: [own[number - 1], *lines]}

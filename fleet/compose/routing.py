@@ -69,7 +69,7 @@ def add_to_deployed(unit: Unit, added: list[Choice], kept: list[routes.Route], u
 def _live_port(context: Context, choice: Choice) -> int:
     """The port to which a stored route leads in the live release; 0 for a new route."""
     deployed = context.source.deployed
-    if deployed is None or choice not in deployed.choices:
+    if deployed is None or choice not in deployed.choices or choice in deployed.suspended:
         return 0
     live = stored_routes.listed(context.application, deployed.texts)
     ports = {route.route: int(route.port) for route in live if route.port.isdigit()}

@@ -168,13 +168,13 @@ def unprotected(before: Iterable[Claim], after: Collection[Claim]) -> Claim | No
         if claim.unit in units:
             left = kept.get((claim.unit, claim.route), set())
         else:
-            left = next((holding[route] for route in _covering(claim.route) if route in holding), _protections(claim))
+            left = next((holding[route] for route in covering(claim.route) if route in holding), _protections(claim))
         if not _protections(claim) <= left:
             return claim
     return None
 
 
-def _covering(route: str) -> Iterator[str]:
+def covering(route: str) -> Iterator[str]:
     """The routes that may get the requests of a route, beginning with the one that the ingress prefers."""
     if route.startswith(TLS):
         yield from (TLS + name for name in names_for(route.removeprefix(TLS)))

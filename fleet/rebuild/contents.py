@@ -11,14 +11,16 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 
 from msgspec.structs import replace
 
-from ..apps import confinement
+from ..apps import confinement, remembered
 from ..apps.backups import tasks
 from ..apps.clones.records import CLONES
-from ..apps.records import APPS, RELEASES, AppRecord, Contents, owner_of
+from ..apps.records import APPS, RELEASES, AppRecord, Contents, owner_of, release_key
+from ..apps.remembered import REMEMBERED, Remembered
 from ..files.records import ARCHIVES, PIECES, SECRET_VERSIONS, ArchiveRecord, Offer, version_in
 from ..images import names as image_names
 from ..images.records import IMAGES, ImageRecord
 from ..ingress.certificates import ACCOUNT, ACCOUNT_KEY, AUTHORITY, AUTHORITY_KEY, BUNDLES, CERTIFICATES
+from ..ingress.claims import claims_of
 from ..ingress.floating import INGRESS_UNITS
 from ..ingress.records import ROUTES
 from ..ingress.routes import TCP, TLS, host_of
@@ -49,7 +51,19 @@ _OWN = b"/_argosy/"
 _AUTH = _OWN + b"auth"
 #: The ingress's own authority and its ACME account.  They replace those that the new cluster has made for itself.
 AUTHORITIES = (AUTHORITY, key_of(SECRETS, AUTHORITY_KEY), ACCOUNT, key_of(SECRETS, ACCOUNT_KEY))
-_COPIED = (_AUTH, SECRET_VERSIONS, ARCHIVES, PIECES, *AUTHORITIES, CERTIFICATES, VOLUMES, DONE, TIMERS, UNITS)
+_COPIED = (
+    _AUTH,
+    SECRET_VERSIONS,
+    ARCHIVES,
+    PIECES,
+    *AUTHORITIES,
+    CERTIFICATES,
+    VOLUMES,
+    DONE,
+    TIMERS,
+    UNITS,
+    REMEMBERED,
+)
 #: Stands for the machine of a shared volume, which has none.
 _LOST_STORAGE = "lost-storage"
 
@@ -69,6 +83,7 @@ class SavedState:
         self._scan = scan
         self._clones = {name_in(CLONES, key) for key, _ in scan(CLONES)}
         records = {name_in(APPS, key): AppRecord.load(value) for key, value in scan(APPS)}
+        self._records = records
         #: the applications that had a live release
         self.applications = [name for name, record in records.items() if record.current and name not in self._clones]
         self._all_units = {name_in(UNITS, key): UnitRecord.load(value) for key, value in scan(UNITS)}
@@ -133,12 +148,17 @@ class SavedState:
     def records(self, now: float, backed_up_later: Collection[str]) -> Iterator[tuple[bytes, bytes]]:
         """Yield the keys and values to copy, each after those that it needs.
 
-        The secrets of the applications in ``backed_up_later`` are left to their own, newer backups.
+        The secrets and routes of the applications in ``backed_up_later`` are left to their own, newer backups.
         """
         yield from self._scan(_AUTH)
         yield from ((key, value) for key, value in self._scan(b"") if not key.startswith(_OWN))
         pinned = [pins.of_unit(record.content) for record in self.units.values() if pins.may_have(record.content)]
-        yield from self._secrets({version for pin in pinned for version in pin.secrets}, backed_up_later, now)
+        kept = self._remembered(backed_up_later)
+        files = (file for record in kept.values() for file in record.contents.by_name().items())
+        passwords = {claim.options.password_secret for file in files for claim in claims_of(*file)}
+        versions = {version for pin in pinned for version in pin.secrets}.union(filter(secrets.is_version, passwords))
+        yield from self._secrets(versions, backed_up_later, now)
+        yield from ((key_of(REMEMBERED, name), record.dump()) for name, record in kept.items())
         yield from self._scan(CERTIFICATES)
         yield from self._files({version for pin in pinned for version in pin.files}, now)
         for machine, volume, copy in self.lost_volumes():  # their units wait for the data instead of starting empty
@@ -147,6 +167,16 @@ class SavedState:
             yield from ((key, value) for key, value in self._scan(prefix) if name_in(prefix, key) in self.units)
         for unit, record in self.units.items():
             yield key_of(UNITS, unit), replace(record, next=None).dump()
+
+    def _remembered(self, left: Collection[str]) -> dict[str, Remembered]:
+        """Return the routes, omissions and window with which each application is to start."""
+        found = {name_in(REMEMBERED, key): Remembered.load(value) for key, value in self._scan(REMEMBERED)}
+        releases = dict(self._scan(RELEASES))
+        for name in self.applications:
+            record = self._records[name]
+            live = Contents.load(releases.get(release_key(name, record.current), b"{}"))
+            found[name] = remembered.at_rebuild(record, live, found.get(name))
+        return {name: record for name, record in found.items() if name not in left}
 
     def _secrets(self, versions: set[str], left: Collection[str], now: float) -> Iterator[tuple[bytes, bytes]]:
         for key, value in self._scan(SECRETS):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ..apps import maintenance
+from ..apps import maintenance, way_back
 from ..apps.records import AppRecord, Window
 from .report import Check, Problem
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
@@ -13,6 +13,10 @@ REMINDER_S = 3600.0
 
 def left_open(name: str, record: AppRecord, window: Window, now: float) -> Trouble:
     """Describe a window that a failed release has left open.  The reason has the commands, for notifications."""
+    remedy = "Once the data fits the live release, close the maintenance window"
+    fix = maintenance.off_command(name)
+    if record.damaged_by:  # Closing the window first would serve that data.
+        remedy, fix = way_back.advice(name, record, now)
     return Trouble(
         id=id_of(Kind.RELEASE_FAILED, name, str(window.migration), "maintenance"),
         kind=Kind.RELEASE_FAILED,
@@ -24,8 +28,8 @@ def left_open(name: str, record: AppRecord, window: Window, now: float) -> Troub
         summary=f"release {window.migration} of {name} has failed, and visitors get the maintenance page",
         reason=maintenance.advice(name, record, now),
         since=window.since,
-        remedy="Once the data fits the live release, close the maintenance window",
-        fix=maintenance.off_command(name),
+        remedy=remedy,
+        fix=fix,
         details=argosy("app", "releases", name),
     )
 
@@ -40,7 +44,7 @@ def reminders(name: str, record: AppRecord, now: float) -> list[Problem]:
         check=Check.UNITS,
         id=f"maintenance/{name}",
         summary=f"{name} has been in maintenance for {(now - window.since) // 3600:.0f} h",
-        reason=f"{opener} opened the window, and its routes answer 503",
+        reason=f"{opener} opened the window, and its HTTP routes answer 503",
         remedy="If the work is done, close the window",
         fix=maintenance.off_command(name),
     )

@@ -65,7 +65,7 @@ def _half_restored(name: str, record: AppRecord) -> Trouble:
         reason=next(one.failure for one in reversed(record.releases) if one.failure),
         alert_reason="the restore of a volume has failed, so the volumes do not fit each other",
         remedy="Fix the cause, and run the rollback again",
-        fix=way_back.command(name),
+        fix=way_back.command(name, before=record.releases[-1].undoes),
         details=argosy("app", "releases", name),
     )
 

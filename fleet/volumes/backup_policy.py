@@ -128,6 +128,7 @@ class Candidate(NamedTuple):
     time: float
     is_usable: bool  # it is complete and not damaged
     is_safe: bool
+    is_marked: bool = False  # its data may be half-migrated
 
 
 _PERIODS: dict[str, Callable[[datetime], object]] = {
@@ -141,8 +142,14 @@ def kept(backups: Sequence[Candidate], policy: Policy) -> set[int]:
     """The positions of the backups that stay, of a list with the newest last.
 
     The last safe one always stays.  One that is not usable displaces no other, and an unsafe one stands for its day,
-    week or month only if that has no safe one.
+    week or month only if that has no safe one.  A marked one displaces no unmarked one.
     """
+    unmarked = [number for number, backup in enumerate(backups) if not backup.is_marked]
+    among_unmarked = _kept_of([backups[number] for number in unmarked], policy)
+    return _kept_of(backups, policy) | {unmarked[position] for position in among_unmarked}
+
+
+def _kept_of(backups: Sequence[Candidate], policy: Policy) -> set[int]:
     every = range(len(backups))
     if policy.keep == KEEP_ALL:
         return set(every)

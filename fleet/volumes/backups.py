@@ -16,6 +16,8 @@ from ..unitfile.dialect import Dialect, dialect_of, marked
 from . import backup_policy, backup_timers, repository_addresses
 from .backup_policy import Candidate, Policy
 
+#: The prefix of the tag that marks a backup from the maintenance window of a failed release, with its number.
+MIGRATION_TAG = "argosy-failed-migration="
 #: The secret that encrypts all backups, and those with the credentials for S3.
 PASSWORD = "restic-password"  # noqa: S105 - a secret's name
 _S3_SECRETS = {"s3-access-key-id": "AWS_ACCESS_KEY_ID", "s3-secret-access-key": "AWS_SECRET_ACCESS_KEY"}
@@ -184,6 +186,8 @@ def warning(snapshot: Snapshot) -> str:
     elif not snapshot.is_safe:
         reason = snapshot.unsafe if snapshot.is_complete else "some files could not be read"
         found.append(f"is unsafe ({reason}): a database in it may start with wrong data, so check it")
+    if any(tag.startswith(MIGRATION_TAG) for tag in snapshot.tags):
+        found.append("was made after a failed migration, so its data may be half-migrated")
     return f"backup {snapshot.id[:8]} {' and '.join(found)}" if found else ""
 
 

@@ -21,7 +21,7 @@ from fleet.version import REPAIRS_RELEASES
 from ...leader import inventory
 from ..call import Call
 from ..fleet_mirror import FleetMirror
-from .app_records import rehearsals_of, unchanged
+from .app_records import find_app, rehearsals_of, unchanged
 from .edits import EDIT_TRIES
 from .task_states import task_of
 
@@ -68,6 +68,12 @@ async def admit_and_commit(call: Call, request: Request, guards: Sequence[Compar
     return 0
 
 
+def admit_update(call: Call, name: str) -> None:
+    """Raise :class:`Conflict` if a failed migration keeps an update of images waiting, whoever has asked for it."""
+    if claim := claims.of_failed_migration(name, find_app(call.fleet, name)):
+        conflicts.decide([claim], Request(Kind.SCHEDULED_UPDATE, (name,)))
+
+
 def cancellation_warnings(call: Call, request: Request) -> list[str]:
     """Say which operations a request would cancel, for the plan that a person sees before confirming it."""
     try:
@@ -109,6 +115,7 @@ def _releases(fleet: FleetMirror, request: Request, guards: list[Compare]) -> li
         if (app := fleet.find(AppRecord, APPS, name)) is not None:
             outdated = fleet.lacking(REPAIRS_RELEASES) if app.deployment is not None else []
             found += [claims.of_partial_rollback(name, app), claims.of_release(name, app, outdated)]
+            found.append(claims.of_failed_migration(name, app))
     return [claim for claim in found if claim is not None]
 
 
@@ -159,7 +166,17 @@ _Reader = Callable[[FleetMirror, Request, list[Compare]], list[Claim]]
 #: Each reader with the kinds that it finds.  If several operations refuse a request, the first one is named.
 _READERS: tuple[tuple[set[Kind], _Reader], ...] = (
     ({Kind.RESTORE}, _restores),
-    ({Kind.DEPLOYMENT, Kind.FAILED_RELEASE, Kind.DATA_ROLLBACK, Kind.PARTIAL_ROLLBACK, Kind.REMOVAL}, _releases),
+    (
+        {
+            Kind.DEPLOYMENT,
+            Kind.FAILED_RELEASE,
+            Kind.DATA_ROLLBACK,
+            Kind.PARTIAL_ROLLBACK,
+            Kind.FAILED_MIGRATION,
+            Kind.REMOVAL,
+        },
+        _releases,
+    ),
     ({*_RUNS, Kind.REHEARSED_RELEASE}, _runs),
     ({Kind.ROLLOUT, Kind.FAILED_ROLLOUT}, _rollouts),
     ({Kind.VOLUME_RESTORE, Kind.VOLUME_MOVE, Kind.STRANDED_RESTORE}, _volume_operations),

@@ -7,11 +7,12 @@ from collections.abc import Iterable, Iterator
 from msgspec.structs import replace
 
 from brain import commands
+from fleet.apps import maintenance
 from fleet.apps.backups import catalog, tasks
 from fleet.apps.backups.catalog import MANIFEST, AppBackup
 from fleet.apps.backups.saved_settings import SavedSettings
 from fleet.apps.backups.tasks import RESTORES, BackupTask, RestoreRecord
-from fleet.apps.records import APPS, AppRecord
+from fleet.apps.records import APPS, AppRecord, Window
 from fleet.conflicts import Kind, Request
 from fleet.records import key_of
 from fleet.version import BACKS_UP_APPLICATIONS, HAS_BACKUP_POLICIES, UNDOES_RESTORES
@@ -22,11 +23,12 @@ from kernel.errors import BadRequest, Failed, Missing
 
 from ..call import Call
 from ..fleet_mirror import FleetMirror
+from ..hold import is_being_rebuilt
 from ..verbs.app_backup import BackupArguments, RepositoryArguments, RestoreArguments, RestorePlan, Task
 from . import app_settings, app_tasks
 from .admission import cancellation_warnings
 from .app_exports import live_inventory
-from .app_records import catch_up
+from .app_records import catch_up, remembered_of
 from .clones.records import refuse_clone
 from .task_states import task_of
 from .volume_backups import read_snapshots, sample_ids
@@ -156,7 +158,21 @@ async def plan_restore(call: Call, args: RestoreArguments) -> RestorePlan:
     warnings += app_settings.about_schedules(call.fleet, args.name, address, manifest)
     warnings += cancellation_warnings(call, Request(Kind.RESTORE, (args.name,)))
     keeps = not args.no_keep and not call.fleet.lacking(UNDOES_RESTORES)
-    return RestorePlan(backup, replaces, warnings, keeps, loses_replication=bool(made_local))
+    window = None
+    if migration := backup.failed_migration:
+        good = catalog.last_unmarked(catalog.backups_of(snapshots, args.name), backup)
+        window = Window(call.caller, round(call.wall(), 3), migration, migration, True, backup=good.id if good else "")
+        other = f"; --snapshot {good.id[:8]} restores the last backup from before that" if good is not None else ""
+        warnings.append(maintenance.about_damaged(args.name, f"backup {backup.id[:8]}", migration) + other)
+    elif SavedSettings.of_snapshot(manifest).is_in_maintenance and await _is_newest_state(call, args.name):
+        window = Window(call.caller, round(call.wall(), 3))
+    return RestorePlan(backup, replaces, warnings, keeps, loses_replication=bool(made_local), window=window)
+
+
+async def _is_newest_state(call: Call, name: str) -> bool:
+    """Whether a rebuild knows nothing later of an application than its backup."""
+    is_unknown = key_of(APPS, name) not in call.fleet.items(APPS) and await remembered_of(call, name) is None
+    return is_unknown and await is_being_rebuilt(call)
 
 
 def _about_lost_machines(fleet: FleetMirror, backup: AppBackup) -> Iterator[str]:
@@ -172,7 +188,9 @@ async def restore(call: Call, args: RestoreArguments) -> Task:
     """Begin a restore, or find the same one under way."""
     fleet, name, key, unit = call.fleet, args.name, key_of(RESTORES, args.name), tasks.restore_unit(args.name)
     machine = fleet.find_machine(args.machine) if args.machine else ""
-    backup, address = (await plan_restore(call, args)).backup, await repository_of(call, args)
+    plan = await plan_restore(call, args)
+    backup = plan.backup
+    address = await repository_of(call, args)
     await check_others(call, address, [machine] if machine else [])
     texts = await app_tasks.checked(call, {unit: tasks.restore_file(name, address)})
     item = await call.read(lambda store: store.live.get(key))
@@ -183,6 +201,7 @@ async def restore(call: Call, args: RestoreArguments) -> Task:
     newest = app.releases[-1].number if app is not None else 0
     options = machine, args.overwrite, args.partial, args.data_only, args.trust
     request = RestoreRecord(backup.id, call.caller, newest, round(call.wall(), 3), *options, no_keep=args.no_keep)
+    request = replace(request, old_routes=args.old_routes, window=plan.window, migration=app.damaged_by if app else 0)
     return await app_tasks.launch(
         call, texts, commands.put(key, request.dump()), request=Request(Kind.RESTORE, (name,))
     )

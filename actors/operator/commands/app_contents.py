@@ -21,7 +21,7 @@ from ...stored_units import StoredUnits
 from ..arguments import FilesArguments, UnitFile
 from ..call import Call
 from ..verbs.app import DeployArguments
-from . import path_volumes
+from . import app_exposure, path_volumes
 from .app_records import catch_up, contents, find_app
 from .clones import sealing, targets
 from .edits import (
@@ -32,15 +32,18 @@ from .edits import (
     refuse_large_instances,
     refuse_many_dependencies,
 )
+from .shipped import require_stored
 
 
 async def read_deployed(call: Call, args: DeployArguments, is_plan: bool = False) -> tuple[CheckedFiles, Contents]:
     """Check the files of a release; those for a clone are sealed first."""
     await targets.check(call, args)
     if (clone := sealing.target_of(call, args)) is None:
-        checked = await read_files(call, args, is_plan)
+        files, given = await read_files(call, args, is_plan)
         await _refuse_outdated(call, args)
-        return checked
+        new, notes = await app_exposure.for_deployment(call, args, given)
+        warnings = [*files.warnings, *notes]
+        return (files if new == given else await files_of(call, new))._replace(warnings=warnings), new
     _refuse_many_files(len(args.files), args.size)
     args, notes = await sealing.sealed(call, args, clone.source, args.name)
     files, new = await read_files(call, args, is_plan)
@@ -95,7 +98,15 @@ async def read_restored(call: Call, name: str, saved: Contents) -> Contents:
     _refuse_many_files(len(saved.parts), sum(map(len, saved.texts())) // 2)  # a deployment has added lines to them
     files = await files_of(call, saved)
     _refuse_foreign_units(name, files)
-    return (await read_stored(call, name, _contents_of(call, files, _replicas_of(saved))))[1]
+    return (await read_stored(call, name, _contents_of(call, files, saved.replicas())))[1]
+
+
+async def read_earlier(call: Call, name: str, number: int, old_routes: bool) -> app_exposure.Carried:
+    """Return the release that a rollback to release ``number`` deploys, and what it says about the routes."""
+    _, earlier = await read_stored(call, name, contents(call.fleet, name, number))
+    carried = await app_exposure.for_rollback(call, name, earlier, old_routes)
+    await require_stored(call, carried.contents.texts())
+    return carried
 
 
 async def read_stored(call: Call, name: str, old: Contents) -> tuple[CheckedFiles, Contents]:
@@ -112,11 +123,7 @@ async def reread(call: Call, name: str, old: Contents, paths: Collection[str]) -
     rewritten = await path_volumes.with_volumes(call, name, submitted, paths)
     files = await check_files(call, FilesArguments(rewritten), is_plan=True)
     files.texts.update(stamped(files.texts, files.services))
-    return files, _contents_of(call, files, _replicas_of(old))
-
-
-def _replicas_of(release: Contents) -> dict[str, int]:
-    return {unit: part.replicas for unit, part in release.parts.items() if part.replicas is not None}
+    return files, _contents_of(call, files, old.replicas())
 
 
 async def files_of(call: Call, old: Contents) -> CheckedFiles:

@@ -28,7 +28,7 @@ from ..fleet_view import view_of
 from . import handovers
 from .admission import admit
 from .app_data import plan_data
-from .app_records import contents, unit_states, with_extras
+from .app_records import contents, remembered_of, unit_states, with_extras
 from .edits import CheckedFiles, is_timer, parse_related, refuse_cycles, refuse_other_names
 from .path_volumes import converted_paths
 from .registry_answers import platforms_of
@@ -130,7 +130,7 @@ async def draft_release(
     window = None
     if has_window:
         fleet.require(HAS_MAINTENANCE)
-    if has_window and changes and old.parts:  # a first release has no visitors to keep out
+    if has_window and changes and (old.parts or await _is_in_maintenance(call, name, record)):
         window = MaintenancePlan(services_to_stop(new, old, changes))
         changes = dict.fromkeys(window.stops, Change.START) | changes
     refuse_other_names(known, files)
@@ -157,6 +157,12 @@ async def draft_release(
     return Draft(
         name, record, revision, new, seen, changes, reservation, waits, machines, data, room, platforms, window
     )
+
+
+async def _is_in_maintenance(call: Call, name: str, record: AppRecord | None) -> bool:
+    """A first release has no visitors to keep out, but it may have to end a window that has outlived a removal."""
+    known = record or await remembered_of(call, name)
+    return known is not None and known.window is not None
 
 
 async def _qualified(

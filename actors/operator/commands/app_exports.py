@@ -56,7 +56,8 @@ async def show_inventory(call: Call, args: AppArguments) -> Inventory | None:
     saved = await live_inventory(call, args.name)
     settings = app_settings.settings_of(call.fleet, args.name, saved.sync)
     beyond = await app_trust.in_another_cluster(call, args.name, saved, await specs_of(call, saved.contents))
-    return replace(saved, settings=settings, beyond=beyond)
+    migration = find_app(call.fleet, args.name).failed_migration
+    return replace(saved, settings=settings, beyond=beyond, failed_migration=migration)
 
 
 async def live_inventory(call: Call, name: str) -> Inventory:

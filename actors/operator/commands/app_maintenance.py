@@ -6,7 +6,10 @@ from msgspec.structs import replace
 
 from brain import commands
 from fleet.apps import maintenance
-from fleet.apps.records import APPS, AppRecord, Window
+from fleet.apps.exposure.files import is_public, spelled
+from fleet.apps.records import APPS, AppRecord, Contents, Window
+from fleet.apps.remembered import REMEMBERED, Remembered
+from fleet.apps.replicas import instance_spec
 from fleet.ingress.claims import claims_of
 from fleet.ingress.maintenance_page import MaintenancePage, problem_of
 from fleet.ingress.routes import is_stream
@@ -19,7 +22,7 @@ from ...leader.maintenance_pages import lagging_ingresses
 from ..call import Call
 from ..verbs.app import MaintenanceArguments, MaintenanceState
 from ..verbs.ingress import CheckMaintenanceArguments
-from .app_records import catch_up, contents, find_app, unchanged
+from .app_records import catch_up, contents, find_app, remembered_of, unchanged
 from .edits import EDIT_TRIES
 
 #: The most routes or machines that a warning names.
@@ -95,7 +98,7 @@ def _warnings(call: Call, name: str, before: AppRecord, args: MaintenanceArgumen
         return about_routes(name, contents(call.fleet, name, before.current).by_name())
     window = before.window
     if args.is_on is False and window is not None:
-        if maintenance.is_left_open(before) and before.releases[-1].failure:
+        if before.damaged_by:
             return [f"release {window.migration} has failed after it may have changed the data, which was not restored"]
         if before.deployment is not None and before.deployment.maintenance is not None:
             return [f"release {before.releases[-1].number} has not ended, so its services may be stopped"]
@@ -112,3 +115,29 @@ def about_routes(name: str, texts: dict[str, str]) -> list[str]:
     if streams:
         warnings.append(f"a maintenance window does not close {', '.join(streams[:_NAMED_MAX])}")
     return warnings
+
+
+def open_entrances(release: Contents) -> list[str]:
+    """Name the routes and published ports of a release that a window does not close."""
+    found = []
+    for unit, part in release.parts.items():
+        if part.units:
+            found += [claim.route for claim in claims_of(unit, part.content) if is_stream(claim.route)]
+        container = instance_spec(unit, part.content).container if part.units and part.has_image else None
+        if container is not None:
+            found += [f"the published port {spelled(port)}" for port in container.publish if is_public(port)]
+    return list(dict.fromkeys(found))
+
+
+async def window_for_restore(
+    call: Call, name: str, saved: Window | None
+) -> list[tuple[commands.Compare, commands.Operation]]:
+    """Return the guarded write, if any, that gives an application the window for the data of a backup."""
+    remembered = await remembered_of(call, name) or Remembered()
+    record = call.fleet.find(AppRecord, APPS, name)
+    holder = record or remembered
+    window = maintenance.with_data(holder.window, saved)
+    if window == holder.window:
+        return []
+    key = key_of(APPS if record is not None else REMEMBERED, name)
+    return [(unchanged(call.fleet, APPS, name), commands.put(key, replace(holder, window=window).dump()))]

@@ -13,6 +13,7 @@ from fleet.apps.clones.records import CLONES, CloneRecord
 from fleet.apps.project import ProjectError, check_name
 from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, Part, Phase, owner_of, release_key
 from fleet.apps.rehearsals.records import REHEARSALS, Rehearsals, Run, Verdict
+from fleet.apps.remembered import REMEMBERED, Remembered
 from fleet.records import key_of
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -47,6 +48,12 @@ def contents(fleet: FleetMirror, name: str, number: int) -> Contents:
     """The contents of a release; empty if they are not kept."""
     item = fleet.items(RELEASES).get(release_key(name, number))
     return _contents(item.value) if item is not None else Contents()
+
+
+async def remembered_of(call: Call, name: str) -> Remembered | None:
+    """What is kept of an application since its removal, or for its rebuild."""
+    item = await call.read(lambda store: store.live.get(key_of(REMEMBERED, name)))
+    return Remembered.load(item.value) if item is not None else None
 
 
 def returning_files(fleet: FleetMirror, applications: Iterable[str]) -> list[tuple[str, str]]:

@@ -38,7 +38,7 @@ from ..access import Forbidden
 from ..call import Call
 from ..verbs.app import AppArguments
 from ..verbs.app_rehearsal import NEVER, NOW, RehearseArguments, ScheduleArguments, Service, ShowArguments
-from .admission import admit
+from .admission import admit, admit_update
 from .app_contents import read_deployed
 from .app_records import catch_up, contents, find_app, rehearsals_of, unchanged
 from .app_releases import plan
@@ -223,6 +223,8 @@ async def _request(call: Call, args: ScheduleArguments, purpose: Purpose) -> Reh
     if maintenance := before.maintenance if args.maintenance is None else args.maintenance:
         call.fleet.require(HAS_MAINTENANCE)
     if args.every == NOW:
+        if purpose is Purpose.UPDATE:
+            admit_update(call, name)
         return await _begin(call, name, purpose, tests, min_age, compares=compares, maintenance=maintenance)
     schedule = Schedule(
         args.every, call.sponsor, call.wall(), None, tests, min_age, compares=compares, maintenance=maintenance

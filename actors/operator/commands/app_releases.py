@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from brain import commands
-from fleet.apps import relapses, release_history
+from fleet.apps import maintenance, parts, relapses, release_history
 from fleet.apps.backups.tasks import RestoreRecord
 from fleet.apps.clones.records import CloneRecord
 from fleet.apps.data_search import Search
@@ -21,6 +21,7 @@ from fleet.apps.records import (
     Change,
     Checkout,
     Contents,
+    Deployment,
     Moment,
     PathConversion,
     Phase,
@@ -29,6 +30,7 @@ from fleet.apps.records import (
     release_key,
 )
 from fleet.apps.rehearsals.records import REHEARSALS, Purpose
+from fleet.apps.remembered import REMEMBERED
 from fleet.causes import Cause
 from fleet.conflicts import Kind, Request
 from fleet.records import VolumeOperation, VolumePhase, key_of
@@ -44,13 +46,13 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..troubles import survival
 from ..verbs.app import DeployArguments, RollbackArguments
-from .admission import admit
-from .app_contents import files_of, read_deployed, read_stored, refuse_forgotten_choices
+from .admission import admit, admit_update
+from .app_contents import files_of, read_deployed, read_earlier, refuse_forgotten_choices
 from .app_data import homes_transaction
 from .app_drafts import Draft, draft_release
 from .app_plans import AppPlan, plan_of
 from .app_ports import refuse_collisions
-from .app_records import catch_up, contents, find_app, passed_rehearsal, unchanged
+from .app_records import catch_up, contents, find_app, passed_rehearsal, remembered_of, unchanged
 from .edits import EDIT_TRIES, CheckedFiles
 from .plans import PlanRow
 from .route_claims import about_ingress
@@ -122,10 +124,11 @@ async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
     record = find_app(fleet, name)
     call.fleet.require(HAS_APPLICATIONS)
     number = _rollback_target(fleet, name, record, args.to)
-    old = contents(fleet, name, number)
-    await require_stored(call, old.texts())
-    files, new = await read_stored(call, name, old)
-    return await _begin(call, name, files, new, restores=number)
+    new, notes = await read_earlier(call, name, number, args.old_routes)
+    answer = await _begin(call, name, await files_of(call, new), new, restores=number, based_on=record.current)
+    if notes and not answer.changes:
+        notes.append(f"note: release {number} differs in nothing else; --to chooses another release")
+    return replace(answer, notes=[*notes, *answer.notes])
 
 
 async def cancel(call: Call, name: str) -> int:
@@ -152,11 +155,11 @@ async def cancel(call: Call, name: str) -> int:
     raise Failed(f"{name} is being changed by other commands; nothing was changed, try again")
 
 
-async def begin_with_data(call: Call, name: str, number: int, data: DataRestores) -> AppPlan:
+async def begin_with_data(call: Call, name: str, number: int, data: DataRestores, old_routes: bool = False) -> AppPlan:
     """Begin a rollback to release ``number`` that also stops the application and restores its earlier data."""
-    old = contents(call.fleet, name, number)
-    files, new = await read_stored(call, name, old)
-    return await _begin(call, name, files, new, restores=number, data=data)
+    live = find_app(call.fleet, name).current
+    new, _ = await read_earlier(call, name, number, old_routes)
+    return await _begin(call, name, await files_of(call, new), new, restores=number, data=data, based_on=live)
 
 
 async def begin_converted(call: Call, name: str, files: CheckedFiles, new: Contents, data: DataRestores) -> AppPlan:
@@ -249,6 +252,7 @@ async def _begin(
     clone: CloneRecord | None = None,
     rehearsal: int = 0,
     has_window: bool = False,
+    based_on: int = 0,
 ) -> AppPlan:
     """Check a release, record it in one transaction, and return its plan. Every kind of release begins here.
 
@@ -257,6 +261,7 @@ async def _begin(
     ``restores`` is the number of the release that a rollback returns to. ``request`` is set for the restore of a
     backup, ``data`` if the release replaces data, and ``clone`` for the first release of a clone. ``backed_up`` is the
     id of a backup that was made for the release, and ``rehearsal`` the number of a rehearsal that it has passed.
+    ``based_on`` is the live release whose protections a rollback has taken.
     """
     # A release that replaces data keeps the replaced data, so it needs no snapshots.
     replaces_data = request is not None or data is not None
@@ -265,6 +270,11 @@ async def _begin(
         draft = await draft_release(
             call, name, files, new, search, stops_all=data is not None, part_of=part_of, has_window=has_window
         )
+        if based_on and draft.is_new and draft.record is not None and draft.record.current != based_on:
+            raise Failed(f"{name} was deployed meanwhile, and stays as it is; repeat the command")
+        remembered = await remembered_of(call, name) if clone is None else None
+        is_first = draft.record is None or not draft.record.current
+        ends_remembering = remembered is not None and not call.keeps_rights and bool(is_first or checkout or request)
         if not restores and request is None:  # A port collision must never block a rollback or a restore.
             await refuse_collisions(call, draft)
         answer = await plan_of(
@@ -275,35 +285,27 @@ async def _begin(
             raise Failed(f"another command is changing {name}; see 'argosy app status {name}'")
         if not draft.is_new:
             await _give_up(call, draft)
+            if ends_remembering and not draft.changes:
+                await call.transaction([unchanged(call.fleet, APPS, name)], [commands.delete(key_of(REMEMBERED, name))])
             return answer
         refusal = draft.snapshot_refusal if answer.snapshots and not restores else ""
         if refusal:
             raise Failed(refusal)
 
         entry = _history_entry(call, draft, restores, backed_up, reading, rehearsal)
-        if request is not None:
-            entry = replace(
-                entry,
-                who=request.who,
-                backup=request.backup,
-                before=_replaced_data(_completed_restores(call.fleet, name)),
-            )
-        if clone is not None:
-            entry = replace(entry, who=clone.who, clone_of=clone.source)
-        if data is not None:
-            entry = replace(
-                entry, undoes=data.undoes, before=_replaced_data(data.operations), conversion=data.conversion
-            )
-            if data.conversion is not None:  # The conversion creates the volume, so the release must not.
-                draft.data.replication.records.pop(data.operations[0].volume, None)
+        entry = _with_origin(call.fleet, name, entry, request, clone, data)
+        if data is not None and data.conversion is not None:  # It creates the volume, so the release must not.
+            draft.data.replication.records.pop(data.operations[0].volume, None)
 
         begun = _with_release(call.fleet, draft, entry, answer)
-        deployment = begun.deployment
-        assert deployment is not None
-        may_skip_snapshots = bool(answer.snapshots) and (bool(restores) or not draft.runs_job)
-        deployment = replace(deployment, snapshots_yield=may_skip_snapshots, maintenance=draft.maintenance)
+        if draft.record is None and remembered is not None:
+            begun = replace(begun, window=remembered.window)
+        if begun.failed_migration and not has_window and not replaces_data:
+            answer.notes.append(f"warning: {maintenance.outlasts_release(name, begun)}")
+        deployment = replace(_deployment_of(begun, draft, answer), ends_remembering=ends_remembering)
         guards, steps = homes_transaction(call, draft.data)
         if rehearsed is not None and rehearsed.purpose is Purpose.UPDATE:  # Nobody watches an automatic update.
+            admit_update(call, name)
             deployment = replace(deployment, snapshots_yield=False, needs_way_back=True)
         if rehearsed is not None:
             guards += [unchanged(call.fleet, REHEARSALS, name)]
@@ -337,6 +339,37 @@ def _history_entry(
     if local_volumes:
         entry = replace(entry, before=Moment(local=local_volumes))
     return entry
+
+
+def _with_origin(
+    fleet: FleetMirror,
+    name: str,
+    entry: Release,
+    request: RestoreRecord | None,
+    clone: CloneRecord | None,
+    data: DataRestores | None,
+) -> Release:
+    """Return a new release's entry with the origin of its data, and with the place of the data that it replaces."""
+    if request is not None:
+        before = _replaced_data(_completed_restores(fleet, name), request.migration)
+        return replace(entry, who=request.who, backup=request.backup, before=before)
+    if clone is not None:
+        return replace(entry, who=clone.who, clone_of=clone.source)
+    if data is not None:
+        return replace(entry, undoes=data.undoes, before=_replaced_data(data.operations), conversion=data.conversion)
+    return entry
+
+
+def _deployment_of(begun: AppRecord, draft: Draft, answer: AppPlan) -> Deployment:
+    """Return the work on the newest release, with what its draft has decided."""
+    assert begun.deployment is not None
+    entry = begun.releases[-1]
+    return replace(
+        begun.deployment,
+        snapshots_yield=bool(answer.snapshots) and (bool(entry.restores) or not draft.runs_job),
+        maintenance=draft.maintenance,
+        stopped=parts.stopped_by_hand(draft.new, draft.seen) if entry.conversion is not None else (),
+    )
 
 
 def _with_release(fleet: FleetMirror, draft: Draft, entry: Release, answer: AppPlan) -> AppRecord:
@@ -402,7 +435,7 @@ def _completed_restores(fleet: FleetMirror, name: str) -> list[VolumeOperation]:
     return list(first_by_volume.values())
 
 
-def _replaced_data(restores: list[VolumeOperation]) -> Moment | None:
+def _replaced_data(restores: list[VolumeOperation], migration: int = 0) -> Moment | None:
     """Return where these operations keep the data that they replace, so that a later rollback can return to it.
 
     The result is None if they keep nothing.
@@ -412,7 +445,11 @@ def _replaced_data(restores: list[VolumeOperation]) -> Moment | None:
         kept_as = conversions.kept_as(operation)
         if kept_as:
             copies[operation.volume] = kept_as
-    return Moment(time=min(operation.since for operation in restores), copies=copies) if copies else None
+    return (
+        Moment(time=min(operation.since for operation in restores), copies=copies, migration=migration)
+        if copies
+        else None
+    )
 
 
 async def _give_up(call: Call, draft: Draft) -> None:

@@ -52,8 +52,9 @@ from ..verbs.app_backup import (
     SwitchArguments,
 )
 from ..verbs.volume import VolumeArguments
-from . import app_contents, app_releases, app_settings, app_trust, volume_operations
+from . import app_contents, app_exposure, app_releases, app_settings, app_trust, volume_operations
 from .app_exports import known_volumes, read_secret, specs_of, stored_specs, stored_units
+from .app_maintenance import window_for_restore
 from .app_records import catch_up, unit_states
 from .edits import change_units, want
 from .image_pins import find_pushed
@@ -178,8 +179,10 @@ async def check(call: Call, args: CheckArguments) -> Checked:
         for other in list(known.copies(volume)):
             known.set(volume, other, None)
         known.set(volume, machine, VolumeCopy(fleet.machine_name(machine), ()))
-    machines, notes = await app_releases.check_restored(call, name, new, known)
-    return Checked(homes, machines, warnings + notes, chosen)
+    carried = await app_exposure.for_restore(call, name, new, request.old_routes)
+    machines, notes = await app_releases.check_restored(call, name, carried.contents, known)
+    machines = {unit: machine for unit, machine in machines.items() if unit in saved.contents.parts}
+    return Checked(homes, machines, warnings + notes, chosen, carried.notes)
 
 
 def _storage_choices(saved: Inventory, specs: list[UnitSpec]) -> dict[str, StorageChoice]:
@@ -253,7 +256,8 @@ async def switch(call: Call, args: SwitchArguments) -> None:
         waiting.append(
             (commands.modified_at(key, items[key].mod), commands.put(key, operations.proceed(operation).dump()))
         )
-    changes = [(guard, _put(args.name, replace(request, stopped=()))), *waiting]
+    window = await window_for_restore(call, args.name, request.window)
+    changes = [(guard, _put(args.name, replace(request, stopped=()))), *window, *waiting]
     for batch in batches(changes, lambda _: 0, _SWITCH_BATCH, 1):
         await _commit(call, args.name, [guard for guard, _ in batch], [step for _, step in batch])
 
@@ -269,6 +273,7 @@ async def release(call: Call, args: ReleaseArguments) -> int:
         steps = [commands.delete(key_of(VOLUMES, lost, volume)) for lost in known.copies(volume) if lost != machine]
         steps.append(commands.put(key_of(VOLUMES, machine, volume), VolumeCopy(fleet.machine_name(machine), ()).dump()))
         await fleet.catch_up(VOLUMES, await call.transaction([], steps))
+    new, _ = await app_exposure.for_restore(call, args.name, new, request.old_routes)
     return (await app_releases.begin_restored(call, args.name, new, request)).release
 
 

@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
-from fleet.apps import way_back
+from fleet.apps import maintenance, way_back
 from fleet.apps.backups import catalog, storage
 from fleet.apps.backups.parts import oldest_data
 from fleet.apps.backups.parts import warnings as backup_warnings
@@ -30,11 +30,11 @@ from ..verbs.app import DataRollbackArguments
 from ..verbs.volume import RestoreArguments
 from . import app_releases
 from .admission import admit, cancellation_warnings
+from .app_contents import read_earlier
 from .app_exports import known_volumes, specs_of
 from .app_plans import AppPlan
 from .app_records import catch_up, contents, find_app
 from .app_releases import DataRestores
-from .shipped import require_stored
 from .volume_backups import read_snapshots, repository_of
 from .volume_operations import plan_operation
 from .volume_restores import draft_restore, snapshots_of
@@ -66,7 +66,7 @@ async def plan(call: Call, args: DataRollbackArguments) -> DataRollback:
     undone, moment = _choose(call, record, args)
     if not (old := contents(fleet, name, moment.live)).parts:
         raise Missing(f"{name} no longer keeps release {moment.live}; see 'argosy app releases {name}'")
-    await require_stored(call, old.texts())
+    _, route_notes = await read_earlier(call, name, moment.live, args.old_routes)
     ledger, _ = await call.read(storage_ledger.read)
     volumes, left_out = await _volumes(call, args, moment.live, ledger)
     if record.half_restored is not None and undone.undoes and undone.number > record.current:  # it is to be given up
@@ -88,7 +88,9 @@ async def plan(call: Call, args: DataRollbackArguments) -> DataRollback:
     _check_room(ledger, found, args.no_keep)
     request = Request(Kind.DATA_ROLLBACK, (name,), tuple(found.copies), tuple(old.parts))
     admit(call, request)
-    return replace(found, warnings=[*found.warnings, *cancellation_warnings(call, request)])
+    if moment.migration:
+        found.warnings.append(maintenance.about_damaged(name, "this data", moment.migration))
+    return replace(found, warnings=[*found.warnings, *route_notes, *cancellation_warnings(call, request)])
 
 
 async def begin(call: Call, args: DataRollbackArguments) -> AppPlan:
@@ -108,7 +110,7 @@ async def begin(call: Call, args: DataRollbackArguments) -> AppPlan:
     if not find_app(fleet, name).releases[-1].failure:
         await app_releases.cancel(call, name)
     restores = DataRestores(found.undoes, operations, ([commands.modified_at(LAST_VOLUME_OPERATION, revision)], steps))
-    return await app_releases.begin_with_data(call, name, found.release, restores)
+    return await app_releases.begin_with_data(call, name, found.release, restores, args.old_routes)
 
 
 def _choose(call: Call, record: AppRecord, args: DataRollbackArguments) -> tuple[Release, Moment]:

@@ -18,6 +18,7 @@ from fleet.volumes.backup_jobs import PAUSE_S
 from kernel.backups import Snapshot
 
 from ..fleet_mirror import FleetMirror
+from .app_records import find_app
 
 
 def has_storage(fleet: FleetMirror) -> bool:
@@ -45,6 +46,7 @@ def settings_of(fleet: FleetMirror, name: str, volumes: Iterable[str]) -> SavedS
         max_pause=task.max_pause if task is not None else PAUSE_S,
         verification=SavedSchedule.of(schedules.get(Purpose.DRILL)),
         updates=SavedSchedule.of(schedules.get(Purpose.UPDATE)),
+        is_in_maintenance=find_app(fleet, name).window is not None,
     )
 
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import prefix_end
-from fleet.apps import maintenance, way_back
+from fleet.apps import maintenance, remembered, way_back
 from fleet.apps.backups import tasks
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
 from fleet.apps.parts import Seen
@@ -35,12 +35,13 @@ from fleet.apps.records import (
 )
 from fleet.apps.release import is_at_work
 from fleet.apps.release_history import trimmed
+from fleet.apps.remembered import REMEMBERED, REMEMBERED_MAX
 from fleet.causes import Cause
 from fleet.conflicts import Kind, Request
 from fleet.records import UNITS, VOLUMES, Desired, RolloutPhase, key_of, name_in
 from fleet.storage.volumes import REPLICATED
 from fleet.unitfile import names
-from fleet.version import LIMITS_RELEASES
+from fleet.version import LIMITS_RELEASES, REMEMBERS_CHOICES
 from fleet.volumes import backups
 from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 
@@ -67,7 +68,8 @@ from ..verbs.secret import SecretArguments
 from ..verbs.unit import ChangeArguments, LogsArguments
 from . import secrets, volume_storage, volumes
 from .admission import admit, admit_and_commit
-from .app_records import catch_up, contents, find_app, one_offs, unit_states, with_extras
+from .app_maintenance import open_entrances
+from .app_records import catch_up, contents, find_app, one_offs, remembered_of, unit_states, with_extras
 from .app_schedules import ScheduleRow, schedules
 from .app_services import parts_of
 from .app_sites import sites_of
@@ -170,8 +172,10 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
     if record.releases[-1].failure and record.current and not row.clone_of:
         status.way_back = "{}: '{}'".format(*way_back.advice(name, record, call.wall()))
     status.maintenance = record.window
-    status.maintenance_advice = maintenance.advice(name, record, call.wall())
-    status.maintenance_steps = maintenance.advice_items(name, record, call.wall())
+    if record.window is not None:
+        still_open = open_entrances(contents(fleet, name, record.current))
+        status.maintenance_advice = maintenance.advice(name, record, call.wall(), still_open)
+        status.maintenance_steps = maintenance.advice_items(name, record, call.wall(), still_open)
     status.schedules = schedules(fleet, filter(is_timer, units))
     if cpus := [one.cpu for one in instances if one.cpu is not None]:
         status.cpu = round(sum(cpus), 4)
@@ -442,6 +446,8 @@ class Removed(Struct):
     kept_volumes: list[str]
     deleted_secrets: list[str]
     ended_backups: dict[str, str] = {}  # the repository of each destroyed service; without passwords
+    remembered: list[str] = []  # the kind and subject of each choice that the next deployment makes again
+    forgotten: list[str] = []  # those that the cluster cannot remember yet
 
 
 async def remove(call: Call, args: RemoveArguments) -> Removed:
@@ -451,6 +457,7 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
     if call.keeps_rights and deletes:
         raise Forbidden("only administrators can delete volumes and secrets")
     is_gone, ended = False, dict[str, str]()
+    chosen: list[str] = []
     for _ in range(EDIT_TRIES):
         await catch_up(call, name)
         request = Request(Kind.REMOVAL, (name,))
@@ -461,6 +468,9 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
         guard = commands.modified_at(key, fleet.items(APPS)[key].mod)
         ended = await _backup_units(call, name)
         steps = [commands.put(key, record.dump()), *(commands.delete(key_of(UNITS, unit)) for unit in ended)]
+        kept = remembered.at_removal(record, contents(fleet, name, record.current), await remembered_of(call, name))
+        steps += await _remembering(call, name, kept)
+        chosen = [f"{choice.kind} {choice.subject}" for choice in kept.choices] if kept and not args.volumes else []
         if revision := await admit_and_commit(call, request, [guard], steps):
             await fleet.catch_up(APPS, revision)
             break
@@ -482,7 +492,10 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
             await _delete_volume(call, volume, machine)
     listed = await secrets.list_names(call, Arguments()) if args.secrets else []
     gone = [row["name"] for row in listed if row["kind"] == "secret" and row["name"].startswith(scoped(name, ""))]
-    if is_gone and not gone and not own:
+    forgets = args.volumes and await remembered_of(call, name) is not None
+    if forgets:  # Only now, because a volume may have failed to be deleted.
+        await call.transaction([commands.absent(key)], [commands.delete(key_of(REMEMBERED, name))])
+    if is_gone and not gone and not own and not forgets:
         raise Missing(f"unknown application {name}, and nothing of it is left to delete")
     for secret in gone:
         await secrets.delete(call, SecretArguments(secret))
@@ -492,7 +505,22 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
         [] if args.volumes else own,
         gone,
         {unit: to for unit, to in ended.items() if to},
+        remembered=[] if fleet.lacking(REMEMBERS_CHOICES) else chosen,
+        forgotten=chosen if fleet.lacking(REMEMBERS_CHOICES) else [],
     )
+
+
+async def _remembering(call: Call, name: str, kept: remembered.Remembered | None) -> list[commands.Operation]:
+    """Return the writes that remember an application.  At the limit, an administrator's removal drops the oldest."""
+    key = key_of(REMEMBERED, name)
+    if kept is None or call.fleet.lacking(REMEMBERS_CHOICES) or key_of(CLONES, name) in call.fleet.items(CLONES):
+        return [commands.delete(key)]
+    items = await call.read(lambda store: list(store.range(REMEMBERED, prefix_end(REMEMBERED))))
+    others = {other: item.mod for other, item in items if other != key}
+    steps = [commands.put(key, kept.dump())]
+    if len(others) >= REMEMBERED_MAX and not call.keeps_rights:
+        steps.append(commands.delete(min(others, key=others.__getitem__)))
+    return steps
 
 
 async def _backup_units(call: Call, name: str) -> dict[str, str]:

@@ -41,6 +41,7 @@ from ...stored_units import StoredUnits, unit_record
 from ...unit.messages import ReadSecrets
 from ..call import Call
 from ..route_index import RouteIndex
+from .app_records import unit_states
 
 #: Attempts of a command whose claims other commands overtake; each failure means that one of those has succeeded.
 CLAIM_TRIES = 200
@@ -143,6 +144,21 @@ async def reserve(
     if reason := conflict(held, new, updated):
         raise BadRequest(reason)
     return Reservation(snapshot.revision)
+
+
+async def claims_of_others(call: Call, application: str) -> list[Claim]:
+    """Return the claims that a release of an application must not conflict with."""
+    pace = Pace(call.actor)
+    changing = await _held(await call.read(_snapshot), call.fleet.stored_units(), pace)
+    stored = (await _current_index(call, pace)).claims()
+    states = unit_states(call.fleet)
+
+    def is_own(claim: Claim) -> bool:
+        if claim.unit.startswith(f"{application}-") and claim.unit in states.stored:
+            return states.owner(claim.unit) == application
+        return claim.unit.startswith(f"{application}-") and claim.service.endswith(f".{application}")
+
+    return [claim for claim in (*stored, *changing) if not is_own(claim)]
 
 
 async def _current_index(call: Call, pace: Pace) -> RouteIndex:

@@ -6,6 +6,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from brain import commands
+from fleet.apps import way_back
+from fleet.apps.records import APPS, AppRecord
 from fleet.conflicts import Kind, Request
 from fleet.records import VOLUMES, key_of
 from fleet.sizes import format_size
@@ -63,6 +65,7 @@ class SnapshotRow(Struct):
     time: float
     expires: float
     size: int
+    is_held: bool = False  # it does not expire while the window of a failed migration is open
 
 
 async def replicate(call: Call, args: ReplicateArguments) -> OperationRow:
@@ -183,9 +186,13 @@ async def list_snapshots(call: Call, args: VolumeArguments) -> list[SnapshotRow]
     entries = snapshots_of(call.fleet, ledger, args.volume)
     if not entries and not any(name == args.volume for name, _ in all_copies(call.fleet)):
         _record(ledger, args.volume)
+    apps = (AppRecord.load(item.value) for item in call.fleet.items(APPS).values() if b'"window"' in item.value)
+    held = {name for app in apps for name in way_back.held_copies(app)}
     newest = {one.label: one for one in entries}
     return [
-        SnapshotRow(one.label if newest[one.label] is one else one.name, one.time, one.expires, one.size)
+        SnapshotRow(
+            one.label if newest[one.label] is one else one.name, one.time, one.expires, one.size, one.name in held
+        )
         for one in entries
     ]
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from fleet.apps.choices import Choice
 from fleet.apps.data_search import Search
 from fleet.apps.records import Change, Checkout, Reading, Window
 from fleet.causes import Cause
@@ -85,7 +86,29 @@ class Site(Struct):
     visitors: str = ""  # the client adds a note unless visitors are known to follow a failover at once
 
 
-class RollbackArguments(AppArguments, frozen=True):
+class WaitingArguments(AppArguments, frozen=True):
+    """What identifies a project, as in :class:`DeployArguments`.  ``units`` has the names of its files."""
+
+    units: list[str] = []
+    is_named: bool = True
+    checkout: Checkout | None = None
+
+
+class Waiting(Struct, frozen=True):
+    """An application's remembered and suspended choices, and whether this caller's project may make them."""
+
+    choices: list[Choice] = []
+    applies: bool = False
+
+
+class _RollbackKeywords(AppArguments, frozen=True, kw_only=True):
+    """Keyword-only arguments, which leave the positions of the fields of subclasses as they were released."""
+
+    #: The routes and ports return exactly as they were, without the present protections.
+    old_routes: bool = False
+
+
+class RollbackArguments(_RollbackKeywords, frozen=True):
     """``to``: the number of a release; 0 for the one before."""
 
     to: int = 0
@@ -211,3 +234,4 @@ MAINTENANCE = Verb("app.maintenance", MaintenanceArguments).answering(Maintenanc
 KEEP = Verb("app.keep", KeepArguments)
 DEPLOYED, DEPLOYED_SINCE = Verb("app.deployed", AppArguments), "0.5.0"
 FAILURE_LOG = Verb("app.failure-log", AppArguments)
+WAITING = Verb("app.waiting-choices", WaitingArguments).answering(Waiting)

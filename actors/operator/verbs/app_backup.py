@@ -8,7 +8,7 @@ from msgspec import Meta, Struct
 
 from fleet.apps.backups.catalog import AppBackup
 from fleet.apps.backups.manifest import Inventory
-from fleet.apps.records import Contents
+from fleet.apps.records import Contents, Window
 from fleet.records import StorageChoice
 from fleet.volumes.backup_jobs import PAUSE_S_MAX
 from fleet.volumes.backup_policy import PolicyChange, Takeover
@@ -46,6 +46,7 @@ class RestoreArguments(RepositoryArguments, frozen=True):
     data_only: bool = False
     trust: bool = False
     no_keep: bool = False
+    old_routes: bool = False
 
 
 class RestorePlan(Struct, frozen=True):
@@ -56,6 +57,7 @@ class RestorePlan(Struct, frozen=True):
     warnings: list[str] = []
     keeps: bool = False  # the data that is replaced stays for some days
     loses_replication: bool = False  # replicated volumes become local ones, because the cluster has no storage
+    window: Window | None = None  # the maintenance window that the restore opens
 
 
 class Task(Struct, frozen=True):
@@ -134,6 +136,7 @@ class Checked(Struct, frozen=True):
     fetch_on: dict[str, str]
     warnings: list[str]
     storage: dict[str, StorageChoice] = {}  # of the volumes that become replicated if they are new
+    notes: list[str] = []  # about its routes and omissions, each beginning with "note:" or "warning:"
 
 
 class FetchArguments(UnitArguments, frozen=True):

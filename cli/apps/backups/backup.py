@@ -93,6 +93,9 @@ class _Attempt:
         if (later := self._inventory()) is None or later.release != inventory.release:
             return None
         tags = catalog.manifest_tags(inventory.release, self._parts(inventory), bool(inventory.omitted), is_apart)
+        if migration := inventory.failed_migration or later.failed_migration:
+            tags.append(catalog.migration_tag(migration))
+            logger.warning("warning: the backup is marked, because the migration of release %d has failed", migration)
         logger.info("saving release %d, with its files and secrets", inventory.release)
         self._save(MANIFEST, lambda: [manifest], [*tags, f"{POLICY_TAG}{self._task.rules}", *inventory.settings.tags()])
         for text in inventory.omitted:
@@ -178,6 +181,8 @@ class _Attempt:
         task, files = self._task, list[UnitFile]()
         policy = Policy(KEEP_ALL, dump_s=task.rules.dump_s)
         tags = (self._tag, *repository.cluster_tags())  # a machine of version 0.4.0 does not add the second
+        if inventory.failed_migration:  # for whoever restores a single volume
+            tags += (catalog.migration_tag(inventory.failed_migration),)
         for number, (machine, volumes) in enumerate(sorted(inventory.volumes.items()), 1):
             logger.info("saving %s on %s", ", ".join(volumes), machine)
             job = BackupJob(

@@ -106,6 +106,8 @@ class _Restore:
         checked = answer(self._session, verbs.CHECK(self._name, self._saved), Checked)
         for text in (*checked.warnings, *(f"not in the backup: {one}" for one in self._saved.omitted)):
             logger.warning("warning: %s", text)
+        for line in checked.notes:
+            logger.warning("%s", line)
         for volume in dict.fromkeys(part.volume for part in self._backup.parts if part.dump):
             logger.info(
                 "note: 'argosy volume dump %s REPOSITORY --snapshot %s' prints a dump", volume, self._backup.id[:8]

@@ -14,7 +14,7 @@ from kernel.backups import DAMAGED, Snapshot
 
 from ...volumes import backup_policy
 from ...volumes.backup_policy import Candidate, Policy
-from ...volumes.backups import origin
+from ...volumes.backups import MIGRATION_TAG, origin
 
 #: In the place of a volume's name; no volume can have these.
 MANIFEST, IMAGE = ":manifest", ":image"
@@ -38,6 +38,7 @@ class AppBackup(Struct, frozen=True):
     is_damaged: bool = False  # a check of the repository has found that some of its data is lost
     missing: tuple[str, ...] = ()  # the volumes whose snapshots were deleted
     is_apart: bool = False  # its replicated volumes are known not to be of one moment
+    failed_migration: int = 0  # it is *marked*: it was made in the window that this release had left open
 
     @property
     def volumes(self) -> dict[str, Snapshot]:
@@ -69,6 +70,11 @@ def image_tag(digest: str) -> str:
     return f"argosy-image={digest}"
 
 
+def migration_tag(release: int) -> str:
+    """The tag that marks a backup from the maintenance window of a failed release."""
+    return f"{MIGRATION_TAG}{release}"
+
+
 def manifest_tags(release: int, parts: Iterable[Snapshot], omits_data: bool, is_apart: bool = False) -> list[str]:
     """The tags of a manifest's snapshot."""
     flags = [tag for tag, is_set in ((_OMITS_TAG, omits_data), (_APART_TAG, is_apart)) if is_set]
@@ -89,7 +95,7 @@ def backups_of(snapshots: Sequence[Snapshot], application: str) -> list[AppBacku
 
 def _backup(manifest: Snapshot, parts: Mapping[str, Snapshot]) -> AppBackup:
     keys = _values(manifest, _PART_TAG)
-    release = next((int(text) for text in _values(manifest, _RELEASE_TAG) if text.isdecimal()), 0)
+    release = _number(manifest, _RELEASE_TAG)
     found = [parts[key] for key in keys if key in parts]
     return AppBackup(
         manifest.id,
@@ -103,7 +109,12 @@ def _backup(manifest: Snapshot, parts: Mapping[str, Snapshot]) -> AppBackup:
         is_damaged=any(one.is_damaged for one in (manifest, *found) if not one.dump),  # a restore does not read dumps
         missing=tuple(key.partition("/")[2].rstrip("/") for key in keys if key not in parts),
         is_apart=_APART_TAG in manifest.tags,
+        failed_migration=_number(manifest, MIGRATION_TAG),
     )
+
+
+def _number(snapshot: Snapshot, prefix: str) -> int:
+    return next((int(text) for text in _values(snapshot, prefix) if text.isdecimal()), 0)
 
 
 def _values(snapshot: Snapshot, prefix: str) -> list[str]:
@@ -134,6 +145,12 @@ def choose(snapshots: Sequence[Snapshot], application: str, wanted: str) -> AppB
             f"the last safe one, and --snapshot {backup.id[:8]} the latest"
         )
     return backup
+
+
+def last_unmarked(backups: Sequence[AppBackup], marked: AppBackup) -> AppBackup | None:
+    """The last usable backup that the cluster of a marked one has made before the failed migration."""
+    earlier = (one for one in reversed(backups) if one.time <= marked.time and one.cluster == marked.cluster)
+    return next((one for one in earlier if not one.failed_migration and _candidate(one).is_usable), None)
 
 
 def about_origin(snapshots: Sequence[Snapshot], application: str, chosen: AppBackup) -> list[str]:
@@ -181,7 +198,9 @@ def takeover(snapshots: Sequence[Snapshot], application: str, policy: Policy, no
 
 
 def _candidate(backup: AppBackup) -> Candidate:
-    return Candidate(backup.time, backup.is_complete and not backup.is_damaged, not backup.unsafe)
+    return Candidate(
+        backup.time, backup.is_complete and not backup.is_damaged, not backup.unsafe, bool(backup.failed_migration)
+    )
 
 
 def _ids(backups: list[AppBackup]) -> set[str]:

@@ -40,6 +40,7 @@ class Inventory(Struct, frozen=True):
     sync: dict[str, bool] = {}  # that setting of its replicated volumes
     settings: SavedSettings = SavedSettings()
     beyond: list[str] = []  # why a restore in another cluster needs --trust; a restore does not rely on it
+    failed_migration: int = 0  # the release whose maintenance window is still open
 
 
 class _Header(Struct, frozen=True):

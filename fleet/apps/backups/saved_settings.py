@@ -50,6 +50,7 @@ class SavedSettings(Struct, frozen=True, omit_defaults=True):
     max_pause: float = PAUSE_S
     verification: SavedSchedule | None = None
     updates: SavedSchedule | None = None
+    is_in_maintenance: bool = False
 
     def tags(self) -> list[str]:
         """Return the tags for the manifest's snapshot.  restic would split JSON at its commas."""

@@ -14,6 +14,7 @@ from ...unitfile.spec import UnitSpec
 from ...volumes import backup_timers, backups, usage
 from ...volumes.backup_jobs import PAUSE_S, SUCCESS_STATUSES, BackupJob, policy_line
 from ...volumes.backup_policy import Policy
+from ..records import Window
 
 #: A command that is in no directory: the host replaces it with the program of its own version.
 PROGRAM = "argosy-app-backup"
@@ -56,6 +57,9 @@ class RestoreRecord(Record, frozen=True, omit_defaults=True):
     trust: bool = False
     stopped: tuple[str, ...] = ()  # the units to start again if it ends before any data is replaced
     no_keep: bool = False
+    old_routes: bool = False
+    window: Window | None = None  # that opens before the data is replaced
+    migration: int = 0  # the failed release that may have damaged the data which is replaced
 
 
 def backup_unit(application: str, is_extra: bool = False) -> str:

@@ -195,7 +195,7 @@ def test_a_restore_from_s3_outlives_the_machine_that_runs_it(pack: Path, tmp_pat
 
 def test_a_release_with_a_backup_is_rolled_back_with_its_local_data(site: Site, tally: Project, pack: Path) -> None:
     write(tally, "before")
-    assert "rollback tally --data' restores it" in tally.run(0, "deploy", "--backup", EDITION="9", API_KEY=API_KEY)
+    assert "rollback tally --data --before " in tally.run(0, "deploy", "--backup", EDITION="9", API_KEY=API_KEY)
     write(tally, "after")
     tally.run(0, "rollback", "--data")
     assert values(tally) == {"before"}

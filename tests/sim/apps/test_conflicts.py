@@ -22,7 +22,7 @@ from actors.replica.messages import Propose
 from brain import commands
 from fleet.apps.backups import catalog
 from fleet.apps.clones.records import CLONES
-from fleet.apps.records import APPS, AppRecord, Moment
+from fleet.apps.records import APPS, AppRecord, Moment, Window
 from fleet.apps.rehearsals.records import REHEARSALS, Outcome, Purpose, Rehearsals, Run, Sponsor
 from fleet.conflicts import TABLE, Conflict, Decision, Kind, Scope, rule_for
 from fleet.deploy.restart import RESTARTS
@@ -240,6 +240,9 @@ STAGES: dict[Kind, Callable[[Scene], object]] = {
     Kind.FAILED_ROLLOUT: _failed_rollout,
     Kind.REHEARSED_RELEASE: _rehearsed_release,
     Kind.STRANDED_RESTORE: _stranded_restore,
+    Kind.FAILED_MIGRATION: lambda scene: scene.plant(
+        key_of(APPS, "shop"), replace(scene.app(), window=Window("root", 0.0, release=2, migration=2))
+    ),
     Kind.PARTIAL_ROLLBACK: lambda scene: scene.plant(
         key_of(APPS, "shop"), replace(scene.app(), half_restored=Moment(copies={VOLUME: "kept"}))
     ),

@@ -54,7 +54,8 @@ def test_an_operator_keeps_the_protection_of_routes_and_adds_no_port_or_wildcard
     both = "a.test", "a.test/admin,password-secret=staff"
     assert not routed("a.test", version=0) and not routed(*both, version=1)
     yard.act_as(role="operator", applications=["shop"])
-    assert "remove the protection of Route=a.test/admin" in yard.run("app", "rollback", "shop").output
+    assert "remove the protection of Route=a.test/admin" in yard.run("app", "rollback", "shop", "--old-routes").output
+    assert "a.test/admin keeps its present protection" in yard.ok("app", "rollback", "shop")
     assert "remove the protection" in routed("a.test")
     assert "remove the protection" in routed("a.test", "a.test/admin")
     assert all("only administrators can write Route=" in routed(*both, more) for more in ("tcp:2222", "*.a.test"))

@@ -49,7 +49,7 @@ KEYS = {
     "deployed from files, by commands of their own": "units versions files file-pieces images image-tags releases",
     "temporary": """
         app-candidates app-clones app-restores rebalance reboot-round rebuild release-rollouts restarts rollouts
-        volume-operations
+        app-remembered volume-operations
     """,
     "state that the cluster keeps by itself": """
         alive audit done endpoints last-file-offer last-volume-operation machines moves past-clones past-stalls place

@@ -125,9 +125,9 @@ def test_one_command_undoes_a_release_that_migrates_and_fails_and_another_undoes
     assert case.shop.outcome(files("migrates", storage))
     status = case.shop.status()
     assert case.site.world.now - began < 60 and "shop-web.service" in status["releases"][-1]["relapse"]
-    assert status["way_back"].endswith("'argosy app rollback shop --data'")
+    assert status["way_back"].endswith("'argosy app rollback shop --data --before 2'")
     (problem,) = case.problems()
-    assert (problem["severity"], problem["fix"]) == ("critical", "argosy app rollback shop --data")
+    assert (problem["severity"], problem["fix"]) == ("critical", "argosy app rollback shop --data --before 2")
     assert "the old release 1 fails too" in problem["summary"]
     assert case.data() == [b"migrated"] * 2, "data is never rolled back automatically"
     assert case.shop.outcome(files("2", storage)), "a second attempt takes snapshots of the damaged data"
@@ -165,7 +165,7 @@ def test_a_plain_rollback_that_fails_on_newer_data_names_the_way_back(case: Case
     case.start()
     assert not case.shop.outcome(files("2"))
     case.write(b"migrated")
-    assert "'argosy app rollback shop --data'" in case.shell.run("app", "rollback", "shop").output
+    assert "'argosy app rollback shop --data --before 2'" in case.shell.run("app", "rollback", "shop").output
     assert case.roll_back().exit_code == 0 and case.runs("1", b"good")
 
 
@@ -330,7 +330,7 @@ def test_nothing_runs_on_half_of_a_rollback_until_it_is_finished_or_given_up(cas
     for method in ("take_snapshot", "clone"):
         roll_back_without_files(case, method)
         assert [(one["severity"], one["fix"]) for one in case.problems()] == [
-            ("critical", "argosy app rollback shop --data")
+            ("critical", "argosy app rollback shop --data --before 2")
         ]
     for verb, args in (("deploy", arguments(files("3"))), ("rollback", {}), ("start", {}), ("backup-inventory", {})):
         assert "do not fit each other" in case.shop.refusal(f"app.{verb}", **{"name": "shop", **args})

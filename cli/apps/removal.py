@@ -1,0 +1,81 @@
+"""What ``app remove --volumes`` says in a terminal before it deletes data.
+
+It counts down instead of asking, because a question would block the scripts that run in a terminal.
+"""
+
+from __future__ import annotations
+
+import time
+
+import click
+import msgspec
+from msgspec import Struct
+
+from actors.operator.verbs import app_backup
+from actors.operator.verbs import cluster as cluster_verbs
+from actors.operator.verbs import volume as volume_verbs
+from fleet.apps.backups.catalog import AppBackup
+from fleet.apps.project import scoped
+from fleet.troubles.report import some
+from kernel.errors import Missing
+from transport.client import ClientTimeout, UnreachableError
+from transport.errors import RemoteError
+
+from ..following import INTERRUPTED
+from ..output import show
+from ..session import ClientSession, die, warn
+
+#: The seconds in which Ctrl-C still cancels the removal.
+COUNTDOWN_S = 5
+#: The seconds to wait for the repository, which must not hold up a removal.
+_REPOSITORY_S = 15.0
+
+
+class _Volume(Struct):
+    volume: str
+
+
+class _Member(Struct):
+    name: str
+
+
+class _Cluster(Struct):
+    members: list[_Member]
+
+
+def count_down(session: ClientSession, name: str) -> None:
+    """Name the cluster, the volumes and their last backup, and exit if the user presses Ctrl-C in time."""
+    rows = msgspec.convert(session.call(volume_verbs.LIST()), list[_Volume])
+    volumes = sorted({row.volume for row in rows if row.volume.startswith(scoped(name, ""))})
+    if not volumes:
+        return
+    members = msgspec.convert(session.call(cluster_verbs.STATUS()), _Cluster).members
+    where = f" at {session.endpoints[0]}" if session.endpoints else ""
+    try:
+        warn(show.cell(f"this deletes the data of {name} in the cluster of {some(m.name for m in members)}{where}:"))
+        for volume, text in _last_backups(session, name, volumes).items():
+            warn(show.cell(f"  {volume}: {text}"))
+        for left in range(COUNTDOWN_S, 0, -1):
+            click.echo(f"\rdeleting in {left} s; Ctrl-C cancels, and --yes skips this wait", nl=False, err=True)
+            time.sleep(1)
+    except KeyboardInterrupt:
+        click.echo(err=True)
+        die("nothing was removed", INTERRUPTED)
+    click.echo(err=True)
+
+
+def _last_backups(session: ClientSession, name: str, volumes: list[str]) -> dict[str, str]:
+    """Describe the last backup that this cluster has made of each volume with its application."""
+    try:
+        backups = msgspec.convert(session.try_call(app_backup.BACKUPS(name), _REPOSITORY_S), list[AppBackup])
+    except (RemoteError, ClientTimeout, UnreachableError) as error:
+        if isinstance(error, RemoteError) and error.code == Missing.code:
+            return dict.fromkeys(volumes, f"no backups of {name} are set up")
+        return dict.fromkeys(volumes, f"its last backup is unknown ({error})")
+    found = dict.fromkeys(volumes, f"no backup of {name} has it")
+    for backup in (backup for backup in backups if backup.is_own or not backup.cluster):
+        flaw = backup.unsafe or ("made after a failed migration" if backup.failed_migration else "")
+        for volume in backup.volumes.keys() & found.keys():
+            text = f"last backup {backup.id[:8]}, of {show.stamp(backup.volumes[volume].time)}"
+            found[volume] = f"{text} ({flaw})" if flaw else text
+    return found

@@ -1,0 +1,98 @@
+"""The state that the kinds of choices share while they are carried into a release.  Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from functools import cached_property
+
+from ...container.section import Publish
+from ...ingress.claims import Claim
+from .. import choices
+from ..choices import Choice, Kind
+from .files import ServiceFile, Services, is_public, spelled
+
+
+class Occasion(Enum):
+    """Why a release gets choices that it was not written with."""
+
+    #: Only the present protections are carried.
+    ROLLBACK = auto()
+    #: The present choices also replace those of the release.
+    RESTORE = auto()
+    #: Remembered and suspended choices are added to a new release.
+    DEPLOYMENT = auto()
+
+
+@dataclass
+class Transfer:
+    """A release whose files are being edited, and the present one."""
+
+    application: str
+    occasion: Occasion
+    target: Services
+    replicas: dict[str, int]  # of the target's templates
+    present: Services
+    #: The present choices that the target is to have.
+    chosen: Collection[Choice]
+    #: The routes of other applications and units.
+    foreign: Sequence[Claim] = ()
+    present_replicas: Mapping[str, int] = field(default_factory=dict)
+    #: The files that a timer starts.
+    scheduled: Collection[str] = ()
+    #: The versions of passwords that the cluster no longer has.
+    lost_versions: Collection[str] = ()
+    #: Why no route can be added at all; empty if they can.
+    refusal: str = ""
+    #: Whether the caller may write the lines that record the choices.
+    may_record: bool = True
+    notes: list[str] = field(default_factory=list)
+    closed: set[tuple[str, Publish]] = field(default_factory=set)  # each with the service that has published it
+
+    @cached_property
+    def suspended(self) -> dict[Choice, tuple[int, ...]]:
+        """The choices that the present release has suspended, each with the ports that it keeps closed."""
+        return choices.suspended(file.text for file in self.present.values())
+
+    def chosen_of(self, kind: Kind) -> list[Choice]:
+        """Return the choices of one kind that the target is to have."""
+        return sorted(choice for choice in self.chosen if choice.kind == kind)
+
+    def counterparts(self, service: str) -> list[ServiceFile]:
+        """Return the target's file of a present service, or else the files that may have it under another name."""
+        if service in self.target:
+            return [self.target[service]]
+        is_known = service in self.present
+        return [file for name, file in self.target.items() if not is_known or name not in self.present]
+
+    def keep_closed(self, files: Iterable[ServiceFile], port: int, service: str = "") -> None:
+        """Publish a container's port only as far as it is published now, by these services or by ``service``.
+
+        If none of the files names the port, the service has listened on another one, so no port may be added.
+        """
+        files = list(files)
+        is_named = any(port in file.ports for file in files)
+        for file in files:
+            now = self.present.get(file.service) or self.present.get(service)
+            runs = now is not None and Choice(Kind.OMISSION, now.service) not in now.choices
+            reachable = {_reach(one) for one in now.published} if now is not None and runs else set()
+            added = (one for one in file.published if _reach(one) not in reachable)
+            self.close(file, [one for one in added if one.port == port or not is_named])
+
+    def close(self, file: ServiceFile, ports: Iterable[Publish]) -> None:
+        """Stop publishing those of the ports that other machines could reach."""
+        ports = list(filter(is_public, ports))
+        file.unpublish(ports)
+        for port in ports:
+            self.closed.add((file.publisher.service, port))
+            self.notes.append(f"note: {file.publisher.service}: the port {spelled(port)} stays closed")
+
+    def suspend(self, choice: Choice, ports: Collection[int] = ()) -> None:
+        """Record a choice that has no effect now, so that the next deployment which it fits makes it again."""
+        if self.may_record and self.target:
+            self.target[min(self.target)].insert([choices.suspended_lines(choice, ports)])
+
+
+def _reach(port: Publish) -> tuple[int, str, str]:
+    return port.port, port.protocol, port.address
