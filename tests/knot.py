@@ -36,17 +36,27 @@ key:
   - id: reader
     algorithm: hmac-sha256
     secret: {secret}
+  - id: shopkeeper
+    algorithm: hmac-sha256
+    secret: {secret}
 acl:
+  - id: shop
+    key: shopkeeper
+    action: update
+    update-type: [A, AAAA]
+    update-owner: name
+    update-owner-match: equal
+    update-owner-name: [shop]
   - id: update
     key: writer
     action: update
   - id: transfer
-    key: reader
+    key: [reader, writer]
     action: transfer
 zone:
   - domain: example.test
     file: {folder}/zone
-    acl: [update, transfer]
+    acl: [update, transfer, shop]
 """
 _HEAD = "$ORIGIN example.test.\n$TTL 300\n@ SOA ns root 1 3600 600 86400 5\n@ NS ns\nns A 192.0.2.53\n"
 

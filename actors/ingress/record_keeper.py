@@ -84,7 +84,9 @@ class RecordKeeper(SteeringActor):
             state, is_complete = await self._with_addresses(healthy)
             addresses = dns.addresses_of(healthy, state.addresses)
             credentials = (await read_secret(self, DNS_SECRET)).decode()  # this read needs a quorum
-            if version == (self.term, self._revision):
+            if dns.is_halted(settings, state):
+                state = replace(state, problem=dns.HALTED)
+            elif version == (self.term, self._revision):
                 await self.outcome(partial(self._providers.update_records, DnsJob(settings, credentials, addresses)))
                 problem = dns.NO_ADDRESS if healthy and not addresses else ""
                 state = replace(state, published=addresses or state.published, problem=problem)
@@ -99,7 +101,10 @@ class RecordKeeper(SteeringActor):
         if version != (self.term, self._revision):
             return
         self._failures = self._failures + 1 if failure is not None else 0
-        if failure is not None and (failure.cause is not Obstacle.UNAVAILABLE or self._failures >= FAILURES_REPORTED):
+        if failure is not None and failure.cause is Obstacle.DAMAGED:
+            logger.error("DNS records: %s", failure)
+            state = replace(state, damage=state.damage or str(failure))
+        elif failure is not None and (failure.cause is not Obstacle.UNAVAILABLE or self._failures >= FAILURES_REPORTED):
             state = replace(state, problem=str(failure))
         if state.problem and state.problem != self._state.problem:
             logger.warning("DNS records: %s", state.problem)

@@ -72,6 +72,7 @@ def ingress_dns() -> None:
     help="The provider's options, as lines such as auth_token=...; - for standard input. Needed the first time.",
 )
 @click.option("--ttl", default=dns.TTL_S, show_default=True, metavar="SECONDS", help="The TTL of new records.")
+@click.option("--trust-provider", is_flag=True, help="Change records even if the provider may alter others with them.")
 @click.option("--dry-run", is_flag=True, help="Only show the change.")
 @_yes_option
 @answers
@@ -85,13 +86,14 @@ def ingress_dns_enable(
     ttl: int,
     dry_run: bool,
     yes: bool,
+    trust_provider: bool = False,
 ) -> Answer:
     """Hand the A and AAAA records of these names over to the cluster.
 
     The command shows the change first. The names replace those of an earlier command, and no other record is changed.
     """
     text = read_credentials(credentials) if credentials is not None else ""
-    arguments = DnsArguments(list(names), list(zones), provider, text, ttl, dry_run=True)
+    arguments = DnsArguments(list(names), list(zones), provider, text, ttl, dry_run=True, trust_provider=trust_provider)
     seconds = session.timeout + DNS_S
     answer = session.call(steering_verbs.ENABLE_DNS.of(arguments), seconds)
     lines = list(_describe(msgspec.convert(answer, DnsChange), arguments))
@@ -101,7 +103,7 @@ def ingress_dns_enable(
         click.echo(line, err=True)
     _ask_to_continue(yes)
     command = steering_verbs.ENABLE_DNS.of(replace(arguments, dry_run=False))
-    answer = session.call(command, seconds + dns.FIRST_UPDATE_S)
+    answer = session.call(command, seconds + DNS_S + dns.FIRST_UPDATE_S)
     return Answer(answer, "the records follow the healthy ingress machines")
 
 
@@ -117,8 +119,10 @@ def _describe(change: DnsChange, arguments: DnsArguments) -> Iterator[str]:
         yield f"No longer maintained: {some(change.released)}."
     if (longest := max(records.ttl for records in change.records)) > arguments.ttl:
         yield f"The present records have a TTL of up to {longest} s; lower it at the provider if it stays."
-    if arguments.provider == "cloudflare":
-        yield "New records are not proxied by Cloudflare."
+    if change.warnings is None:
+        yield "Before 0.7.0, hosts can damage a zone or switch off Cloudflare's proxy; upgrade the cluster first."
+    for warning in change.warnings or ():
+        yield f"{warning}."
     yield (
         f"After a failure, this helps only visitors who arrive after the TTL of {arguments.ttl} s. "
         "An open browser tab can wait for minutes."

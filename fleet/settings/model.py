@@ -120,6 +120,7 @@ class RecordSettings(_Section, frozen=True):
     provider: str | None = None
     credentials_secret: _Secret | None = None
     ttl: Annotated[int, Meta(ge=1, le=_DAY_S, extra=_DURATION)] | None = None
+    trust_provider: bool | None = None
 
 
 class IngressSettings(_Section, frozen=True):

@@ -8,6 +8,7 @@ from contextlib import suppress
 from ipaddress import ip_address
 
 from .election import Candidate, is_public
+from .records import DnsSettings, DnsState
 
 #: The most names that follow the machines.
 NAMES_MAX = 20
@@ -23,7 +24,22 @@ NO_ADDRESS = (
     "no healthy ingress machine has a known public address; "
     f"state each with 'argosy machine metadata MACHINE {METADATA[4]}=ADDRESS'"
 )
+HALTED = "updates are suspended, because the provider may have damaged the zone"
+#: The providers against whose server, or a mock of whose API, every change is tested.
+TESTED = ("cloudflare", "digitalocean", "hetzner", "namecheap", "rfc2136", "scaleway", "vultr")
 _LABELS = r"([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)*[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
+
+
+def caveat(provider: str) -> str:
+    """Return the warning about a provider without a test, or an empty string."""
+    if provider in TESTED:
+        return ""
+    return f"Argosy is untested with the DNS provider {provider}; keep a copy of the zone, and check it after a drain"
+
+
+def is_halted(settings: DnsSettings, state: DnsState) -> bool:
+    """Return whether damage stops further writes.  At a tested provider, a concurrent edit is the likelier cause."""
+    return bool(state.damage) and settings.provider not in TESTED and not settings.trust_provider
 
 
 def zones_of(names: Sequence[str], zones: Sequence[str]) -> dict[str, str]:

@@ -27,6 +27,7 @@ class Obstacle(StrEnum):
     INVALID = "invalid"  # the settings do not fit the account or the machine
     REFUSED = "refused"  # this machine could not get the address, but another might
     UNAVAILABLE = "unavailable"  # an outage, a rate limit or a lock, which passes
+    DAMAGED = "damaged"  # other records of a zone have changed along with the intended ones
 
 
 class SteeringError(ArgosyError):
@@ -78,6 +79,7 @@ class DnsJob:
     credentials: str = field(repr=False)
     addresses: tuple[str, ...]
     is_dry_run: bool = False
+    proves_access: bool = False  # make a write that leaves the names' records alone, even in a dry run
 
 
 class RecordSet(Struct, frozen=True):

@@ -110,6 +110,7 @@ class DnsSettings(Record, frozen=True):
     cluster: str  # as in :class:`Election`
     zones: dict[str, str]  # the zone of each name
     ttl: int
+    trust_provider: bool = False  # write even where that may affect other records
 
 
 class DnsState(Record, frozen=True):
@@ -118,3 +119,4 @@ class DnsState(Record, frozen=True):
     addresses: dict[str, tuple[str, ...]] = {}  # the addresses found on the interfaces of each machine, by its id
     published: tuple[str, ...] = ()
     problem: str = ""
+    damage: str = ""  # the first change of other records during an update; kept until the names are handed over again

@@ -10,15 +10,18 @@ from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 
 
 def of_steering(problems: Mapping[str, str], is_moving: bool) -> list[Trouble]:
-    """A trouble for the problem of the ``address``, and for that of the ``records``."""
+    """A trouble for the problem of the ``address``, the ``records`` and the ``zone``."""
     found = []
     for subject, problem in problems.items():
         is_down = subject == "address" and is_moving and problem != UNCONFIRMED
-        if subject == "records":
+        if subject in ("records", "zone"):
             summary, fix = "DNS records would not follow a failover", argosy("ingress", "dns", "enable", "--help")
         else:
             summary, fix = "the floating address would not follow a failover", argosy("ingress", "enable")
         remedy = "Fix the cause, and check the result"
+        if subject == "zone":
+            summary = "other DNS records have changed during an update"
+            remedy = "Restore them at the provider, unless that was your own edit. Then enable the records again"
         if problem == UNCONFIRMED:
             remedy, fix = "If this cluster replaces the old one, confirm that", argosy("ingress", "confirm")
         trouble = Trouble(

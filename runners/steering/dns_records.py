@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
 from http import HTTPStatus
 from ipaddress import ip_address
 
@@ -11,12 +14,16 @@ from lexicon._private.discovery import find_providers, load_provider_module
 from lexicon.config import ConfigResolver
 from lexicon.exceptions import AuthenticationError
 from lexicon.interfaces import Provider
+from tldextract import tldextract
 
 from fleet.steering.dns import wanted_records
 from fleet.steering.ports import DnsJob, Obstacle, RecordSet, SteeringError
 
 from .providers import DnsResult
 from .rfc2136 import Rfc2136
+from .tested_zones import zone_at
+from .zone_audit import ZoneAudit
+from .zones import Entry, Zone
 
 #: Lexicon's providers that guess another provider, edit a local file, or are replaced by ``rfc2136``.
 _UNSUITABLE = ("auto", "localzone", "ddns")
@@ -51,69 +58,67 @@ def _options(provider: type[Provider], credentials: str) -> dict[str, str]:
     return options
 
 
-class _Name:
-    """The records of one name."""
+def _addresses(zone: Zone, name: str) -> dict[Entry, str]:
+    """Return a name's address records, each with the canonical form of its address."""
+    return {entry: str(ip_address(entry.content)) for entry in zone.find(name, *_TYPES.values())}
 
-    def __init__(self, provider: Provider, name: str, zone: str) -> None:
-        self._provider = provider
+
+class _Name:
+    """The address records of one name.  They are read again after each change, because only a listing proves one."""
+
+    def __init__(self, zone: Zone, name: str, healthy: tuple[str, ...]) -> None:
         self._zone = zone
         self._name = name
-        self._spelling = name
-        self._ttl = 0
+        self._current = _addresses(zone, name)
+        if not self._current and zone.find(name, "CNAME"):
+            raise SteeringError(Obstacle.INVALID, f"{name} is an alias (CNAME); hand over the name that it leads to")
+        self._originals = list(self._current)
+        self._errors: list[Exception] = []
+        before = tuple(sorted(set(self._current.values())))
+        ttl = max((entry.ttl for entry in self._current), default=0)
+        self.change = RecordSet(name, before, wanted_records(before, healthy), ttl)
 
-    def _list(self, kind: str) -> list[str]:
-        records = self._provider.list_records(kind, self._spelling)
-        if not records and self._spelling == self._zone and not isinstance(self._provider, Rfc2136):
-            records = self._provider.list_records(kind, "@")  # some providers know the zone's apex only as this
-            if records:
-                self._spelling = "@"
-        own = [
-            record
-            for record in records
-            if record["type"] == kind and record["name"].lower().removeprefix("@.").rstrip(".") == self._name
-        ]
-        self._ttl = max([self._ttl, *(int(record.get("ttl") or 0) for record in own)])
-        return [record["content"] for record in own]
+    def apply(self) -> None:
+        """Add what is missing.  Even if that fails, delete each surplus record that a wanted one stands in for."""
+        self._add_missing()
+        after_additions = set(self._current.values())
+        for surplus in [address for address in self._current.values() if address not in self.change.after]:
+            served = {entry.kind for entry, address in self._current.items() if address in self.change.after}
+            entry = next((entry for entry, address in self._current.items() if address == surplus), None)
+            if entry is not None and entry.kind in served:
+                self._attempt(partial(self._zone.delete, entry))
+        if set(self._current.values()) != after_additions:
+            self._add_missing()  # A deletion may have made room, or have taken too much.
+        if set(self._current.values()) != set(self.change.after):
+            ignored = SteeringError(Obstacle.UNAVAILABLE, f"the DNS provider has not applied a change of {self._name}")
+            raise self._errors[0] if self._errors else ignored
 
-    def _read(self) -> dict[str, str]:
-        """The provider's spelling of each address, by its canonical form."""
-        return {str(ip_address(text)): text for kind in _TYPES.values() for text in self._list(kind)}
+    def _add_missing(self) -> None:
+        for address in self.change.after:
+            if address not in self._current.values():
+                kind = _TYPES[ip_address(address).version]
+                self._attempt(partial(self._zone.add, self._name, kind, address, self._originals))
 
-    def update(self, healthy: tuple[str, ...], is_dry_run: bool) -> RecordSet:
-        """Add what is missing, and remove another record only while the provider is seen to have all wanted ones."""
-        current = self._read()
-        if not current and self._list("CNAME"):
-            raise SteeringError(
-                Obstacle.INVALID, f"{self._name} is an alias (CNAME); hand over the name that it leads to"
-            )
-        wanted = wanted_records(current, healthy)
-        change = RecordSet(self._name, tuple(sorted(current)), wanted, self._ttl)
-        if is_dry_run:
-            return change
-        steps: set[tuple[bool, str]] = set()
-        while differing := sorted((address in current, address) for address in current.keys() ^ set(wanted)):
-            is_surplus, address = differing[0]
-            if differing[0] in steps:
-                raise SteeringError(Obstacle.UNAVAILABLE, f"the DNS provider has not applied a change of {self._name}")
-            steps.add(differing[0])
-            kind = _TYPES[ip_address(address).version]
-            if is_surplus:
-                self._provider.delete_record(None, kind, self._spelling, current[address])
-            else:
-                self._provider.create_record(kind, self._spelling, address)
-            current = self._read()
-        return change
+    def _attempt(self, write: Callable[[], None]) -> None:
+        try:
+            write()
+        except Exception as error:
+            self._errors.append(error)
+        self._current = _addresses(self._zone, self._name)
 
 
-def _update_name(job: DnsJob, name: str) -> RecordSet:
+@contextmanager
+def _opened(job: DnsJob, origin: str) -> Iterator[Zone]:
     settings = job.settings
+    # Some providers would download the list of public suffixes.  The library's own copy will do.
+    tldextract.TLD_EXTRACTOR = tldextract.TLDExtract(cache_dir=None, suffix_list_urls=())
     kind = provider_class(settings.provider)
-    config = {"provider_name": settings.provider, "domain": settings.zones[name], "ttl": settings.ttl}
+    config = {"provider_name": settings.provider, "domain": origin, "ttl": settings.ttl}
     resolver = ConfigResolver()  # type: ignore[no-untyped-call]
     provider = kind(resolver.with_dict({**config, settings.provider: _options(kind, job.credentials)}))
     provider.authenticate()
     try:
-        return _Name(provider, name, settings.zones[name]).update(job.addresses, job.is_dry_run)
+        yield zone_at(provider, settings)
     finally:
         provider.cleanup()
 
@@ -132,12 +137,49 @@ def _failure(name: str, error: Exception) -> DnsResult:
     )
 
 
-def update(job: DnsJob) -> DnsResult:
-    """Update every name, even if one of them fails; the result is then the first failure."""
-    records, failures = [], []
-    for name in job.settings.zones:
+class _Update:
+    """One job, in which a failure for one name or zone does not hold up the others."""
+
+    def __init__(self, job: DnsJob) -> None:
+        self._job = job
+        self._records: dict[str, RecordSet] = {}
+        self._failures: list[DnsResult] = []
+
+    def run(self) -> DnsResult:
+        zones = self._job.settings.zones
+        for origin in dict.fromkeys(zones.values()):
+            with self._noting_failure(origin), _opened(self._job, origin) as zone:
+                self._update_zone(zone, [name for name in zones if zones[name] == origin])
+        if self._failures:
+            return max(self._failures, key=lambda failure: failure.cause is Obstacle.DAMAGED)
+        return DnsResult([self._records[name] for name in zones])
+
+    def _update_zone(self, zone: Zone, names: list[str]) -> None:
+        audit = ZoneAudit(zone, names)
+        with self._noting_failure(zone.origin):
+            zone.check_safety()
+        for name in names:
+            with self._noting_failure(name):
+                records = _Name(zone, name, self._job.addresses)
+                self._records[name] = records.change
+                if records.change.before != records.change.after and not self._job.is_dry_run:
+                    audit.begin()
+                    records.apply()
+        if self._job.proves_access and not self._failures:
+            audit.begin()
+            with self._noting_failure(f"a test record in {zone.origin}"):
+                zone.prove_access(names)
+        with self._noting_failure(zone.origin):
+            audit.finish()
+
+    @contextmanager
+    def _noting_failure(self, subject: str) -> Iterator[None]:
         try:
-            records.append(_update_name(job, name))
+            yield
         except Exception as error:
-            failures.append(_failure(name, error))
-    return failures[0] if failures else DnsResult(records)
+            self._failures.append(_failure(subject, error))
+
+
+def update(job: DnsJob) -> DnsResult:
+    """Update every name, even if one of them fails.  The result is then any damage, or else the first failure."""
+    return _Update(job).run()

@@ -54,13 +54,27 @@ class Rfc2136(ddns.Provider):
         assert rtype and name
         query = dns.message.make_query(name, rtype)
         query.use_tsig(self.keyring)
-        return [
-            {
-                "type": dns.rdatatype.to_text(found.rdtype),
-                "name": str(found.name),
-                "ttl": found.ttl,
-                "content": str(data),
-            }
-            for found in self._run_query(query).answer
-            for data in found
-        ]
+        return _records_in(self._run_query(query))
+
+    def transfer(self) -> list[dict[str, object]]:
+        """Return all records, if the key may transfer the zone."""
+        ((name, key),) = self.keyring.items()
+        messages = dns.query.xfr(
+            self._host,
+            self.domain,
+            port=self._port,
+            keyring=self.keyring,
+            keyname=name,
+            keyalgorithm=key.algorithm,
+            relativize=False,
+            lifetime=REQUEST_S,
+        )
+        return [record for message in messages for record in _records_in(message)]
+
+
+def _records_in(message: dns.message.Message) -> list[dict[str, object]]:
+    return [
+        {"type": dns.rdatatype.to_text(found.rdtype), "name": str(found.name), "ttl": found.ttl, "content": str(data)}
+        for found in message.answer
+        for data in found
+    ]

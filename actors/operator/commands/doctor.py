@@ -15,6 +15,8 @@ from fleet.figures.values import SAMPLE_S
 from fleet.ingress.records import CONFIG
 from fleet.programs import HAPROXY, LEGO, Program
 from fleet.records import MachineRecord, name_in
+from fleet.steering.dns import caveat
+from fleet.steering.records import DNS_SETTINGS, DnsSettings
 from fleet.storage.cluster import CLUSTER
 from fleet.troubles import advice, maintenance, rehearsals
 from fleet.troubles.distributions import of_distributions, of_programs
@@ -123,6 +125,7 @@ async def _check_machines(
     findings.add(list(of_distributions(list(machines.values()))))
     findings.add(list(of_programs(list(machines.values()), await _unused_programs(call))))
     findings.add(advice.of_ingresses(await _default_ingresses(call, machines)))
+    await _note_dns_provider(call, findings)
     findings.made(Check.CERTIFICATES, advice.of_host_certificates(machines, call.wall()))
     if older := [record.name for record in machines.values() if record.argosy in _RETICENT]:
         findings.skip(Check.MACHINES, f"{some(older)}: their older version of Argosy reports only some problems")
@@ -136,6 +139,13 @@ async def _check_machines(
     findings.made(Check.DISKS, [as_problem(trouble) for trouble in low])
     if unseen:
         findings.skip(Check.DISKS, f"{some(map(fleet.machine_name, unseen))}: no current usage data")
+
+
+async def _note_dns_provider(call: Call, findings: Findings) -> None:
+    """Say if the DNS provider is untested.  That is no problem, so it leaves the exit status alone."""
+    item = await call.read(lambda store: store.live.get(DNS_SETTINGS), linearizable=False)
+    if item is not None and (warning := caveat(DnsSettings.load(item.value).provider)):
+        findings.note(Check.NETWORK, warning)
 
 
 async def _default_ingresses(call: Call, machines: dict[str, MachineRecord]) -> int:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 
 from brain import commands
@@ -9,7 +10,7 @@ from fleet.ingress.records import CONFIG
 from fleet.records import SECRETS, key_of
 from fleet.steering import dns
 from fleet.steering.election import staying
-from fleet.steering.ports import DnsJob, RecordSet, SteeringError
+from fleet.steering.ports import DnsJob, Obstacle, RecordSet, SteeringError
 from fleet.steering.records import DNS_SECRET, DNS_SETTINGS, DNS_STATE, UNCONFIRMED, DnsSettings, DnsState
 from fleet.version import STEERS_VISITORS
 from kernel.errors import BadRequest, Failed
@@ -32,7 +33,9 @@ def checked_settings(call: Call, args: DnsArguments) -> DnsSettings:
     if len(args.credentials) > _CREDENTIALS_CHARS_MAX:
         raise BadRequest(f"--credentials: at most {_CREDENTIALS_CHARS_MAX} characters")
     try:
-        return DnsSettings(args.provider, call.host.cluster, dns.zones_of(args.names, args.zones), args.ttl)
+        return DnsSettings(
+            args.provider, call.host.cluster, dns.zones_of(args.names, args.zones), args.ttl, args.trust_provider
+        )
     except ValueError as error:
         raise BadRequest(str(error)) from None
 
@@ -80,8 +83,21 @@ async def enable(call: Call, args: DnsArguments) -> DnsChange:
     ]
     released = sorted(stored.dns.zones.keys() - settings.zones.keys()) if stored.dns is not None else []
     if not args.dry_run:
+        await _prove_access(call, job)
         await _hand_over(call, stored, job, DnsState(own))
-    return DnsChange(records, left_out, released)
+    return DnsChange(records, left_out, released, list(filter(None, [dns.caveat(settings.provider)])))
+
+
+async def _prove_access(call: Call, job: DnsJob) -> None:
+    """Make a harmless write.  Otherwise credentials that can only read would be noticed only in a failover."""
+    is_tested = job.settings.provider in dns.TESTED
+    if job.settings.trust_provider and not is_tested:  # its credentials may be limited to the names
+        return
+    try:
+        await call.actor.outcome(partial(providers_of(call).update_records, replace(job, proves_access=True)))
+    except SteeringError as error:
+        hint = "" if is_tested or error.cause is Obstacle.DAMAGED else "; --trust-provider skips this test"
+        raise Failed(f"the records were not handed over, because a test write has failed: {error}{hint}") from None
 
 
 async def _hand_over(call: Call, stored: Steering, job: DnsJob, state: DnsState) -> None:
@@ -92,6 +108,8 @@ async def _hand_over(call: Call, stored: Steering, job: DnsJob, state: DnsState)
     deadline = call.actor.now() + dns.FIRST_UPDATE_S
     call.repeat_reads_until(deadline)
     while not (state := (await call.read(Steering)).dns_state).published:
+        if state.damage:
+            raise Failed(f"{state.damage}. Check the zone, and then run this command again")
         if state.problem or call.actor.now() > deadline:
             problem = state.problem or "the records have not been updated yet"
             raise Failed(f"{problem}. The cluster keeps trying; 'argosy ingress dns disable' stops that")

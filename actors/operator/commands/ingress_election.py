@@ -82,12 +82,13 @@ class Steering:
         return [commands.modified_at(key, self.items[key].mod if key in self.items else 0) for key in keys]
 
     def problems(self, cluster: str) -> dict[str, str]:
-        """Why the ``address`` or the ``records`` would not follow a failover now."""
+        """Why the ``address`` or the ``records`` would not follow a failover now, and any damage to the ``zone``."""
         found = {}
         if self.election is not None:
             found["address"] = self.holder.problem if self.election.cluster == cluster else UNCONFIRMED
         if self.dns is not None:
             found["records"] = self.dns_state.problem if self.dns.cluster == cluster else UNCONFIRMED
+            found["zone"] = self.dns_state.damage
         return {subject: problem for subject, problem in found.items() if problem}
 
     def holdings(self, cluster: str) -> dict[str, Holding]:

@@ -48,6 +48,7 @@ class DnsArguments(Arguments, frozen=True):
     ttl: int = TTL_S
     dry_run: bool = False
     credentials_secret: str = ""  # the secret that has them, instead of ``credentials``
+    trust_provider: bool = False
 
 
 class DnsChange(Struct, frozen=True):
@@ -56,6 +57,7 @@ class DnsChange(Struct, frozen=True):
     records: list[RecordSet]
     left_out: list[str]  # the machines without a known public address
     released: list[str]  # the names whose records are no longer maintained
+    warnings: list[str] | None = None  # None from a host before 0.7.0
 
 
 class TourArguments(Arguments, frozen=True):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+from dataclasses import replace
 
 import pytest
 
@@ -73,6 +74,27 @@ def test_failures_have_a_cause_and_show_no_credential(server):
         outcome = dns_records.update(failing)
         assert outcome.cause is cause and SECRET.rstrip("=") not in outcome.error, outcome
     assert server.records(SHOP) == before
+
+
+def test_the_proof_of_access_changes_nothing_and_suits_a_key_for_one_name(server):
+    def prove(key, name):
+        return dns_records.update(
+            replace(job(server.credentials(key), name, is_dry_run=True), proves_access=True)
+        ).cause
+
+    serial = server.records(ZONE, "SOA")
+    assert prove("shopkeeper", SHOP) is None
+    assert prove("shopkeeper", ZONE) is prove("reader", SHOP) is Obstacle.DENIED
+    assert server.records(ZONE, "SOA") == serial
+    assert dns_records.update(job(server.credentials("shopkeeper"), SHOP)).cause is None, "it cannot list the zone"
+    assert server.records(SHOP) == set(HEALTHY)
+
+
+def test_the_zone_is_compared_by_a_transfer(server, monkeypatch):
+    delete = rfc2136.Rfc2136.delete_record
+    monkeypatch.setattr(rfc2136.Rfc2136, "delete_record", lambda self, *_: delete(self, None, "A", f"mail.{ZONE}"))
+    outcome = dns_records.update(job(server.credentials(), SHOP))
+    assert outcome.cause is Obstacle.DAMAGED and outcome.error.endswith(f"it lost 'mail.{ZONE} 300 A 192.0.2.25'")
 
 
 @pytest.mark.parametrize("provider", ["cloudflare", "digitalocean", "hetzner"])

@@ -136,7 +136,7 @@ class SimProviders:
                     records[name] = found[-1].after
             return found
 
-        self._request(job.credentials, update, done)
+        self._request(job.credentials, update, done, is_change=job.proves_access)
 
     def probe(self, address, proxy_protocol, done) -> None:
         cloud = self._cloud

@@ -139,8 +139,12 @@ async def plan_records(planner: Planner, current: model.RecordSettings | None, w
     new = merged(current or model.RecordSettings(ttl=dns.TTL_S), wanted)
     if not (new.names and new.zones and new.provider and new.ttl):
         raise BadRequest("names, zones and provider are required")
-    args = steering_verbs.DnsArguments(list(new.names), list(new.zones), new.provider, ttl=new.ttl)
+    args = steering_verbs.DnsArguments(
+        list(new.names), list(new.zones), new.provider, ttl=new.ttl, trust_provider=bool(new.trust_provider)
+    )
     zones = ingress_dns.checked_settings(planner.call, args).zones
+    if current is not None:  # an export leaves the default out, so that earlier versions can read it
+        current = replace(current, trust_provider=bool(current.trust_provider))
     changed = differences(current, replace(new, names=tuple(sorted(zones)), zones=tuple(sorted({*zones.values()}))))
     if await planner.new_credential(DNS_SECRET, wanted.credentials_secret, "provider" not in changed):
         changed["credentials"] = f"credentials: from the secret {wanted.credentials_secret}"

@@ -195,7 +195,14 @@ class StoredSettings:
         if (dns := self._find(DnsSettings, DNS_SETTINGS)) is None:
             return None
         zones = tuple(sorted(set(dns.zones.values())))
-        return model.RecordSettings(tuple(sorted(dns.zones)), zones, dns.provider, exported_name(DNS_SECRET), dns.ttl)
+        return model.RecordSettings(
+            tuple(sorted(dns.zones)),
+            zones,
+            dns.provider,
+            exported_name(DNS_SECRET),
+            dns.ttl,
+            dns.trust_provider or None,
+        )
 
     def application(self, name: str) -> model.AppSettings | None:
         """Return the settings of an application, or None unless it has a live release."""
