@@ -172,10 +172,11 @@ class Ingress(StoreClient):
             return False
         if self._stalled is not None and (remaining := self._stalled.remaining(wanted.servers)):
             wanted = replace(wanted, servers={**wanted.servers, **remaining})
+        began = self.now()
         try:
             applied: Applied = await self.outcome(partial(self._proxy.apply, wanted))
         except ProxyError as error:
-            self._note_failure(error)
+            self._note_failure(error, began)
             return True
         if sources is not self._sources or self._presence is None:
             return False
@@ -219,9 +220,9 @@ class Ingress(StoreClient):
         accepting: set[tuple[str, str]] = await self.outcome(partial(self._proxy.accepting, routes))
         return {unit: servers <= accepting for unit, servers in needed.items()}
 
-    def _note_failure(self, error: ProxyError) -> None:
+    def _note_failure(self, error: ProxyError, began: float) -> None:
         if self._failing_since is None:
-            self._failing_since = self.now()
+            self._failing_since = began
             logger.info("the ingress is not up to date: %s", error)
         elif self.now() - self._failing_since > PATIENCE_S and self._sources is not None:
             self._report(f"{error}; 'argosy unit restart {UNIT}' starts it again")

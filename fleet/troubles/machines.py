@@ -39,7 +39,7 @@ _REPAIRS: dict[str, tuple[str, str]] = {
         RESTART_HOST,
     ),
     ProblemCode.INGRESS_SILENT: (
-        "Check that the machine has free memory, and that the voters can reach that port. Otherwise reboot it",
+        "Fix the machine's other problems, and check that the voters can reach that port. Otherwise reboot it",
         "systemctl reboot",
     ),
     ProblemCode.STORAGE_UNREACHABLE: (

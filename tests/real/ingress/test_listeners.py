@@ -11,17 +11,20 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 import pytest
 from h2.connection import H2Connection
 
+from fleet.ingress.address import Address
 from fleet.ingress.front import Front
 from fleet.ingress.listeners import READY_PATH
 from fleet.ingress.proxy import Server
 from fleet.ingress.request_log import RINGS, Request
 from fleet.unitfile.execution import SEARCH_PATH
 from runners.ingress.control import Control
+from runners.steering.alive import is_alive
 
 from ...waiting import PATIENCE_S, wait_until
 from .clients import Client, get, needs_haproxy, tls_socket
@@ -148,6 +151,17 @@ def test_visitors_who_share_the_connection_of_a_proxy_are_told_apart(ingress: In
 def test_a_visitor_without_tls_is_redirected_to_the_port_of_the_proxy(ingress: Ingress) -> None:
     answer = curl(ingress, "secure.test", "--interface", PROXY, "-H", "X-Forwarded-Proto: http")
     assert "location: https://secure.test/\n" in answer
+
+
+def test_the_leaders_probe_is_answered_by_haproxy_and_not_by_a_kernel(
+    ingress: Ingress, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    listener = Address("127.0.0.1", ingress.http)
+    assert is_alive(listener, [BALANCER], PATIENCE_S)
+    with socket.create_server(("127.0.0.1", 0)) as stuck:
+        assert not is_alive(Address(*stuck.getsockname()), [], 0.1)
+    monkeypatch.setattr(socket, "create_connection", partial(socket.create_connection, source_address=(BALANCER, 0)))
+    assert is_alive(listener, [BALANCER], PATIENCE_S)
 
 
 def test_the_proxy_protocol_is_required_of_its_ranges_and_refused_from_others(ingress: Ingress) -> None:

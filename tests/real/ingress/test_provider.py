@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 import sys
 from contextlib import closing, suppress
@@ -9,7 +10,9 @@ from unittest import mock
 
 import pytest
 
+from bench.storage.machines import stopped
 from cli.demo.lab.network import in_network
+from fleet.steering.probes import MISSES_MAX
 
 from ...clouds import READ_ONLY_TOKEN, TOKEN
 from ...knot import SECRET, ZONE, knot
@@ -134,6 +137,34 @@ def test_a_drain_moves_the_address_first(site, provider, floating, is_served):
     wait_until("its removal", lambda: ADDRESS not in machine.ok("ip", "address"))
     site.ok("machine", "undrain", drained)
     site.ok("ingress", "enable")
+
+
+def is_whole(site):
+    return all(row["state"] == "ready" and not row["problems"] for row in site.json("machine", "list"))
+
+
+def test_a_stalled_holder_whose_haproxy_answers_keeps_the_address(site, provider, floating, is_served):
+    def probes():
+        return int(re.search(r"packets (\d+)", machine.ok("nft", "list table ip probes"))[1])
+
+    machine = site[int(provider.holder[1:])]
+    chain = "add table ip probes; add chain ip probes in { type filter hook input priority 0; }"
+    machine.ok("nft", f"{chain}; add rule ip probes in tcp dport 80 tcp flags syn counter")
+    with stopped(machine, r".*python.* start --name"):
+        wait_until("more probes than a silent ingress gets", lambda: probes() > MISSES_MAX + 1)
+        assert site.json("machine", "show", machine.name)["cannot"] == ["take-units", "supervise"]
+        assert provider.holder == machine.name and is_served()
+    wait_until("its recovery", lambda: is_whole(site))
+
+
+@pytest.mark.parametrize("fault", ["all processes", "haproxy"])
+def test_visitors_leave_a_stuck_holder_that_still_has_its_lease(site, provider, floating, is_served, fault):
+    victim = provider.holder
+    with stopped(site[int(victim[1:])], r"(\S*/)?haproxy " if fault == "haproxy" else ""):
+        wait_until("another holder", lambda: provider.holder != victim and is_served())
+        row = site.json("machine", "show", victim)
+        assert row["state"] == "ready" and "ingress silent" in str(row["problems"])
+    wait_until("its recovery", lambda: is_whole(site))
 
 
 def test_the_address_and_the_records_leave_a_machine_without_power(site, provider, floating, is_served):

@@ -8,7 +8,7 @@ from contextlib import closing
 import pytest
 
 from fleet.steering.election import server_of
-from fleet.steering.ports import Account, Assignment, Obstacle, Server, SteeringError
+from fleet.steering.ports import Account, Assignment, Obstacle, RateLimited, Server, SteeringError
 from fleet.steering.records import Election, Provider
 from runners.steering.providers import HostProviders
 
@@ -71,7 +71,8 @@ def test_errors_have_a_cause_and_no_request_is_repeated(client):
     assert client.failure("has_finished", action) is Obstacle.REFUSED
     cloud.requests.clear()
     cloud.remaining = -1000
-    assert client.failure("assign", found, "2") is Obstacle.UNAVAILABLE
+    with pytest.raises(RateLimited):
+        client("assign", found, "2")
     for cloud.outage in (502, 200):
         assert client.failure("assign", found, "2") is Obstacle.UNAVAILABLE
     assert len(cloud.requests) == 3

@@ -5,9 +5,10 @@ from __future__ import annotations
 import pytest
 
 from fleet.machine_verdict import MachineVerdict
+from fleet.records import MachineRecord
 from fleet.steering.election import Candidate, choose
 from fleet.steering.ports import RateLimited
-from fleet.steering.probes import PROBE_S
+from fleet.steering.probes import PROBE_S, probe_address
 from fleet.steering.records import PROBES, Holder
 from kernel.sim import Faults, World
 
@@ -124,6 +125,23 @@ def test_the_best_machine_is_chosen(holder, second, third, chosen):
     verdicts = {"a": holder, "b": second, "c": third}
     able = {name: Candidate(name, False, {}, verdict) for name, verdict in verdicts.items()}
     assert choose(Holder("a", "a"), able) == chosen
+
+
+@pytest.mark.parametrize(
+    ("listener", "ports", "probed"),
+    [
+        (":80", (80, 443), ("10.0.0.2", 80)),
+        ("0.0.0.0:81", (), ("10.0.0.2", 81)),
+        ("[2001:db8::2]:80", (443,), ("2001:db8::2", 80)),
+        ("", (8080, 8443), ("10.0.0.2", 8080)),
+        ("127.0.0.1:80", (), None),
+        ("nonsense", (), None),
+        ("", (), None),
+    ],
+)
+def test_a_probe_goes_to_that_machines_listener(listener, ports, probed):
+    record = MachineRecord("m2", "10.0.0.2:7001", "", {}, "", ingress_ports=ports, ingress_http=listener)
+    assert probe_address(record) == probed
 
 
 def test_a_locked_successor_is_passed_over(rent):
