@@ -467,6 +467,10 @@ class Containers(Runner, Protocol):
     def fetch(self, unit: str, source: ImageSource, done: Callable[[str], None]) -> None:
         """Pull an image before a unit needs it; ``done`` gets the reason of a failure, or an empty string."""
 
+    def is_pulling(self) -> bool:
+        """Whether a pull has made progress lately. That may be the pull of another image, for which a fetch waits."""
+        return False
+
     def find_version(self, done: Callable[[str], None]) -> None:
         """Ask the engine for its version; ``done`` gets an empty string if it refuses, or after ``ENGINE_HUNG_S``."""
 

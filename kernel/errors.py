@@ -42,6 +42,18 @@ class Failed(ArgosyError):
     code = "failed"
 
 
+class EngineAway(Failed):
+    """A machine's container engine is installed, but does not answer at the moment."""
+
+    code = "engine_away"
+
+
+class StillPulling(ArgosyError):
+    """The pull of an image is making progress, and goes on; ask again."""
+
+    code = "still_pulling"
+
+
 class Grpc(IntEnum):
     """Status codes of gRPC."""
 
@@ -118,6 +130,8 @@ OUTCOMES = {
     "no_leader": Outcome(503, Grpc.UNAVAILABLE, Exit.UNREACHABLE),
     "link_lost": Outcome(503, Grpc.UNAVAILABLE, Exit.UNREACHABLE),
     "busy": Outcome(503, Grpc.UNAVAILABLE),
+    "engine_away": Outcome(503, Grpc.UNAVAILABLE),
+    "still_pulling": Outcome(503, Grpc.UNAVAILABLE, Exit.TIMED_OUT),
     "config_busy": Outcome(503, Grpc.UNAVAILABLE),
     "timeout": Outcome(503, Grpc.UNAVAILABLE, Exit.TIMED_OUT),
     "AskTimeout": Outcome(503, Grpc.UNAVAILABLE, Exit.TIMED_OUT),

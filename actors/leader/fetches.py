@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from kernel.errors import BadRequest
+from kernel.errors import BadRequest, StillPulling, code_of
 from transport.router import Router
 
 from ..operator.verbs import deploy as deploy_verbs
@@ -13,6 +13,8 @@ from .leader_actor import LeaderActor
 
 #: Seconds after which a machine that pulls an image is asked again; the pull continues meanwhile.
 FETCH_S = 10.0
+#: The part of that time that is left for the machine's report of progress to arrive.
+_ANSWER_S = 3.0
 #: The maximum number of images that machines are asked to pull at once.
 FETCHES_MAX = 100
 
@@ -36,6 +38,12 @@ class Fetches:
         self._on_answer = on_answer
         self._asked: set[Fetch] = set()
         self._answers: dict[Fetch, str] = {}
+        self._advanced_at = actor.now()
+
+    @property
+    def idle_s(self) -> float:
+        """The seconds since a machine last reported progress, or since this leader began to ask."""
+        return self._actor.now() - self._advanced_at
 
     def outcome(self, what: Fetch, content: str) -> str | None:
         """Why the machine cannot have the image; empty if it has it; None while it is asked."""
@@ -48,10 +56,13 @@ class Fetches:
         actor, why = self._actor, None
         is_here = what.machine == self._here
         control = actor.system.find("control") if is_here else self._router.ref(what.machine, "control")
+        request = deploy_verbs.FETCH_HERE(unit=what.unit, content=content, within=FETCH_S - _ANSWER_S)
         try:
-            why = str(await actor.ask(control, deploy_verbs.FETCH_HERE(unit=what.unit, content=content), FETCH_S))
+            why = str(await actor.ask(control, request, FETCH_S))
         except Exception as error:  # the next poll asks again
-            if getattr(error, "code", "") == BadRequest.code:
+            if code_of(error) == StillPulling.code:
+                self._advanced_at = actor.now()
+            elif code_of(error) == BadRequest.code:
                 why = ""  # an earlier version, which fetches an image when it starts the unit
         self._asked.discard(what)
         if why is not None:

@@ -295,7 +295,8 @@ class Releases(IndexedActor):
         shows_page = self._page_confirmed.get(name) == newest.began
         ports = self._open_ports.get((name, newest.began))
         closed = ports.closed if ports is not None else lambda units: None
-        facts = release.Facts(new, old, seen, now, images, is_stopping, restores, busy, shows_page, closed)
+        pull_idle_s = self._fetches[name, newest.began].idle_s if images else math.inf
+        facts = release.Facts(new, old, seen, now, images, is_stopping, restores, busy, shows_page, closed, pull_idle_s)
         step = release.step(record, facts)
         if step.record == record and not step.edits and not step.proceeds:
             unit_count = sum(len(part.runs) for part in seen.values())

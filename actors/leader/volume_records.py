@@ -10,6 +10,7 @@ from brain import commands
 from brain.commands import Operation
 from brain.store import Item, Store, prefix_end
 from fleet.apps.records import APPS, AppRecord
+from fleet.deploy.stops import long_grace_periods
 from fleet.records import (
     ALIVE,
     MACHINES,
@@ -132,8 +133,15 @@ def read(store: Store, operation_id: str, now: float) -> Stored | None:
         is_shared=is_shared,
         substitute=next(iter(others.items()), None),
         is_abandoned=_is_abandoned(store, operation),
+        grace_s=_grace_periods(store, {*known, *operation.units, *operation.dependents}) if is_stopping else 0.0,
     )
     return Stored(operation, facts, items, room)
+
+
+def _grace_periods(store: Store, units: set[str]) -> float:
+    """Return the seconds that the long grace periods of these units add to the wait for their stop."""
+    items = ((unit, store.live.get(key_of(UNITS, unit))) for unit in sorted(units))
+    return long_grace_periods((unit, UnitRecord.load(item.value).content) for unit, item in items if item is not None)
 
 
 def _is_abandoned(store: Store, operation: VolumeOperation) -> bool:

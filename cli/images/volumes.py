@@ -22,7 +22,7 @@ from . import docker
 
 #: The name of the drop-in.
 DROP_IN = "~image-volumes"
-#: Seconds for one answer of the cluster, and for the pull of one image.
+#: Seconds for one answer of the cluster, and for a pull without progress.
 ANSWER_S, PULL_S = 60.0, 3600.0
 
 
@@ -76,7 +76,9 @@ def _ask(session: ClientSession, application: str, units: list[Named]) -> Declar
     )
     deadline, puller = time.monotonic() + PULL_S, ""
     while (found := msgspec.convert(session.call(command, max(session.timeout, ANSWER_S)), Declared)).pulled_by:
-        if time.monotonic() > deadline:
+        if found.is_advancing:
+            deadline = time.monotonic() + PULL_S
+        elif time.monotonic() > deadline:
             die(
                 f"{found.pulled_by} has not pulled {image} within {PULL_S / 60:.0f} minutes; nothing was changed",
                 TIMED_OUT,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -61,6 +62,8 @@ class Facts:
     shows_page: bool = True
     #: Selects the units whose routed ports accept no connections, and returns None until the ingresses have answered.
     closed: Callable[[Collection[str]], Collection[str] | None] = lambda units: ()
+    #: The seconds since a pull last made progress.
+    pull_idle_s: float = math.inf
 
 
 class ReleaseFailure(Exception):

@@ -22,6 +22,7 @@ from ..causes import Cause, cause_of_pull
 from ..deploy.census import deadline_start
 from ..deploy.health import Run, settling_time
 from ..deploy.rollout import failure_of
+from ..deploy.stops import long_grace_periods
 from ..images.usage import images_in
 from ..records import Desired, RolloutPhase, VolumePhase
 from ..records.rollouts import failure_in
@@ -37,7 +38,7 @@ from .release_history import fail, finish, with_snapshots
 
 __all__ = ["Facts", "Step", "is_at_work", "step"]
 
-#: The seconds after which a release fails if its images have not been pulled.
+#: The seconds after which a release fails if the pulls of its images make no progress.
 FETCH_S = 1800.0
 #: The seconds after which a release fails if its volumes have not got their snapshots.
 SNAPSHOT_S = 300.0
@@ -127,7 +128,7 @@ class _Turn(RollbackTurn):
         for unit, error in sorted(facts.images.items()):
             if error:
                 raise ReleaseFailure(unit, error, self._cause_of_pull(unit, error))
-        if waiting and self._now - self._release.began > FETCH_S:
+        if waiting and min(self._now - self._release.began, facts.pull_idle_s) > FETCH_S:
             unit = min(waiting)
             cause = Cause.REGISTRY if unit in facts.images else Cause.PLACEMENT
             raise ReleaseFailure(unit, f"no suitable machine had its image after {FETCH_S:g} s", cause)
@@ -180,10 +181,15 @@ class _Turn(RollbackTurn):
         scaled = [name for name in scaled if name not in facts.new.parts and name not in facts.old.parts]
         self._add_edits(self._deletions(scaled))
         busy = [unit for unit in facts.busy if unit in units]
-        is_late = waited_s > STOP_WAIT_S
+        is_late = self._is_stop_late(waited_s)
         if busy and is_late:
-            raise ReleaseFailure(busy[0], f"it did not stop within {STOP_WAIT_S / 60:.0f} minutes", Cause.MACHINE)
+            raise ReleaseFailure(busy[0], f"it did not stop within {waited_s / 60:.0f} minutes", Cause.MACHINE)
         return not (self._edits or busy or (scaled and facts.is_stopping and not is_late))
+
+    def _is_stop_late(self, waited_s: float) -> bool:
+        """Return whether the live release has had its time to stop. Its files are read only after a long wait."""
+        files = ((name, part.content) for name, part in self._facts.old.parts.items())
+        return waited_s > STOP_WAIT_S and waited_s > STOP_WAIT_S + long_grace_periods(files)
 
     def _await_snapshots(self) -> Step:
         """Wait while another actor takes the snapshots of the application's volumes.
@@ -261,8 +267,9 @@ class _Turn(RollbackTurn):
             if edits:
                 self._edit_part(name, edits, Stage.PLACED, Stage.PLACED)
         busy = self._facts.busy
-        if busy and self._now - self._deployment.stopping_since > STOP_WAIT_S:
-            why = f"it did not stop within {STOP_WAIT_S / 60:.0f} minutes; no data was replaced"
+        waited_s = self._now - self._deployment.stopping_since
+        if busy and self._is_stop_late(waited_s):
+            why = f"it did not stop within {waited_s / 60:.0f} minutes; no data was replaced"
             raise ReleaseFailure(busy[0], why, Cause.MACHINE)
         if self._edits or busy or self._facts.is_stopping:
             return self._step()

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+
+from kernel.errors import EngineAway, Failed
 
 from ..machine_verdict import is_cut_off, is_engine_down
 from ..records import StateRecord
@@ -19,6 +21,11 @@ Impairment = Callable[[Candidate], bool]
 def lacks_engine(machine: Candidate) -> bool:
     """Whether a machine has containers, and their engine does not answer."""
     return is_engine_down(machine.has_engine, machine.engine_version)
+
+
+def refusal_of(machines: Iterable[Candidate], why: str) -> Failed:
+    """Return the error for machines that all refuse a restore. It is worth repeating if an engine may return."""
+    return EngineAway(why) if any(map(lacks_engine, machines)) else Failed(why)
 
 
 def lacks_storage(machine: Candidate) -> bool:

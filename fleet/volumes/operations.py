@@ -66,6 +66,8 @@ class Facts:
     substitute: tuple[str, str] | None = None
     #: whether the rollback that it is a part of has failed or ended
     is_abandoned: bool = False
+    #: seconds by which the long grace periods of its units extend ``STOP_WAIT_S``
+    grace_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -267,8 +269,9 @@ def _obstacle(operation: VolumeOperation, facts: Facts) -> str:
         return f"the client has sent nothing for {CLIENT_WAIT_S:.0f} s"
     if is_waiting(operation) and facts.now - operation.since >= HELD_S:
         return f"the restore of {operation.application} has not continued for {HELD_S / 3600:g} hours"
-    if operation.phase is STOPPING and facts.users and facts.now - operation.since >= STOP_WAIT_S:
-        return f"{', '.join(facts.users[:3])} did not stop within {STOP_WAIT_S / 60:.0f} minutes"
+    stop_s = STOP_WAIT_S + facts.grace_s
+    if operation.phase is STOPPING and facts.users and facts.now - operation.since >= stop_s:
+        return f"{', '.join(facts.users[:3])} did not stop within {stop_s / 60:.0f} minutes"
     return ""
 
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from kernel.errors import BadRequest, Failed
 
-from ..scheduling import placement
+from ..scheduling import impairments, placement
 from ..scheduling.placement import Placements
 from ..unitfile.spec import UnitSpec
 from .operations import VOLUMES_MAX
@@ -100,7 +100,9 @@ def of_shared(state: Placements, wanted: Container[str], volume: str, home: str,
             for other in list(state.where.get(unit, ())):
                 state.remove(unit, other)
             if why := placement.refusal(spec, machine, state):
-                raise Failed(f"{unit} could not run on {machine.name}: {why}; --machine names another")
+                raise impairments.refusal_of(
+                    [machine], f"{unit} could not run on {machine.name}: {why}; --machine names another"
+                )
             state.place(unit, home)
     return Plan((volume,), (volume,), units, (), ())
 

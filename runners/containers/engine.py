@@ -7,10 +7,12 @@ query the state again.
 from __future__ import annotations
 
 import json
+import math
 import re
 import signal
 import socket
 import threading
+import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import datetime
@@ -29,6 +31,10 @@ SIGNAL_S_MAX = 5.0
 CHANGE_S_MAX = 60.0
 #: Seconds without progress after which a pull is aborted.
 PULL_SILENCE_S_MAX = 120.0
+#: Seconds for which long work, such as a restore, repeats a query while the engine is overloaded or restarting.
+AWAY_S_MAX = 60.0
+#: Seconds between those repetitions.
+_AWAY_PAUSE_S = 0.5
 #: Idle connections to the engine that are kept.
 IDLE_CLIENTS_MAX = 8
 #: Characters of the output of a health check that are reported.
@@ -145,12 +151,16 @@ class Engine:
 
     def __init__(self, base_url: str) -> None:
         self.base_url = base_url
+        #: When any pull last made progress, in monotonic seconds.
+        self.pulled_at = -math.inf
+        self._was_reached = False
         self._idle: list[Any] = []
         self._lock = threading.Lock()
 
     def call(self, seconds: float, work: Callable[[Any], T]) -> T:
         """Call ``work(client)`` with a deadline for each answer."""
         self._check_socket(seconds)
+        self._was_reached = True
         from . import docker_api  # now that there is an engine
 
         client: Any = None
@@ -173,6 +183,17 @@ class Engine:
             raise self._unavailable(error) from error
         self._release(client)
         return out
+
+    def patiently(self, query: Callable[[], T]) -> T:
+        """Repeat a query that gets no answer for up to ``AWAY_S_MAX``, unless there has never been an engine."""
+        deadline = time.monotonic() + AWAY_S_MAX
+        while True:
+            try:
+                return query()
+            except EngineUnavailable:
+                if not self._was_reached or time.monotonic() >= deadline:
+                    raise
+            time.sleep(_AWAY_PAUSE_S)
 
     def _unavailable(self, error: Exception) -> EngineUnavailable:
         return EngineUnavailable(f"the engine at {self.base_url} does not answer: {error}")
@@ -388,11 +409,15 @@ class Engine:
             try:
                 if response.status_code >= 400:
                     raise Refused(str(response.json().get("message", response.reason)), response.status_code)
+                reported: dict[str, bytes] = {}  # by layer; an engine may repeat the line of one that is stuck
                 for line in response.iter_lines():
                     progress = json.loads(line) if line else {}
                     # version 1.48 of the API deprecates the second key
                     if error := (progress.get("errorDetail") or {}).get("message") or progress.get("error"):
                         raise Refused(str(error), 0)
+                    if reported.get(layer := progress.get("id", "")) != line:
+                        reported[layer] = line
+                        self.pulled_at = time.monotonic()
             finally:
                 response.close()
 

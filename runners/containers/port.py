@@ -19,6 +19,7 @@ from pathlib import Path
 from fleet import workloads
 from fleet.container import pods
 from fleet.container.arguments import ImageSource
+from fleet.images.names import local_name
 from fleet.records.machines import Devices
 from fleet.workloads import Event
 
@@ -29,7 +30,7 @@ from ..units.kept_logs import remove_unit_folder
 from ..units.labels import unit_name
 from .bridge import MachineBridge
 from .devices import DeviceSurvey
-from .engine import ContainerState, Engine, EngineUnavailable, Refused
+from .engine import PULL_SILENCE_S_MAX, ContainerState, Engine, EngineUnavailable, Refused
 from .engine_calls import EngineCalls
 from .engine_networks import StandIns
 from .fence import ContainerFence
@@ -181,10 +182,15 @@ class Containers(workloads.Containers):
         if source.image == pods.IMAGE:  # it is made when the pod starts
             return ""
         try:
+            has_image = partial(self.engine.has_image, local_name(source.image))
+            await self._calls.stream(partial(self.engine.patiently, has_image))  # One late answer fails no release.
             await ImagePull(self._calls, self.images, unit).run(source, lambda: None)
         except (Refused, EngineUnavailable) as error:
             return str(error)
         return ""
+
+    def is_pulling(self) -> bool:
+        return time.monotonic() - self.engine.pulled_at < PULL_SILENCE_S_MAX
 
     def find_version(self, done: Callable[[str], None]) -> None:
         async def ask() -> None:

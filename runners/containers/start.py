@@ -79,8 +79,10 @@ class ContainerStart:
         self._generation = str(record.notes.get("fence", ""))
         self._fenced = fenced
         self._rendezvous = rendezvous
+        # Whether a request to create the container has gone unanswered, so that the engine may still be at it.
+        self._may_be_creating = False
         self._report = report
-        self._image = ImagePull(context.calls, context.images, unit)
+        self._image = ImagePull(context.calls, context.images, unit, is_for_start=True)
         self._preparer = Preparer(self._engine, wanted, self._unit_labels)
         self._volumes = volumes or KeptVolumes(self._engine, unit, context.folder(unit))
         self._connector = Connector(context, unit, wanted.networking, seal)
@@ -166,11 +168,16 @@ class ContainerStart:
                 create = partial(self._engine.create, body, name, self._wanted.source.platform)
                 container_id = await self._call(create)
                 return await self._inspect(container_id)
+            except EngineUnavailable:
+                self._may_be_creating = True
+                raise
             except Refused as error:
                 if error.status != 409:
                     raise
                 await self._call(lambda: self._check_owner(name))
             await asyncio.sleep(NAME_PAUSE_S)
+        if self._may_be_creating:  # It reserves the name first, and may then fill large volumes from the image.
+            raise EngineUnavailable("the engine is still creating its container")
         raise Refused(f"the name {name} did not become free", 409)
 
     async def _pull(self) -> None:

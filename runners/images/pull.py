@@ -47,7 +47,8 @@ def shown(image: str) -> str:
 class ImagePull:
     """One pull."""
 
-    def __init__(self, calls: EngineCalls, images: HostImages, unit: str) -> None:
+    def __init__(self, calls: EngineCalls, images: HostImages, unit: str, is_for_start: bool = False) -> None:
+        self._is_for_start = is_for_start
         self._calls = calls
         self._images = images
         self._unit = unit
@@ -74,6 +75,8 @@ class ImagePull:
         is_present = await self._is_present(source)
         if source.pull == "never" and not is_present:
             raise Refused(f"image {image} is not on this machine, and Pull=never forbids pulling it", NOT_THERE)
+        if is_present and "@sha256:" in source.image and self._is_for_start:
+            return False  # A pull could not change it, and the registry may be down.
         if source.pull == "never" or (source.pull == "missing" and is_present):
             return False
         on_begin()

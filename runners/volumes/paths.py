@@ -9,10 +9,11 @@ from __future__ import annotations
 import os
 import re
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from fleet.volumes.usage import STATE_ROOT, check_name
 from kernel.ports import VolumeError
@@ -72,7 +73,7 @@ class VolumeLocator:
             if not create:
                 raise NoVolume(f"volume {volume}: No such file or directory") from None
             if not volume.startswith("/"):
-                self._engine.volume(volume, create=True)
+                self._engine.patiently(lambda: self._engine.volume(volume, create=True))
             root, parts = self._locate(volume, is_private)
             parent, folder = _open_both(root, parts, create=True)
             is_new = True
@@ -95,9 +96,13 @@ class VolumeLocator:
     def check_unused(self, volume: str) -> None:
         """Raises :class:`VolumeError` if a container has the volume mounted, even one that is not a unit."""
         if not volume.startswith("/"):
-            found = self._engine.call(QUERY_S_MAX, lambda client: client.containers(filters={"volume": volume}))
+            found = self._query(lambda client: client.containers(filters={"volume": volume}))
             if found:
                 raise VolumeError(f"volume {volume} is used by the container {found[0]['Names'][0].lstrip('/')}")
+
+    def _query(self, query: Callable[[Any], Any]) -> Any:
+        """Ask the engine, and outwait a short silence: a copy makes its machine busy, and would have to begin again."""
+        return self._engine.patiently(lambda: self._engine.call(QUERY_S_MAX, query))
 
     def _locate(self, volume: str, is_private: bool = False) -> tuple[Path, tuple[str, ...]]:
         """A trusted directory, and the path components from there to a volume."""
@@ -121,7 +126,7 @@ class VolumeLocator:
     def _directory(self, volume: str) -> tuple[str, bool]:
         """Where the engine has a volume's data, and whether that is there while no container runs."""
         try:
-            info = self._engine.call(QUERY_S_MAX, lambda client: client.inspect_volume(volume))
+            info = self._query(lambda client: client.inspect_volume(volume))
         except Missing:
             raise NoVolume(f"the engine has no volume {volume}") from None
         options = info.get("Options") or {}

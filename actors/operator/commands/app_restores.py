@@ -62,6 +62,8 @@ from .secrets import KEYS_S, check_value, keys_actor
 
 #: Seconds to fetch an image; well below :data:`RESUME_S`, because the service gives no sign of life meanwhile.
 FETCH_S = 600.0
+#: The seconds before the end of that time at which a machine reports that its pull is still making progress.
+_REPORT_S = 30.0
 #: The operations that one transaction lets proceed.
 _SWITCH_BATCH = 100
 #: The codes of the errors of a secret that does not exist, or cannot be decrypted.
@@ -214,7 +216,8 @@ async def fetch(call: Call, args: FetchArguments) -> None:
         machine = call.host.machine
         if not records[machine].engine:
             return
-    if why := await call.on(machine, deploy_verbs.FETCH_HERE(args.unit, args.content, has_login), FETCH_S):
+    request = deploy_verbs.FETCH_HERE(args.unit, args.content, has_login, within=FETCH_S - _REPORT_S)
+    if why := await call.on(machine, request, FETCH_S):
         raise Failed(f"{args.unit} on {call.fleet.machine_name(machine)}: {why}")
 
 

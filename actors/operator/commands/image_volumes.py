@@ -17,6 +17,7 @@ from fleet.images.port import LocalImage
 from fleet.unitfile.dialect import marked
 from fleet.volumes import of_images
 from kernel.actor import AskTimeout
+from kernel.errors import StillPulling, code_of
 
 from ..call import Call
 from ..verbs import deploy as deploy_verbs
@@ -36,10 +37,13 @@ async def declared(call: Call, args: VolumesArguments) -> Declared:
     voters = [machine for machine in engines if call.fleet.machines()[machine].role != "agent"]
     if found is None and args.may_pull and engines:
         machine = (voters or engines)[0]  # an agent gets only the logins that its units need
-        fetch = deploy_verbs.FETCH_HERE(unit="image.service", content=_unit(args), has_login=bool(voters))
+        fetch = deploy_verbs.FETCH_HERE(
+            unit="image.service", content=_unit(args), has_login=bool(voters), within=PULL_S / 2
+        )
         [answer] = await call.on_all([(machine, fetch)], PULL_S)
-        if isinstance(answer, AskTimeout):
-            return Declared(pulled_by=call.fleet.machine_name(machine))
+        is_advancing = isinstance(answer, BaseException) and code_of(answer) == StillPulling.code
+        if is_advancing or isinstance(answer, AskTimeout):
+            return Declared(pulled_by=call.fleet.machine_name(machine), is_advancing=is_advancing)
         found, reason = await _ask(call, [machine], args.image), str(answer) or reason
     return found or Declared(reason=reason, deployed=_deployed(call, args))
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from fleet.container.arguments import image_source
 from fleet.unitfile import parser, secrets
-from kernel.errors import code_of
+from kernel.errors import StillPulling, code_of
+from kernel.mailbox import Promise
 
 from ...agent.errors import NotAllowed
 from ...unit.messages import ReadSecrets, ReadSpecifiers
@@ -30,7 +31,16 @@ async def fetch_image(call: Call, args: FetchArguments) -> str:
             raise
         kept, refusal = {}, error  # the unit is not placed here yet; its image may be public
     source = image_source(container, kept)
-    why: str = await call.actor.outcome(lambda done: engine.fetch(args.unit, source, lambda why: done(why, None)))
+    outcome = Promise()
+
+    def report_progress() -> None:
+        if engine.is_pulling():
+            outcome.fail(StillPulling(f"the image of {args.unit} is still being pulled"))
+
+    if args.within > 0:
+        call.actor.after(args.within, report_progress)
+    engine.fetch(args.unit, source, call.actor.in_turn(outcome.reply))
+    why: str = await outcome
     if why and refusal is not None:
         if spec.is_job:  # a scheduled one is placed only when its time comes, and pulls with the login then
             return ""

@@ -116,7 +116,7 @@ def _describe(call: Call, machine: str, record: MachineRecord) -> NewMachine:
         is_voter=record.role != "agent",
         free=next((disk.free_bytes for disk in disks if "data" in disk.uses), None),
         free_for_volumes=sum(disk.free_bytes for disk in disks) if disks else None,
-        has_engine=record.engine and record.engine_version != "",
+        has_engine=record.engine,
         programs=tuple(record.distribution.programs) if record.distribution is not None else None,
         cannot_mount=record.cannot_mount or "",
         metadata=call.fleet.orders(machine).merged(record.metadata),

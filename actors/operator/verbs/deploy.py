@@ -21,6 +21,7 @@ class FetchArguments(UnitArguments, frozen=True):
 
     content: str
     has_login: bool = True  # False: the cluster has none for the image's registry
+    within: float = 0.0  # the seconds after which a pull that makes progress is answered with ``StillPulling``
 
 
 class RollbackArguments(UnitArguments, frozen=True):

@@ -143,6 +143,7 @@ class Declared(Struct, frozen=True):
     data_format: dict[str, str] = {}  # see ``LocalImage``
     c_library: str = ""
     has_health_check: bool = False
+    is_advancing: bool = False  # the pull of ``pulled_by`` makes progress
 
 
 class NamesArguments(Arguments, frozen=True):

@@ -17,6 +17,7 @@ from actors.operator.verbs.app_backup import Checked
 from actors.operator.verbs.volume import OperationRow
 from fleet.apps import way_back
 from fleet.apps.backups.tasks import RestoreRecord
+from fleet.deploy.stops import long_grace_periods
 from fleet.files.records import GRACE_S, owner_of
 from fleet.records import VolumePhase
 from fleet.unitfile import secrets
@@ -90,7 +91,9 @@ class _Restore:
             self._supply()
             session.call(verbs.CHECK(name, self._saved))  # the cluster may have changed meanwhile
             logger.info("stopping %s, and putting its data in place", name)
-            wait(lambda: _listed("these units have not stopped", session.call(verbs.STOP(name))), STOP_WAIT_S)
+            files = ((unit, part.content) for unit, part in self._saved.contents.parts.items())
+            stop_s = STOP_WAIT_S + long_grace_periods(files)
+            wait(lambda: _listed("these units have not stopped", session.call(verbs.STOP(name))), stop_s)
         except ArgosyError as error:
             raise Failed(f"{error}; no data was replaced") from None
         session.call(verbs.SWITCH(name, staged))

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from actors.operator.command import Command
-from kernel.errors import Failed
+from kernel.errors import Failed, StillPulling, code_of
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -24,13 +24,15 @@ class PatientSession(ClientSession):
     """Raises :class:`Failed` where other sessions exit."""
 
     def ask(self, verb: str, timeout: float | None = None, **args: Any) -> Any:
-        """Execute a command, and repeat it while the cluster does not answer."""
+        """Execute a command, and repeat it while the cluster does not answer, or reports progress."""
         give_up = time.monotonic() + PATIENCE_S
         while True:
             try:
                 return self.try_ask(verb, timeout, **args)
             except (RemoteError, ClientTimeout, UnreachableError) as error:
-                if is_refusal(error) or time.monotonic() > give_up:
+                if code_of(error) == StillPulling.code:
+                    give_up = time.monotonic() + PATIENCE_S
+                elif is_refusal(error) or time.monotonic() > give_up:
                     raise Failed(str(error)) from None
             time.sleep(POLL_S)
 

@@ -7,12 +7,10 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from kernel.errors import Failed
-
 from ...compose import folders
 from ...container import pods
 from ...container.mounts import PATH_VOLUME
-from ...scheduling import placement
+from ...scheduling import impairments, placement
 from ...scheduling.placement import Placements
 from ...unitfile.spec import DIRECTORY_ROOTS, UnitSpec
 from ...volumes.usage import STATE_ROOT, Volumes, contains
@@ -136,4 +134,5 @@ def _place(state: Placements, users: list[UnitSpec], machines: list[str], volume
             state.place(spec.name.full, machine)
         else:
             return machine
-    raise Failed(f"no machine can run the units of the volume {volume}: {'; '.join(reasons[:3])}")
+    why = f"no machine can run the units of the volume {volume}: {'; '.join(reasons[:3])}"
+    raise impairments.refusal_of((state.machines[machine] for machine in machines), why)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import platform
+import signal
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -50,6 +51,9 @@ def test_a_container_starts_once_its_machine_has_an_engine(tmp_path: Path) -> No
         wait_until("the problem", lambda: cluster.ask("machine.show", machine="m1")["problems"] == [ENGINE_DOWN])
         engine.start()
         wait_until("the problem to end", lambda: not cluster.ask("machine.show", machine="m1")["problems"])
+        engine.signal(signal.SIGSTOP)
+        stack.callback(engine.signal, signal.SIGCONT)
+        wait_until("the hang", lambda: cluster.ask("machine.show", machine="m1")["problems"] == [ENGINE_DOWN])
 
 
 @pytest.mark.thorough

@@ -82,6 +82,15 @@ def test_a_migration_runs_behind_the_page_while_its_dependents_are_stopped(site)
     assert site.ended()["state"] == "current" and site.started[0] == "migrate 2"
 
 
+def test_a_window_waits_for_a_long_grace_period(site, monkeypatch):
+    monkeypatch.setattr("fleet.apps.release.STOP_WAIT_S", 5.0)
+    monkeypatch.setitem(globals(), "WORKER", f"{WORKER}[Service]\nTimeoutStopSec=100\n")
+    assert not site.outcome(site.texts())
+    site.stage.machine(site.stage.where("shop-worker")).place.stop_s = 10
+    site.in_window(migrate="2")
+    assert not site.ended()["reason"]
+
+
 def test_a_failed_migration_leaves_the_window_open_until_a_person_or_a_repair_closes_it(site):
     site.in_window(migrate="bad", web="2")
     assert site.ended()["state"] == "failed"

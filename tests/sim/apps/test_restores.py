@@ -121,6 +121,27 @@ def test_services_run_on_their_data_until_all_volumes_are_staged(case: Case) -> 
     case.await_running_with(b"saved")
 
 
+def test_a_restore_outwaits_an_engine_that_restarts_after_the_download(case: Case) -> None:
+    shell = case.shell
+    agent = shell.fleet.machines[1]
+    give_engine(shell, agent)
+    case.back_up({"db": container("1", "[Container]\nVolume=shop.data:/data\n")})
+    checks = []
+
+    def relay(name: str, args: dict[str, Any]) -> Any:
+        if name == verbs.CHECK.name:
+            checks.append(b"saved" in shell.fleet.data["a1"].values())
+            agent.place.has_engine = len(checks) != 2
+            shell.world.run(6)
+        return shell.ask(name, args)
+
+    case.request()
+    shell.relay = relay
+    case.run()
+    assert checks == [False, True, True]
+    case.await_running_with(b"saved")
+
+
 def test_a_mistaken_restore_is_undone_with_the_release_that_it_has_replaced(case: Case, caplog) -> None:
     case.back_up(FILES)
     case.shell.ask("app.deploy", arguments(FILES | {"web": service("2")}))

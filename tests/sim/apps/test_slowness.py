@@ -9,6 +9,7 @@ import pytest
 
 from fleet.workloads import HealthChanged
 from kernel.sim import Faults, World
+from runners.sim.processes import SimContainers
 
 from ..stage import Stage
 from .shop import container, service
@@ -151,3 +152,17 @@ def test_an_engine_that_is_down_gives_up_its_containers_in_time(shop: Composed, 
     shop.world.run(22)
     assert not shop.running()
     shop.stage.wait(shop.running, 13)
+
+
+@pytest.mark.parametrize(("advances_s", "is_live"), [(50, True), (15, False)])
+def test_a_pull_may_take_as_long_as_it_makes_progress(single: Composed, monkeypatch, advances_s, is_live) -> None:
+    world = single.world
+    began = world.now
+
+    def fetch(port, unit, source, done) -> None:
+        world.call_later(max(0.0, began + 50 - world.now), lambda: done(""))
+
+    monkeypatch.setattr("fleet.apps.release.FETCH_S", 20.0)
+    monkeypatch.setattr(SimContainers, "fetch", fetch)
+    monkeypatch.setattr(SimContainers, "is_pulling", lambda _: world.now < began + advances_s)
+    assert (not single.up({"web": {}})) == is_live

@@ -478,3 +478,13 @@ def test_an_unsafe_backup_is_restored_only_by_choice_and_with_a_warning() -> Non
         here.restore(snapshot="dddd", machine="a2")
         assert here.outcome().notes[0].startswith("backup dddd4444 is unsafe (no room)")
         assert here.data()["a2"] == {VOLUME: b"torn"}
+
+
+def test_a_move_waits_for_a_long_grace_period(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("fleet.volumes.operations.STOP_WAIT_S", 5.0)
+    with World(1, Faults()) as world:
+        site = Site(world, f"{DB}TimeoutStopSec=100\n")
+        site.machine(site.home).place.stop_s = 10
+        site.move()
+        site.wait(lambda: site.starts)
+        assert site.starts == [("a2", ROWS)]
