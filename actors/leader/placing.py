@@ -6,7 +6,7 @@ from brain import commands
 from fleet.cluster.grace import PAST_STALLS, PastStalls
 from fleet.ingress.floating import INGRESS_UNITS
 from fleet.records import DONE, PlaceRecord, key_of
-from fleet.scheduling import placement
+from fleet.scheduling import impairments, placement
 from fleet.scheduling.placement import Placements, matching
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile.spec import UnitSpec
@@ -124,12 +124,16 @@ def _why_refused(spec: UnitSpec, refusals: dict[str, str], state: Placements) ->
 
 
 def is_stranded(view: View, unit: str) -> bool:
-    """Whether only a lost or drained machine could take a unit, or its volume is being moved or restored."""
+    """Whether a unit waits for a lost or drained machine, for a silent engine, or for an operation on its volume."""
     spec, state = view.specs.get(unit), view.placements
     if spec is None:
         return False
     if any(not one.phase.is_over for volume in spec.volumes for one in state.volumes.operations(volume)):
         return True
+    for key in view.impaired if spec.container is not None else ():
+        silent = state.machines[key]
+        if impairments.lacks_engine(silent) and not placement.lasting_refusal(spec, silent, state.volumes):
+            return True
     return bool(view.lost or view.draining or view.shutting_down) and all(
         machine.draining or machine.shuts_down or placement.lasting_refusal(spec, machine, state.volumes)
         for machine in state.machines.values()

@@ -24,11 +24,11 @@ def test_a_hung_service_heals_and_is_not_disturbed_in_its_recovery(tmp_path: Pat
         project = Project(site, "hanging", IMAGE=images.MUSL)
 
         def troubles() -> str:
-            return str(site.ask("troubles"))
+            return site.argosy("doctor").stdout
 
         project.deploy()
         project.read("web", FREEZE)
-        wait_until("the advice", lambda: "--name hanging --heal web" in site.argosy("doctor").stdout)
+        wait_until("the advice", lambda: "--name hanging --heal web" in troubles())
         assert "there is no such service" in project.run(2, "deploy", "--heal", "wbe")
         assert "is replaced when it becomes unhealthy" in project.deploy("--heal", "web")
         before = project.containers()
@@ -39,7 +39,7 @@ def test_a_hung_service_heals_and_is_not_disturbed_in_its_recovery(tmp_path: Pat
         wait_until("its successor", lambda: project.containers().get("web", before["web"]) != before["web"])
         recovering = project.containers()
         assert project.read("web", "cat /data/stops") == "graceful"
-        wait_until("the report", lambda: "hanging-web.service is still starting" in troubles(), 300)
+        wait_until("the report", lambda: "hanging-web.service is still starting" in troubles(), 300, look_s=10)
         project.read("web", "rm /data/dirty")
         assert project.read("client", "wget -qO- http://web/") == "hello"
         wait_until("its end", lambda: "is still starting" not in troubles())

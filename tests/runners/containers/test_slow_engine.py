@@ -32,7 +32,7 @@ def test_work_on_a_volume_outwaits_a_short_silence_only(engine: Engine, monkeypa
 
     def answer(api: Api) -> None:
         status = next(statuses, 503) if "/volumes/" in api.path else 200
-        api._answer(status, ApiVersion=api.version, Mountpoint="/data", Driver="local")
+        api._answer(status, ApiVersion=api.version, Mountpoint="/data", Driver="local", message="")
 
     monkeypatch.setattr(Api, "do_GET", answer)
     assert VolumeLocator(engine, "/").path("data") == "/data"

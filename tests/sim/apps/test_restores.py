@@ -121,24 +121,29 @@ def test_services_run_on_their_data_until_all_volumes_are_staged(case: Case) -> 
     case.await_running_with(b"saved")
 
 
-def test_a_restore_outwaits_an_engine_that_restarts_after_the_download(case: Case) -> None:
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_a_restore_outwaits_an_engine_that_restarts_after_the_download(case: Case, is_removed: bool) -> None:
     shell = case.shell
     agent = shell.fleet.machines[1]
     give_engine(shell, agent)
     case.back_up({"db": container("1", "[Container]\nVolume=shop.data:/data\n")})
+    if is_removed:
+        shell.ok("app", "remove", "shop", "--volumes", "--yes")
     checks = []
 
     def relay(name: str, args: dict[str, Any]) -> Any:
         if name == verbs.CHECK.name:
             checks.append(b"saved" in shell.fleet.data["a1"].values())
-            agent.place.has_engine = len(checks) != 2
+            if len(checks) == 2:
+                agent.place.has_engine = False
+                shell.world.call_later(25, lambda: setattr(agent.place, "has_engine", True))
             shell.world.run(6)
         return shell.ask(name, args)
 
     case.request()
     shell.relay = relay
     case.run()
-    assert checks == [False, True, True]
+    assert checks[:2] == [False, True] and (len(checks) > 2) == is_removed
     case.await_running_with(b"saved")
 
 
