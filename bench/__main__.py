@@ -63,7 +63,19 @@ from bench import (
 
 from .deploy import code, crowded, everyday, imports, pushes, releases, single
 from .lab import FULL, QUICK, Lab, MissingError
-from .storage import clones, costs, faults, migration, pauses, rebuilds, repositories, restores, service, visitors
+from .storage import (
+    clones,
+    costs,
+    faults,
+    migration,
+    pauses,
+    rebuilds,
+    recoveries,
+    repositories,
+    restores,
+    service,
+    visitors,
+)
 from .table import Row
 from .traffic import fleet, names, one_address, open_tab, power, rollouts, speeds
 
@@ -117,6 +129,7 @@ WORKS: dict[str, Work] = {
     "storage-restore-rollback": restores.rollback,
     "storage-rebuild": rebuilds.rebuild,
     "many-snapshots": repositories.many_snapshots,
+    "storage-last-copy": recoveries.last_copy,
     "faults": faults.mixed,
     "seal": seal.escapes,
     "stalls-faults": stalls.stalls,

@@ -22,6 +22,7 @@ class ProblemCode(StrEnum):
     HOST_STALLED = "host stalled"
     INGRESS_OUTDATED = "ingress outdated"
     INGRESS_SILENT = "ingress silent"
+    OLD_MACHINE_RUNNING = "old machine running"
     STORAGE_UNREACHABLE = "storage unreachable"
     STORE_DAMAGED = "store damaged"
     STORE_FULL = "store full"

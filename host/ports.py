@@ -32,6 +32,7 @@ from runners.steering.providers import HostProviders
 from runners.storage.disk import RealDisk
 from runners.storage.etcd import EtcdAccess, EtcdClient
 from runners.storage.event_archive import SqliteArchive
+from runners.storage.lineage import read_lineage
 from runners.storage.sealing import SealedFile
 from runners.units.shipped_files import ShippedFiles, root_of
 from runners.volumes.port import MachineVolumes
@@ -66,7 +67,8 @@ class HostPorts:
         #: what runs the processes of units
         self.supervisor = self._processes.supervisor
         prefix = f"argosy-{machine[:8]}-"
-        self._containers = Containers(config.engine, loop, folder, machine, membership.cluster, prefix=prefix)
+        label = read_lineage(folder, membership.cluster).first_cluster(machine, membership.cluster)
+        self._containers = Containers(config.engine, loop, folder, machine, label, prefix=prefix)
         engine = self._containers.engine
         self._presence = SeenVolumes(engine, loop, folder)
         self._volumes = MachineVolumes(engine, loop, base=folder, cluster=membership.cluster, seen=self._presence)

@@ -53,6 +53,7 @@ from .join import join_cluster
 from .listeners import listen_addresses, member_of, published, resolve, tls_names
 from .membership import HostError, Membership, found_cluster, keyring_path, lock_directory
 from .ports import HostPorts, keyring_file
+from .recovery.keeper import LineageKeeper
 from .self_check import SelfCheck
 from .shutdown import is_machine_stopping, keep_serving, prepare_restart, reboot, stop_units, transfer_leadership
 from .store_only import StoreOnly, announce_readiness
@@ -163,6 +164,9 @@ class HostProcess:
             problems = self.actors.system.problems
             self._self_check = SelfCheck(problems, self.folder, not self._is_agent, self._certificate_end)
             self._run(self._self_check.run())
+            lineage = LineageKeeper(self.folder, self.membership.cluster, self.actors.raft, problems)
+            self.net.on_stranger = lineage.saw_stranger
+            self._run(lineage.run())
             if self._client_tls is not None and not self.config.tls_certificate:
                 identity, status = IdentityFolder(self.folder / "identity"), partial(ask, self.actors.raft, Status())
                 self._run(ServerCertificate(identity, tls_names(self.config), status, self._ask_control).run())

@@ -27,6 +27,7 @@ from runners.containers import anchors
 from runners.containers.record import MACHINE
 from runners.network import engine_network, links
 from runners.network.programs import find_program, run_program
+from runners.storage.lineage import read_lineage
 from runners.systemd import paths
 from runners.units.credentials import Credentials
 from runners.units.shipped_files import ShippedFiles, root_of
@@ -78,8 +79,10 @@ class Removal:
             with ThreadPoolExecutor(8) as threads:
                 list(threads.map(remove, own))
             _say(f"Docker keeps its images, and the data of volumes in {engine.info()['DockerRootDir']}/volumes")
+            cluster = self._membership.cluster
+            first = read_lineage(self._folder, cluster).first_cluster(self._membership.machine, cluster)
             for network in engine.networks():
-                is_stand_in = network["Name"].startswith(f"argosy-{self._membership.cluster[:8]}-")
+                is_stand_in = network["Name"].startswith(f"argosy-{first[:8]}-")
                 if is_stand_in or engine_network.LABEL in (network["Labels"] or {}):
                     engine.remove_network(network["Id"])
 

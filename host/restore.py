@@ -31,7 +31,7 @@ from .config import HostConfig
 from .data_directory import RESTORING
 from .etcd_data.directory import IMPORTED, fingerprint, member_folder
 from .membership import HostError, Membership, found_cluster, keyring_path, lock_directory
-from .repair import forget_machines
+from .recovery.store import forget_machines
 from .snapshot_source import ImportOptions, Source, read_source
 
 #: What a restore writes into the directory.

@@ -465,6 +465,7 @@ NAMES = {
     "gateway.v3.stream:DOCUMENT_BYTES_MAX": "gateway.v3.splitter:DOCUMENT_BYTES_MAX",
     "gateway.v3.stream:Frames": "gateway.grpc.framing:Frames",
     "gateway.v3.stream:Splitter": "gateway.v3.splitter:Splitter",
+    "host.repair:forget_machines": "host.recovery.store:forget_machines",
     "kernel.ports:Ports": "actors.ports:Ports",
     "runners.container_guard:Connection": "kernel.unix_http:UnixConnection",
     "runners.container_guard:LEASE": "runners.fence:LEASE",

@@ -43,11 +43,12 @@ class Snapshot(Struct, frozen=True):
     tags: tuple[str, ...] = ()  # all of restic's
     cluster: str = ""  # the id of the cluster that made it; versions before 0.5.0 did not record that
     is_own: bool = False  # the cluster that has listed it made it
+    is_inherited: bool = False  # that cluster made it before a recovery; ``is_own`` then says whether it may expire
 
     @property
     def is_foreign(self) -> bool:
         """Whether another cluster is known to have made it."""
-        return bool(self.cluster) and not self.is_own
+        return bool(self.cluster) and not self.is_own and not self.is_inherited
 
     @property
     def is_damaged(self) -> bool:

@@ -59,6 +59,8 @@ class HostNet(TcpNet):
         super().__init__(loop, own.cluster, own.machine, own.incarnation, draw, *tls, own.role, peer_tls)
         #: gets the IP address of each other host that connects with this one's identity
         self.on_twin: Callable[[str], None] = lambda address: None
+        #: gets the name in the certificate of each peer whose link ends before the handshake is complete
+        self.on_stranger: Callable[[str], None] = lambda name: None
         self._listed: dict[str, str] = {}
         self._moves: dict[str, _Move] = {}
         self._displaced: dict[_Link, _Link] = {}  # by the link that took its place: that of another incarnation
@@ -109,5 +111,7 @@ class HostNet(TcpNet):
         """When a clone leaves, answer the original again, on the link that it has kept open."""
         earlier = self._displaced.pop(link, None)
         super().lost(link, error)
+        if link.peer is None and link.handshake is not None:
+            self.on_stranger(link.client.name)
         if earlier is not None and not earlier.closed:
             self._callers.setdefault((earlier.name, earlier.lane), earlier)

@@ -20,6 +20,7 @@ from brain import commands, kv, locks
 from brain.commands import Command, Compare, CompareView, LockView, Operation, PutView, TxnView
 from brain.store import OWN_PREFIX, Store, StoreError, is_well_formed, prefix_end
 from fleet.apps.records import APPS
+from fleet.cluster.lineage import LINEAGE
 from fleet.cluster.stalls import STALLS
 from fleet.deploy.rollout import Phase
 from fleet.endpoints import is_valid, stays_in
@@ -90,6 +91,7 @@ _SHARED = (
     locks.SEMAPHORES,
     STORAGE,
     NETWORK,
+    LINEAGE,
 )
 #: Placements whose unit files are kept parsed, of all agents that ask here.
 CLAIMS_MAX = 4_096

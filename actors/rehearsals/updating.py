@@ -297,7 +297,7 @@ async def _newest_backup(work: RunWork) -> AppBackup | None:
 
 def newest(backups: list[AppBackup]) -> AppBackup | None:
     """Return the last of the backups that was not made by another cluster, or None if there is none."""
-    return next((backup for backup in reversed(backups) if backup.is_own or not backup.cluster), None)
+    return next((backup for backup in reversed(backups) if backup.is_from_here or not backup.cluster), None)
 
 
 def news_of(name: str, run: Run, every: str = "") -> Group:

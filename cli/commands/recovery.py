@@ -156,22 +156,33 @@ def snapshot_restore(
 @click.command("recover")
 @click.option("--data-dir", required=True, help="The data directory of a surviving host, which must be stopped.")
 @click.option("--confirm", required=True, help="The name of that host, as a confirmation.")
+@click.option(
+    "--last-copy",
+    is_flag=True,
+    help="Also continue with this machine's copy of the replicated volumes. This cannot be undone.",
+)
+@click.option(
+    "--old-machines-are-off",
+    is_flag=True,
+    help="Confirm that the other machines are off for good. The cluster then takes over the retention of earlier "
+    "backups, the floating address, the DNS records and the heartbeat.",
+)
 @answers
-def cluster_recover(data_dir: str, confirm: str) -> Answer:
+def cluster_recover(data_dir: str, confirm: str, last_copy: bool = False, old_machines_are_off: bool = False) -> Answer:
     """Recover from a permanent loss of quorum, using one surviving host.
 
-    The command is refused while a majority of the voters is reachable. Writes that only the lost hosts had are lost.
-    The other members must join again, with a token and an empty data directory.
+    The command is refused while a majority of the voters is reachable. The host's containers keep running. Writes that
+    only the lost hosts had are lost, and all other machines must join again as new ones.
+
+    You can repeat the command after an interruption, or to add an option.
     """
-    from host import repair
     from host.membership import HostError
+    from host.recovery.survivor import surviving_host
+
+    from .lost_quorum import recover
 
     try:
-        recovered = repair.recover(Path(data_dir).absolute(), confirm)
+        with surviving_host(Path(data_dir).absolute(), confirm) as survivor:
+            return recover(survivor, last_copy, old_machines_are_off)
     except HostError as error:
         die(str(error), FAILED)
-    return Answer(
-        asdict(recovered),
-        f"{recovered.keys} keys at revision {recovered.revision} (before: {recovered.was}); "
-        f"the old state is in {recovered.aside}.  Start the host, then let others join.",
-    )

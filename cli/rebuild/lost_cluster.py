@@ -132,7 +132,7 @@ class LostCluster:
             self._listings[repository] = self._list_other(repository)
         if repository in self._unreadable:
             return SavedApplication(name, repository, None, "its repository cannot be read", may_have_backups=True)
-        snapshots = self._listings[repository]
+        snapshots = self.state.lineage(self.header.cluster).applied(self._listings[repository])
         try:
             backup = catalog.choose_for_application(snapshots, name, self.header.cluster)
         except ValueError as error:

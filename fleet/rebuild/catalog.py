@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
+from msgspec.structs import replace
+
 from kernel.backups import Snapshot
 
 from ..apps.backups import catalog as app_catalog
 from ..apps.backups.catalog import AppBackup
+from ..cluster.lineage import replaced_by
 
 #: Stands in the place of a volume's name.  No volume can have it.
 CLUSTER_STATE = ":cluster"
@@ -47,6 +50,9 @@ def choose(snapshots: Sequence[Snapshot], keys: Collection[str], wanted: str) ->
             "the recovery key opens no backup in this repository: it belongs to another cluster, or was saved before "
             "'argosy secret rotate'"
         )
+    # Lost machines that return after a recovery still have the keys, and go on backing up their outdated state.
+    replaced = {cluster for backup in readable for cluster in replaced_by(backup)}
+    readable = [backup for backup in readable if backup.cluster not in replaced] or readable
     latest = [backup for backup in backups if backup.cluster == readable[-1].cluster][-1]
     if latest != readable[-1]:
         raise ValueError(
@@ -59,10 +65,17 @@ def choose(snapshots: Sequence[Snapshot], keys: Collection[str], wanted: str) ->
 def choose_for_application(snapshots: Sequence[Snapshot], application: str, cluster: str) -> AppBackup:
     """Return the latest backup that this cluster made of an application; raises ``ValueError``.
 
-    The repository may be shared with a staging cluster, whose backups must not replace production's data.
+    The repository may be shared with a staging cluster, whose backups must not replace production's data.  Backups from
+    before a recovery count if they are marked as inherited, and those from after one take precedence.
     """
-    made = [
-        snapshot for snapshot in snapshots if snapshot.volume != app_catalog.MANIFEST or snapshot.cluster == cluster
+    series = app_catalog.series_of(application)
+    manifests = [one for one in snapshots if one.volume == app_catalog.MANIFEST and one.series == series]
+    successors = {one.id for one in manifests if cluster in replaced_by(one)}
+    chosen = successors or {one.id for one in manifests if one.cluster == cluster or one.is_inherited}
+    made = [  # They are all equal here, whichever cluster has listed them.
+        replace(one, is_own=False, is_inherited=False)
+        for one in snapshots
+        if one.volume != app_catalog.MANIFEST or one.id in chosen
     ]
     if not app_catalog.backups_of(made, application):
         has_others = bool(app_catalog.backups_of(snapshots, application))

@@ -16,6 +16,7 @@ from ..apps.backups import tasks
 from ..apps.clones.records import CLONES
 from ..apps.records import APPS, RELEASES, AppRecord, Contents, owner_of, release_key
 from ..apps.remembered import REMEMBERED, Remembered
+from ..cluster.lineage import LINEAGE, Lineage
 from ..files.records import ARCHIVES, PIECES, SECRET_VERSIONS, ArchiveRecord, Offer, version_in
 from ..images import names as image_names
 from ..images.records import IMAGES, ImageRecord
@@ -105,6 +106,10 @@ class SavedState:
     def storage(self) -> StorageCluster | None:
         """Return the record of the replicated storage, if there was any."""
         return next((StorageCluster.load(value) for key, value in self._scan(CLUSTER) if key == CLUSTER), None)
+
+    def lineage(self, cluster: str) -> Lineage:
+        """Return the recoveries that led to the cluster with this id."""
+        return next((Lineage.load(value).of(cluster) for _, value in self._scan(LINEAGE)), Lineage())
 
     def replicated_volumes(self) -> set[str]:
         """Return the names of the volumes that were replicated."""

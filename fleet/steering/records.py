@@ -36,7 +36,7 @@ _MOVE_S = 60.0
 _COMMAND_MARGIN_S = 15.0
 #: The problem of settings that another cluster has stored.
 UNCONFIRMED = (
-    "this cluster was restored from a snapshot, and leaves the floating address and the DNS records to the old one; "
+    "this cluster was restored or recovered, and leaves the floating address and the DNS records to the old one; "
     "if it replaces that cluster, run 'argosy ingress confirm'"
 )
 

@@ -57,9 +57,9 @@ def feared(status: StorageStatus, problems: Mapping[str, str]) -> StorageStatus:
     """A status that no survey has confirmed since machines were lost.  The next one takes long if they had monitors."""
     members = [replace(one, problem=problems.get(one.machine, one.problem)) for one in status.members]
     left = sum(one.is_up and one.problem != LOST for one in members)
-    if status.health in (Health.BLOCKED, Health.UNKNOWN) or not members or left >= COPIES_MIN:
+    if status.health in (Health.BLOCKED, Health.UNKNOWN) or not members or left >= status.copies_min:
         return status
-    reason = f"writes wait for {COPIES_MIN} current copies: {_problems(members)}"
+    reason = f"{_waiting_for(status.copies_min)}: {_problems(members)}"
     return replace(
         status, health=Health.BLOCKED, reason=reason, copies=min(left, status.copies), members=tuple(members)
     )
@@ -72,8 +72,11 @@ def status_of(cluster: StorageCluster, survey: Survey, problems: Mapping[str, st
     copies = current_copies(survey, [one.number for one in staying])
     percent = 100 * sum(group.is_clean for group in survey.groups) // max(1, len(survey.groups))
     fullest = max(members, key=lambda one: one.used / one.size, default=MemberStatus("", ""))
-    health, reason = _health(cluster, survey, members, percent == 100 and copies >= COPIES)
-    return StorageStatus(health, reason, copies, percent, fullest.size, fullest.used, members)
+    is_clean = percent == 100 and copies >= COPIES and survey.copies_min >= COPIES_MIN
+    health, reason = _health(cluster, survey, members, is_clean)
+    return StorageStatus(
+        health, reason, copies, percent, fullest.size, fullest.used, members, copies_min=survey.copies_min
+    )
 
 
 def _member_status(member: Member, survey: Survey, problem: str) -> MemberStatus:
@@ -89,6 +92,10 @@ def _member_status(member: Member, survey: Survey, problem: str) -> MemberStatus
     return MemberStatus(member.machine, member.name, disk.is_up, member.size, disk.used // step * step, problem)
 
 
+def _waiting_for(copies: int) -> str:
+    return "writes wait for a current copy" if copies == 1 else f"writes wait for {copies} current copies"
+
+
 def _problems(members: Collection[MemberStatus]) -> str:
     return "; ".join(f"{one.name}: {one.problem}" for one in members if one.problem)
 
@@ -101,13 +108,15 @@ def _health(
         return Health.BLOCKED, f"writes wait: {problems}"
     if not survey.groups or not all(group.is_active for group in survey.groups):
         cause = problems or "the machines are comparing their copies"
-        return Health.BLOCKED, f"writes wait for {COPIES_MIN} current copies: {cause}"
+        return Health.BLOCKED, f"{_waiting_for(survey.copies_min)}: {cause}"
     if problems:
         return Health.DEGRADED, problems
     if any(group.is_damaged for group in survey.groups):
         return Health.DEGRADED, "some copies are damaged"
     if len(members) < COPIES:
         remedy = "machine add --storage" if cluster.vacancies else "storage enable --machine MACHINE"
+        if len(members) == 1:
+            return Health.DEGRADED, f"there is only one copy; add two machines with 'argosy {remedy}'"
         return Health.DEGRADED, f"only {len(members)} machines keep copies; 'argosy {remedy}' adds one"
     if not is_clean:
         return Health.REPAIRING, "copies are being brought up to date"
@@ -120,6 +129,11 @@ def current_copies(survey: Survey, numbers: Collection[int]) -> int:
     return min((_intact(group, serving) for group in survey.groups), default=0)
 
 
+def can_raise_minimum(survey: Survey) -> bool:
+    """Return whether a storage that accepts writes with one copy has enough copies for the usual minimum again."""
+    return survey.copies_min < COPIES_MIN <= current_copies(survey, [disk.number for disk in survey.disks])
+
+
 def _intact(group: Group, disks: set[int]) -> int:
     """If Ceph does not say which copy is damaged, it may be any of these."""
     count = len(disks.intersection(group.current).difference(group.damaged))
@@ -129,8 +143,8 @@ def _intact(group: Group, disks: set[int]) -> int:
 def removal_refusal(cluster: StorageCluster, survey: Survey, machine: str) -> str:
     """Why the storage cannot do without a member; empty if it can."""
     others = [one for one in cluster.members if one.machine != machine and one.phase is not Phase.REMOVING]
-    if (copies := current_copies(survey, [one.number for one in others])) < COPIES_MIN:
-        return f"the other machines have {copies} of the {COPIES_MIN} current copies that must remain"
+    if (copies := current_copies(survey, [one.number for one in others])) < survey.copies_min:
+        return f"the other machines have {copies} of the {survey.copies_min} current copies that must remain"
     if 2 * sum(one.daemon in survey.quorum for one in others) <= len(survey.monitors):
         return "too few of the other machines' monitors run"
     return ""

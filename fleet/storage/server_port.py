@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
 from ..records import Record
-from .cluster import Member, StorageCluster
+from .cluster import COPIES_MIN, Member, StorageCluster
 from .daemons import Daemon
 from .status import StorageStatus
 
@@ -74,6 +74,7 @@ class Survey(Record, frozen=True):
     by: str = ""  # the id of the machine that has made the survey, and that does the housekeeping
     lacks_manager: bool = False
     failure: str = ""  # of the housekeeping
+    copies_min: int = COPIES_MIN  # that a write needs; 1 after a recovery from the last copy
 
 
 class StorageServers(Protocol):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 from ..records import Record
-from .cluster import STORAGE
+from .cluster import COPIES_MIN, STORAGE
 
 #: :class:`StorageStatus`, which the leader writes when it changes.  Without the key, nothing has been seen.
 STATUS = STORAGE + b"status"
@@ -55,6 +55,16 @@ class StorageStatus(Record, frozen=True):
     notices: tuple[Notice, ...] = ()
     ceph: int = 0  # the oldest major version that a new member may have; 0: not known
     has_aes256k: bool = False  # the type of its keys
+    copies_min: int = COPIES_MIN  # that a write needs
+
+    @property
+    def has_one_copy(self) -> bool:
+        """Whether the storage serves data that the loss of one more disk would destroy."""
+        return self.copies == 1 and self.health in (Health.DEGRADED, Health.REPAIRING)
+
+    def writes_without(self, machine: str) -> bool:
+        """Return whether writes go on although the disk of this member does not serve."""
+        return self.health is Health.DEGRADED and any(one.machine == machine and not one.is_up for one in self.members)
 
     @property
     def survives_a_loss(self) -> bool:

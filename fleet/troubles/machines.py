@@ -120,6 +120,14 @@ def _of_problem(machine: str, name: str, summary: str, reason: str, cannot_write
         summary, ("Fix the cause. If the problem persists, restart the host process", RESTART_HOST)
     )
     found = _trouble(id_of(kind, machine, summary), kind, name, f"{name}: {summary}", reason, remedy, fix)
+    if summary == ProblemCode.OLD_MACHINE_RUNNING:
+        return replace(
+            found,
+            summary=f"{name} has heard from a machine that was given up as lost",
+            remedy="Switch the old machines off, and keep them off the network",
+            fix="systemctl disable argosy && poweroff",
+            fix_on="each old machine",
+        )
     if summary in _BEYOND_REPAIR:
         return replace(found, remedy="Drain the machine, and repair it", fix=argosy("machine", "drain", name))
     is_urgent = cannot_write or kind is not Kind.CERTIFICATE

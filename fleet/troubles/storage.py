@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+
+from msgspec.structs import replace
 
 from ..sizes import format_size
 from ..storage import notices
+from ..storage.cluster import COPIES_MIN, Member
 from ..storage.ledger import Ledger
 from ..storage.status import Health, Notice, StorageStatus
 from .machines import NEARLY_FULL
@@ -60,11 +63,22 @@ _OF_NOTICE = {
 }
 
 
-def of_storage(cluster: str, ledger: Ledger, status: StorageStatus) -> Iterator[Trouble]:
-    """All troubles; none while the storage is being created or removed."""
+def of_storage(
+    cluster: str, ledger: Ledger, status: StorageStatus, is_known: Callable[[str], bool] = lambda _: True
+) -> Iterator[Trouble]:
+    """All troubles; none while the storage is being created or removed.
+
+    ``is_known`` says whether a machine id still belongs to the cluster.
+    """
     if ledger.cluster is None or not ledger.cluster.is_ready:
         return
-    if status.health in _OF_HEALTH:
+    left = [member for member in ledger.cluster.members if is_known(member.machine)]
+    gone = [member for member in ledger.cluster.members if member not in left]
+    if gone and len(left) < COPIES_MIN and status.health in (Health.BLOCKED, Health.UNKNOWN):
+        yield _stranded(cluster, left, gone)
+    elif status.has_one_copy:
+        yield _one_copy(cluster, status)
+    elif status.health in _OF_HEALTH:
         severity, state, remedy = _OF_HEALTH[status.health]
         yield Trouble(
             id=id_of(Kind.STORAGE, "writes" if severity is Severity.CRITICAL else "copies"),  # so both are notified
@@ -92,6 +106,43 @@ def of_storage(cluster: str, ledger: Ledger, status: StorageStatus) -> Iterator[
         )
     yield from of_notices(status.notices)
     yield from _full_volumes(ledger)
+
+
+def _stranded(cluster: str, left: list[Member], gone: list[Member]) -> Trouble:
+    """The members that the storage waits for cannot return, because the cluster rejects them."""
+    trouble = Trouble(
+        id=id_of(Kind.STORAGE, "writes"),
+        kind=Kind.STORAGE,
+        severity=Severity.CRITICAL,
+        subject=Subject.CLUSTER,
+        name=cluster,
+        summary="the replicated volumes stay unavailable",
+        reason=f"the storage needs machines that have left the cluster: {', '.join(member.name for member in gone)}",
+        remedy="Keep their disks, which may hold the last copy. Restore the backups on new machines",
+        fix=argosy("cluster", "rebuild", "REPOSITORY", "--recovery-key", "FILE"),
+        details=argosy("storage", "status"),
+    )
+    if not left:
+        return trouble
+    name = left[0].name
+    recover = argosy("cluster", "recover", "--data-dir", "/var/lib/argosy", "--confirm", name, "--last-copy")
+    remedy = f"Restore the backups on new machines with 'argosy cluster rebuild', or continue with the copy on {name}"
+    return replace(trouble, remedy=remedy, fix=f"systemctl stop argosy; {recover}; systemctl start argosy", fix_on=name)
+
+
+def _one_copy(cluster: str, status: StorageStatus) -> Trouble:
+    is_alone = len(status.members) == 1
+    return Trouble(
+        id=id_of(Kind.STORAGE, "one-copy"),
+        kind=Kind.STORAGE,
+        severity=Severity.CRITICAL,
+        subject=Subject.CLUSTER,
+        name=cluster,
+        summary="the replicated volumes have only one copy",
+        reason=f"their data is lost if the disk of {status.members[0].name} fails" if is_alone else status.reason,
+        remedy="Add two machines" if is_alone else "Keep all storage machines running until the storage is healthy",
+        fix=argosy("machine", "add", "--storage", "USER@HOST") if is_alone else argosy("storage", "status"),
+    )
 
 
 def of_notices(found: Iterable[Notice]) -> Iterator[Trouble]:

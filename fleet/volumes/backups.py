@@ -121,7 +121,7 @@ def without_password(text: str) -> str:
 
 def preferred(snapshots: Sequence[Snapshot]) -> list[Snapshot]:
     """Those among which the latest is chosen: if this cluster has made any, none that another cluster has made."""
-    has_own = any(one.is_own for one in snapshots)
+    has_own = any(one.is_own or one.is_inherited for one in snapshots)
     return [one for one in snapshots if not (has_own and one.is_foreign)]
 
 

@@ -17,6 +17,7 @@ from pathlib import Path
 from uuid import uuid4
 
 from fleet.apps.backups.catalog import MANIFEST
+from fleet.cluster.lineage import REPLACES_TAG, Lineage
 from fleet.volumes.backup_jobs import CLUSTER_TAG, DUMP_FILE, RUN_TAG
 from fleet.volumes.backup_notes import NOTE, Fact, fact_tags
 from fleet.volumes.backups import INCOMPLETE_TAG, STAGING_PREFIX, secrets_of
@@ -25,6 +26,7 @@ from kernel.ports import VolumeError
 
 from ..restic.listing import more_connections
 from ..restic.process import Check, Restic, Source, require_restic
+from ..storage.lineage import read_lineage
 from ..volumes.restic import LOCK_S, read_listing, read_snapshots, snapshot_ids
 
 __all__ = ["LOCK_S", "Check", "Source"]
@@ -67,10 +69,10 @@ def snapshots() -> list[Snapshot]:
     cluster = os.environ.get(CLUSTER_VARIABLE, "")
     result = driver.run(["snapshots", "--no-lock", "--json", *more_connections(driver)])
     if not result.errors:
-        return read_listing(result.output, cluster)
+        return _lineage().applied(read_listing(result.output, cluster))
     # restic may have left out snapshots whose cached copies are damaged.
     same = Repository(driver.address, dict(driver.environment))
-    return read_snapshots(same, snapshot_ids(same), cluster, _base())
+    return _lineage().applied(read_snapshots(same, snapshot_ids(same), cluster, _base()))
 
 
 def list_as_restore() -> None:
@@ -84,8 +86,13 @@ def list_as_restore() -> None:
 
 
 def cluster_tags() -> list[str]:
-    """The tag that marks a snapshot as this cluster's."""
-    return [CLUSTER_TAG + cluster] if (cluster := os.environ.get(CLUSTER_VARIABLE)) else []
+    """The tags that mark a snapshot as this cluster's, and name the clusters that it has replaced."""
+    own = [CLUSTER_TAG + cluster] if (cluster := os.environ.get(CLUSTER_VARIABLE)) else []
+    return own + [REPLACES_TAG + replaced for replaced in _lineage().replaced]
+
+
+def _lineage() -> Lineage:
+    return read_lineage(_base(), os.environ.get(CLUSTER_VARIABLE, ""))
 
 
 def time_option(moment: float) -> str:

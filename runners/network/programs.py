@@ -29,9 +29,10 @@ def missing_programs(*names: str) -> str:
     return f"{', '.join(missing)} {'is' if len(missing) == 1 else 'are'} not installed; run: apt-get install {packages}"
 
 
-def run_program(argv: Sequence[str], stdin: str = "") -> str:
+def run_program(argv: Sequence[str], stdin: str = "", seconds: float = 0.0) -> str:
     """Run a program and return its output; raises :class:`NetworkError` with the beginning of its complaint."""
     name = argv[0]
+    seconds = seconds or PROGRAM_S_MAX
     path = find_program(name)
     if not path:
         raise NetworkError(missing_programs(name))
@@ -43,12 +44,12 @@ def run_program(argv: Sequence[str], stdin: str = "") -> str:
             text=True,
             errors="replace",
             env={"LC_ALL": "C", "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},
-            timeout=PROGRAM_S_MAX,
+            timeout=seconds,
             check=False,
             start_new_session=True,  # wireguard-go must not get the signals of the host's terminal
         )
     except subprocess.TimeoutExpired:
-        raise NetworkError(f"{name} did not finish within {PROGRAM_S_MAX:g} s") from None
+        raise NetworkError(f"{name} did not finish within {seconds:g} s") from None
     except OSError as error:
         raise NetworkError(f"{name} could not be started: {error.strerror}") from None
     if done.returncode != 0:

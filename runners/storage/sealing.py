@@ -60,6 +60,14 @@ class SealedFile:
         self._is_sealing = False
         self._is_open = threading.Event()
 
+    @classmethod
+    def peek(cls, file: PrivateFile) -> bytes:
+        """Return the content of a sealed or plain file without converting it; raises :class:`SealError`."""
+        sealed = cls(file, file, is_wanted=False)
+        if (stored := file.read()).startswith(_SEALED):
+            sealed._unseal(stored)
+        return sealed.read()
+
     def open(self) -> None:
         """Get the key, and seal a plain file; blocks.
 

@@ -35,6 +35,7 @@ from ..backup.mirror import TREE
 from ..containers import engine_volumes, folders
 from ..containers.engine import Engine, EngineUnavailable, Refused
 from ..restic import layout
+from ..storage.lineage import read_lineage
 from . import host_paths, restic, traffic
 from .attributes import set_attributes
 from .duplicates import copy_folder
@@ -144,6 +145,7 @@ class MachineVolumes:
         """``base``: the host's directory; ``cluster``: the id of its cluster."""
         self._seen = seen
         self._base = base
+        self._cluster = cluster
         self._repositories = Repositories(base, cluster)
         self._engine = engine
         self._locator = VolumeLocator(engine, state_root)
@@ -277,7 +279,7 @@ class MachineVolumes:
     # -- backups --------------------------------------------------------------------------------
 
     def snapshots(self, repository: Repository, create: bool = False) -> list[Snapshot]:
-        return self._repositories.snapshots(repository, create)
+        return read_lineage(self._base, self._cluster).applied(self._repositories.snapshots(repository, create))
 
     def snapshot_ids(self, repository: Repository, create: bool = False) -> frozenset[str]:
         return restic.snapshot_ids(repository, create)

@@ -16,6 +16,7 @@ from kernel.findings import ComposeMount, Finding, Findings, Question, User
 
 from ..containers.engine import QUERY_S_MAX, Engine, Missing
 from ..containers.record import CLUSTER
+from ..storage.lineage import read_lineage
 from . import host_paths
 from .stamps import stamp_of
 
@@ -41,7 +42,7 @@ def search(engine: Engine, cluster: str, question: Question, base: Path | None =
     """What this machine has of what is asked for; raises the engine's errors.  ``base``: the host's directory."""
     volumes = engine.call(QUERY_S_MAX, lambda client: client.volumes())["Volumes"] or ()
     bound = {one["Name"]: _bound_folder(one.get("Options") or {}) for one in volumes}
-    mounts = list(_foreign_mounts(engine, cluster, bound))
+    mounts = list(_foreign_mounts(engine, read_lineage(base, cluster).ids(cluster), bound))
     of_projects = tuple(
         ComposeMount(
             one.labels[_PROJECT],
@@ -79,10 +80,10 @@ def _bound_folder(options: dict[str, str]) -> str:
     return options.get("device", "") if {"bind", "rbind"} & {*options.get("o", "").split(",")} else ""
 
 
-def _foreign_mounts(engine: Engine, cluster: str, bound: dict[str, str]) -> Iterator[_Mount]:
+def _foreign_mounts(engine: Engine, clusters: list[str], bound: dict[str, str]) -> Iterator[_Mount]:
     for container in engine.call(QUERY_S_MAX, lambda client: client.containers(all=True)):
         labels, name = container.get("Labels") or {}, min(container["Names"] or [container["Id"]], key=len).lstrip("/")
-        for mount in container.get("Mounts") or () if labels.get(CLUSTER) != cluster else ():
+        for mount in container.get("Mounts") or () if labels.get(CLUSTER) not in clusters else ():
             if mount["Type"] in ("volume", "bind"):
                 user = User(name, container["State"] not in _STOPPED, mount["RW"])
                 folder = mount["Source"] if mount["Type"] == "bind" else bound.get(mount.get("Name", ""))

@@ -34,9 +34,9 @@ from fleet.records import (
     StateRecord,
 )
 from fleet.storage import notices
-from fleet.storage.cluster import Phase, StorageCluster
+from fleet.storage.cluster import Member, Phase, StorageCluster
 from fleet.storage.ledger import Ledger
-from fleet.storage.status import Notice, StorageStatus
+from fleet.storage.status import Health, MemberStatus, Notice, StorageStatus
 from fleet.storage.volumes import ReplicatedVolume, VolumeUsage
 from fleet.troubles import (
     advice,
@@ -124,6 +124,13 @@ def everything() -> Iterator[Any]:
     yield units.refused(units.unplaced(Copy("a.service", "")), units.DRAINED)
     ledger = Ledger(StorageCluster("f", Phase.READY), {"db": ReplicatedVolume("v")}, usage={"v": VolumeUsage(10, 9)})
     yield from storage.of_storage("c", ledger, StorageStatus(size=10, used=9))
+    members = tuple(Member(name, name, "", number, 1) for number, name in enumerate(("m1", "m2", "m3")))
+    ledger = Ledger(StorageCluster("f", Phase.READY, members=members), {})
+    for known in ({"m1"}, set()):
+        yield from storage.of_storage("c", ledger, StorageStatus(), known.__contains__)
+    yield from storage.of_storage(
+        "c", ledger, StorageStatus(Health.DEGRADED, "why", 1, members=(MemberStatus("m1", "m1"),))
+    )
     kinds = (notices.CLOCK, notices.DAMAGE, notices.NO_MANAGER, notices.HOUSEKEEPING)
     yield from storage.of_notices(Notice(kind, "s0", "m1", NOW, "why") for kind in kinds)
     yield distributions.halted("c", RebootRound(failure="m1 has not returned"))

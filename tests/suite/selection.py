@@ -42,6 +42,7 @@ SHARERS = pytest.StashKey[list[str]]()
 _CEPH_LANES = {
     "tests/real/apps/test_projects.py": "Ceph 1",
     "tests/real/install/test_wordpress.py": "Ceph 1",
+    "tests/real/recovery/test_last_copy.py": "Ceph 1",
     "tests/real/storage/test_half_dead.py": "Ceph 1",
     "tests/real/storage/test_operations.py": "Ceph 1",
     "tests/real/storage/test_service.py": "Ceph 1",
@@ -49,6 +50,7 @@ _CEPH_LANES = {
     "tests/real/storage/test_volumes.py": "Ceph 1",
     "tests/real/apps/real_files/": "Ceph 2",
     "tests/real/stock/test_rented_server.py": "Ceph 2",
+    "tests/real/recovery/test_ceph.py": "Ceph 2",
     "tests/real/storage/": "Ceph 2",
 }
 

@@ -9,7 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from fleet.notify.heartbeat import troubles_of
-from fleet.records import LOCKS, MACHINES, UnitRecord, name_in
+from fleet.records import LOCKS, MACHINES, UnitRecord, key_of, name_in
 from fleet.scheduling.obstacles import Obstacle
 from fleet.storage.status import STATUS
 from fleet.troubles import distributions, machines, reclaimed, storage, units
@@ -120,7 +120,9 @@ class _Survey:
         if Kind.VOLUME_FULL in self._kinds:
             await self._check_reclaimed()
         ledger, seen = storage_ledger.of_items(fleet.items).ledger, status_of(fleet.items(STATUS).get(STATUS))
-        self._found += storage.of_storage(call.host.cluster, ledger, seen)
+        self._found += storage.of_storage(
+            call.host.cluster, ledger, seen, lambda machine: key_of(MACHINES, machine) in fleet.items(MACHINES)
+        )
         if (reboots := round_of(fleet.items(ROUND).get(ROUND))).failure:
             self._found.append(distributions.halted(call.host.cluster, reboots))
         if Kind.DISK_LOW in self._kinds:

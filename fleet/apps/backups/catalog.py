@@ -39,6 +39,12 @@ class AppBackup(Struct, frozen=True):
     missing: tuple[str, ...] = ()  # the volumes whose snapshots were deleted
     is_apart: bool = False  # its replicated volumes are known not to be of one moment
     failed_migration: int = 0  # it is *marked*: it was made in the window that this release had left open
+    is_inherited: bool = False  # this cluster made it before a recovery
+
+    @property
+    def is_from_here(self) -> bool:
+        """Whether this cluster made it, under its present id or an earlier one."""
+        return self.is_own or self.is_inherited
 
     @property
     def volumes(self) -> dict[str, Snapshot]:
@@ -106,6 +112,7 @@ def _backup(manifest: Snapshot, parts: Mapping[str, Snapshot]) -> AppBackup:
         omits_data=_OMITS_TAG in manifest.tags,
         cluster=manifest.cluster,
         is_own=manifest.is_own,
+        is_inherited=manifest.is_inherited,
         is_damaged=any(one.is_damaged for one in (manifest, *found) if not one.dump),  # a restore does not read dumps
         missing=tuple(key.partition("/")[2].rstrip("/") for key in keys if key not in parts),
         is_apart=_APART_TAG in manifest.tags,
@@ -131,8 +138,8 @@ def choose(snapshots: Sequence[Snapshot], application: str, wanted: str) -> AppB
         others = sorted({one.series.removeprefix(series_of("")) for one in snapshots if one.volume == MANIFEST})
         only = f", only of {', '.join(others[:10])}" if others else "; 'argosy volume restore' reads those of volumes"
         raise ValueError(f"the repository has no backup of the application {application}{only}")
-    if wanted == "latest" and any(one.is_own for one in backups):
-        backups = [one for one in backups if one.is_own or not one.cluster]
+    if wanted == "latest" and any(one.is_from_here for one in backups):
+        backups = [one for one in backups if one.is_from_here or not one.cluster]
     found = backups[-1:] if wanted == "latest" else [one for one in backups if one.id.startswith(wanted)]
     if len(found) != 1:
         raise ValueError(f"{'several backups begin with' if found else 'there is no backup'} {wanted}; {listing}")
@@ -156,11 +163,15 @@ def last_unmarked(backups: Sequence[AppBackup], marked: AppBackup) -> AppBackup 
 def about_origin(snapshots: Sequence[Snapshot], application: str, chosen: AppBackup) -> list[str]:
     """For whoever restores a backup: which cluster made it, and which others have backups of the application."""
     newest = {one.cluster: one for one in backups_of(snapshots, application) if one.cluster}
-    others = [one for cluster, one in newest.items() if cluster != chosen.cluster]
+    others = [
+        one
+        for cluster, one in newest.items()
+        if cluster != chosen.cluster and not (one.is_from_here and chosen.is_from_here)
+    ]
     return [
-        f"backup {chosen.id[:8]} was made by {origin(chosen.cluster, chosen.is_own)}",
+        f"backup {chosen.id[:8]} was made by {origin(chosen.cluster, chosen.is_from_here)}",
         *(
-            f"{origin(one.cluster, one.is_own)} has backed {application} up to this repository too; "
+            f"{origin(one.cluster, one.is_from_here)} has backed {application} up to this repository too; "
             f"its latest backup, {one.id[:8]}, is {'newer' if one.time > chosen.time else 'older'}"
             for one in sorted(others, key=lambda one: -one.time)[:3]
         ),

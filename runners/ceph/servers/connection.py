@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from typing import Self, TypeVar
 
 import msgspec
@@ -11,6 +12,7 @@ from fleet.storage.cluster import StorageCluster
 from kernel.errors import Failed
 from kernel.replicated import Connection, Kind, StorageError
 
+from ..clients.fences import Fences
 from ..helper import Helper
 
 T = TypeVar("T")
@@ -26,7 +28,9 @@ _TRIAL = "argosy-connection-check"
 class Ceph:
     """A helper process of its own: that of the volumes lacks the administrator's key."""
 
-    def __init__(self) -> None:
+    def __init__(self, monitor_s: float = 0.0) -> None:
+        """``monitor_s`` replaces :data:`MONITOR_S`."""
+        self._monitor_s = monitor_s
         self._helper = Helper()
 
     def connect(self, cluster: StorageCluster, user: str, key: str) -> Self:
@@ -41,7 +45,7 @@ class Ceph:
         helper, command = self._helper, {"prefix": prefix, **arguments}
         try:
             if to is None:
-                return helper.mon(command, MONITOR_S, stdin)
+                return helper.mon(command, self._monitor_s or MONITOR_S, stdin)
             return helper.osd(to, command, DISK_S) if isinstance(to, int) else helper.pg(to, command, DISK_S)
         except StorageError as error:
             raise Failed(f"ceph {prefix}: {error}") from None
@@ -52,6 +56,13 @@ class Ceph:
             return msgspec.convert(json.loads(self.run(prefix, to=to, stdin="", **arguments)), kind)
         except ValueError as error:
             raise Failed(f"ceph {prefix}: unexpected output: {error}") from None
+
+    def fence(self, clients: Sequence[str]) -> None:
+        """Make the storage refuse the clients with these addresses.  Raises :class:`Failed`."""
+        try:
+            Fences(self._helper).add(clients)
+        except StorageError as error:
+            raise Failed(f"ceph osd blocklist: {error}") from None
 
     def writes(self, osd: int) -> bool:
         """Whether an OSD writes one block to its own disk in time."""

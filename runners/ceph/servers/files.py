@@ -6,9 +6,10 @@ import json
 import os
 import shutil
 import uuid
+from collections.abc import Iterable
 from pathlib import Path
 
-from fleet.storage.cluster import Member, Phase
+from fleet.storage.cluster import Member, Phase, StorageCluster
 from fleet.storage.server_keys import AES256K, derive_key
 from fleet.storage.server_port import Setup
 from kernel.atomic_file import sync_directory, write_atomically
@@ -24,6 +25,11 @@ from .connection import Ceph
 _WITH_AES = ("--auth-allowed-ciphers=aes,aes256k", "--auth-service-cipher=aes", "--auth-preferred-cipher=aes")
 
 
+def servers_folder(data_directory: Path) -> Path:
+    """Return the directory in which a host keeps the files of its members."""
+    return data_directory.resolve() / "storage-servers"
+
+
 class MemberFiles:
     """Named after the storage and the member, so that no later one mistakes them for its own."""
 
@@ -32,16 +38,14 @@ class MemberFiles:
         self._uuid = str(uuid.uuid5(uuid.UUID(fsid), member.daemon))
         self._folder = root / f"{fsid}.{member.number}"
         self.config = self._folder / "ceph.conf"
+        self.keyring = self._folder / "keyring"
 
     def configure(self, setup: Setup) -> None:
         """Write the configuration and the keyring, unless they are current."""
         for folder in (RUN_DIRECTORY, self._folder.parent, self._folder):
             folder.mkdir(0o700, exist_ok=True)
         users = {**first_users(setup.cluster), f"osd.{self._member.number}": {}, f"mds.{self._member.daemon}": {}}
-        texts = {
-            self.config: config_text(setup, self._folder),
-            self._folder / "keyring": keyring_text(setup.seed, users),
-        }
+        texts = {self.config: config_text(setup, self._folder), self.keyring: keyring_text(setup.seed, users)}
         for path, text in texts.items():
             if not path.exists() or path.read_bytes() != text.encode():
                 write_atomically(path, text.encode(), mode=0o600, sync=True)
@@ -54,6 +58,15 @@ class MemberFiles:
         """Record that a daemon is complete; only then is it started."""
         write_atomically(self._folder / f"{daemon}.created", b"", sync=True)
         sync_directory(self._folder.parent)
+
+    def note_lost(self, members: Iterable[Member]) -> None:
+        """Record that this member continues without these others."""
+        for member in members:
+            write_atomically(self._folder / f"{member.daemon}.lost", b"", sync=True)
+
+    def lost_addresses(self, cluster: StorageCluster) -> list[str]:
+        """Return the addresses of those that the record still lists.  Afterwards, new machines may be given them."""
+        return [member.address for member in cluster.members if (self._folder / f"{member.daemon}.lost").exists()]
 
     def create_monitor(self, setup: Setup) -> None:
         """A later monitor is not in its own first map: it must join the others, and can never outvote them."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from fleet.network.records import BRIDGE
 from fleet.storage.cluster import MONITOR_PORT
 
@@ -18,12 +20,13 @@ class Firewall:
     def __init__(self) -> None:
         self._table = Table(TABLE)
 
-    def apply(self, address: str) -> None:
-        """Guard the servers at an address of the private network.
+    def apply(self, address: str, barred: Sequence[str] = ()) -> None:
+        """Guard the servers at an address of the private network, also against the ``barred`` machines.
 
         A machine has the first address of its subnet, which the network's own rules let no container use.
         """
         servers = f"ip daddr {address} tcp dport {{ {MONITOR_PORT}, {FIRST_PORT}-{LAST_PORT} }}"
+        bars = "".join(f"    {servers} ip saddr {machine} drop\n" for machine in barred)
         self._table.load(f"""\
 add table inet {TABLE}
 delete table inet {TABLE}
@@ -33,7 +36,7 @@ chain arrive {{
     {servers} iifname {{ "{BRIDGE}", "docker0" }} drop
     {servers} iifname "br-*" drop
     {servers} ip saddr & 0.0.0.255 != 0.0.0.1 drop
-}}
+{bars}}}
 }}
 """)
         ports = (MONITOR_PORT, f"{FIRST_PORT}:{LAST_PORT}")

@@ -16,6 +16,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from fleet.network.port import NetworkError
+from fleet.storage.cluster import COPIES_MIN
+from fleet.storage.judgement import can_raise_minimum
 from fleet.storage.server_port import Group, Setup, Survey
 from kernel.errors import Failed
 
@@ -24,6 +26,7 @@ from .. import releases
 from . import manager
 from .config import QUIET_MONITORS, TRIM_PAUSE
 from .connection import Ceph
+from .survey import OsdMap
 
 logger = logging.getLogger("argosy.storage")
 
@@ -98,7 +101,7 @@ class Housekeeper:
         """Do what is due.  Returns the survey, with what keeps the housekeeping from working."""
         damaged = [group.name for group in survey.groups if group.is_damaged]
         looks = [(disk.number, disk.is_up) for disk in survey.disks], damaged, survey.ceph, setup.is_settled
-        if looks != self._checked or time.monotonic() > self._checked_at + CHECK_S:
+        if looks != self._checked or can_raise_minimum(survey) or time.monotonic() > self._checked_at + CHECK_S:
             self._checked, self._checked_at = looks, time.monotonic()
             self._error = "; ".join(self._check(setup, ceph, config, survey))
             self._failing_since = min(self._failing_since, self._checked_at) if self._error else math.inf
@@ -114,6 +117,8 @@ class Housekeeper:
         except Failed as error:
             return [str(error)]
         steps, errors = [partial(_apply_settings, ceph), partial(_even_out, ceph, report.crushmap)], []
+        if can_raise_minimum(survey):
+            steps.append(partial(set_write_minimum, ceph, COPIES_MIN))
         if setup.is_settled:
             steps.append(partial(_raise_release, ceph, report, survey.ceph))
         for step in steps:
@@ -156,6 +161,13 @@ class Housekeeper:
             self._failure = str(error)
         else:
             self._failure = ""
+
+
+def set_write_minimum(ceph: Ceph, copies: int) -> None:
+    """Set the number of copies that a write needs, in all pools."""
+    for pool in ceph.read(OsdMap, "osd dump").pools:
+        if pool.min_size != copies:
+            ceph.run("osd pool set", pool=pool.pool_name, var="min_size", val=str(copies))
 
 
 def _apply_settings(ceph: Ceph) -> None:

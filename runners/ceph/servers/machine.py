@@ -30,7 +30,7 @@ from ..clients import requirements
 from . import devices, external, memory
 from .config import ADMINISTRATOR
 from .connection import Ceph
-from .files import MemberFiles
+from .files import MemberFiles, servers_folder
 from .firewall import Firewall
 from .housekeeping import Housekeeper
 from .survey import Surveyor
@@ -47,7 +47,7 @@ class Servers:
     """The servers of the host with the data directory ``folder``."""
 
     def __init__(self, folder: Path) -> None:
-        self._root = folder.resolve() / "storage-servers"
+        self._root = servers_folder(folder)
         self._firewall = Firewall()
         self._surveyor = Surveyor()
         self._housekeeper = Housekeeper()
@@ -114,13 +114,13 @@ class Servers:
                 self.close()  # or the command could arrive when the OSD runs again
                 raise
         elif daemon is Daemon.METADATA:
-            _fail_metadata_server(self._own(setup), setup.member)
+            fail_metadata_server(self._own(setup), setup.member)
 
     def report_loss(self, setup: Setup, lost: Member) -> None:
         """The OSD may only be cut off, so its read lease must run out."""
         self._own(setup).run("osd down", ids=[str(lost.number)])
         if lost.is_monitor:
-            _fail_metadata_server(self._own(setup), lost)
+            fail_metadata_server(self._own(setup), lost)
 
     def check_disk(self, setup: Setup, member: Member) -> bool:
         """Its heartbeats would still be answered while its disk stalls."""
@@ -136,7 +136,7 @@ class Servers:
         for member in cluster.members:
             if member.phase is Phase.REMOVING and not removal_refusal(cluster, survey, member.machine):
                 try:
-                    _forget(ceph, member)
+                    forget_member(ceph, member)
                 except Failed as error:  # its daemons are still stopping
                     logger.info("%s has not left the storage yet: %s", member.name, error)
         config = MemberFiles(self._root, cluster.fsid, setup.member).config
@@ -170,7 +170,7 @@ class Servers:
         with self._writing:
             if (setup.cluster.fsid, setup.member.number) in self._erased:
                 raise Failed("this machine has left the storage")
-            self._firewall.apply(setup.member.address)
+            self._firewall.apply(setup.member.address, files.lost_addresses(setup.cluster))
             files.configure(setup)
             for daemon in list(Daemon) if setup.member.is_monitor else [Daemon.DISK]:
                 self._code.lock(f"ceph-{daemon}")
@@ -197,7 +197,8 @@ def _bind_problem(address: str, port: int) -> str:
     return ""
 
 
-def _fail_metadata_server(ceph: Ceph, member: Member) -> None:
+def fail_metadata_server(ceph: Ceph, member: Member) -> None:
+    """Tell the monitors not to wait for a member's metadata server."""
     ceph.run("mds fail", role_or_gid=member.daemon, yes_i_really_mean_it=True)
 
 
@@ -211,8 +212,9 @@ def _create_pools(ceph: Ceph, cluster: StorageCluster) -> None:
     ceph.run("fs new", fs_name=cluster.file_system, metadata=metadata, data=data)
 
 
-def _forget(ceph: Ceph, member: Member) -> None:
-    _fail_metadata_server(ceph, member)
+def forget_member(ceph: Ceph, member: Member) -> None:
+    """Remove a member's daemons and their keys from the storage."""
+    fail_metadata_server(ceph, member)
     ceph.run("auth rm", entity=f"mds.{member.daemon}")
     ceph.run("osd down", ids=[str(member.number)])
     ceph.run("osd purge-actual", id=member.number, yes_i_really_mean_it=True)

@@ -8,6 +8,7 @@ from contextlib import suppress
 from msgspec import Struct
 from msgspec.structs import replace
 
+from fleet.storage.cluster import COPIES_MIN
 from fleet.storage.server_port import Disk, Group, Survey
 from kernel.errors import Failed
 
@@ -41,6 +42,8 @@ class _Osd(Struct):
 class _Pool(Struct):
     pool: int
     pg_num: int
+    pool_name: str = ""
+    min_size: int = COPIES_MIN
 
 
 class OsdMap(Struct):
@@ -113,6 +116,7 @@ class Surveyor:
             disks=disks,
             groups=tuple(_with_culprits(group, disks) for group in self._groups(ceph, osd_map)),
             ceph=quorum.monmap.min_mon_release,
+            copies_min=min((pool.min_size for pool in osd_map.pools), default=COPIES_MIN),
         )
 
     def _groups(self, ceph: Ceph, osd_map: OsdMap) -> tuple[Group, ...]:

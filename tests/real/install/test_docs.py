@@ -70,7 +70,7 @@ RUNBOOKS = [ROOT / "docs" / "guides" / name for name in ("machines.md", "recover
 TOUR = ROOT / "docs" / "start" / "tour.md"
 #: The page whose commands ``test_wordpress.py`` runs, on the machines of the demo.
 TUTORIAL = ROOT / "docs" / "start" / "tutorial.md"
-#: It needs Ceph: tests/real/storage runs its commands, and its test_service.py the scripts.
+#: It needs Ceph: tests/real/storage runs its commands, and tests/real/mounts/test_rescue.py the script.
 STORAGE = ROOT / "docs" / "guides" / "replicated-storage.md"
 #: Starts an engine at Docker's usual socket, with a stand-in for the image that the tutorial would download.
 ENGINE = """

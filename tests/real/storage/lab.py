@@ -24,7 +24,7 @@ from kernel.errors import Failed
 from kernel.replicated import Connection
 from runners.ceph import helper
 from runners.ceph.clients.volumes import CephVolumes
-from runners.ceph.servers import config, connection, files, housekeeping, machine, survey
+from runners.ceph.servers import config, connection, files, housekeeping, machine, standalone, survey
 from runners.network.programs import find_program, run_program
 
 from ...waiting import wait_until
@@ -33,6 +33,7 @@ from ..network.current_engine import unpacked
 GIB = 1 << 30
 _PACKAGES = ("ceph-mon", "ceph-osd", "ceph-mgr", "ceph-common", "python3-rados", "python3-rbd", "python3-cephfs")
 _PROGRAMS = ("ceph-mon", "ceph-osd", "ceph-mgr", "ceph-authtool", "monmaptool", "ceph", "rados", "python3")
+_OFFLINE_TOOLS = ("ceph-objectstore-tool", "ceph-monstore-tool", "osdmaptool")
 
 
 def ceph_of(suite: str) -> Path:
@@ -59,7 +60,7 @@ class Lab:
         """From now on, programs and bindings are those of a suite of Debian."""
         root, wrappers = ceph_of(suite), self.folder / suite
         wrappers.mkdir()
-        for name in _PROGRAMS:
+        for name in (*_PROGRAMS, *_OFFLINE_TOOLS):
             inside = f'mount --bind {root}/usr /usr && exec /usr/bin/{name} "$@"'
             (wrappers / name).write_text(f"""#!/bin/sh\nexec unshare --mount sh -c '{inside}' - "$@"\n""")
             (wrappers / name).chmod(0o755)
@@ -158,7 +159,7 @@ def laboratory(folder: Path, sizes: tuple[int, ...] = (2 * GIB,), more: str = ""
     ):
         assert holder.stdout.readline()
         patch.setattr(config, "_FIXED", fixed + more)
-        for module in (config, files):
+        for module in (config, files, standalone):
             patch.setattr(module, "RUN_DIRECTORY", Path(sockets))
         for name in ("MONITOR_S", "DISK_S"):
             patch.setattr(connection, name, 15.0)

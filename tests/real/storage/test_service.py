@@ -1,4 +1,4 @@
-"""Three members of unequal size age, fill up and get damaged.  The tests share them; the last loses two."""
+"""Three members of unequal size age, fill up and get damaged.  The tests share them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ import re
 import signal
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -17,7 +16,7 @@ from fleet.storage.status import Health
 from kernel.replicated import Stored
 from runners.ceph.servers import config, housekeeping
 
-from ..standalone_ceph import ROOT, install
+from ..standalone_ceph import install
 from .lab import GIB, Lab, laboratory
 
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(os.geteuid() != 0, reason="Ceph's servers need root")]
@@ -158,19 +157,3 @@ def test_a_damaged_disk_is_named_and_repaired(lab: Lab) -> None:
     assert judgement.current_copies(survey, [0, 1]) == 1
     lab.await_clean()
     assert lab.status().copies == 3
-
-
-def test_the_guide_gets_the_data_out_of_the_last_member(lab: Lab, tmp_path: Path) -> None:
-    port, volumes = lab.port(), [Stored("db-1", "block"), Stored("uploads-2", "shared")]
-    for volume in volumes:
-        port.create(volume, 32 * MIB)
-        port.attach(volume)
-        Path(port.mount(volume), "file").write_text(volume.name)
-        port.detach(volume)
-    lab.stop()
-    guide = (ROOT / "docs/guides/replicated-storage.md").read_text()
-    script = "".join(re.findall(r"```sh\n(set -eu\n.*?)```", guide, re.DOTALL))
-    apart = ["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]  # its daemons end with it
-    environment = os.environ | {"CEPH_CONF": str(lab.files[0].config)}
-    subprocess.run([*apart, "sh", "-c", script], cwd=tmp_path, env=environment, check=True, timeout=150)
-    assert [(tmp_path / "rescued" / one.name / "file").read_text() for one in volumes] == ["db-1", "uploads-2"]

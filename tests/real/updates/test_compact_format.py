@@ -12,7 +12,7 @@ from brain.keyspace import COMPACT, FORMAT, PLAIN_SAVED_MAX
 from brain.restore import replay
 from fleet.records import UNITS, Desired, UnitRecord, key_of
 from fleet.version import VERSION
-from host.repair import _ReadOnlyDisk
+from host.recovery.store import _ReadOnlyDisk
 
 from ...previous import FORMAT_0_2
 from ...waiting import wait_until

@@ -1,0 +1,133 @@
+"""The dialogue of ``argosy cluster recover``: what it has found, what the administrator confirms, and what is next."""
+
+from __future__ import annotations
+
+import sys
+import time
+from dataclasses import asdict
+
+import click
+
+from fleet.rebuild.records import CONFIRMATION
+from fleet.storage.staleness import LEFT_BEHIND
+from fleet.troubles.report import some
+from host.recovery.survivor import Survivor
+from kernel.errors import Failed
+from runners.ceph.servers.last_copy import LastCopy
+
+from ..output import show
+from ..output.show import Answer
+from ..session import FAILED, USAGE, die, warn
+
+_FROM_BACKUPS = "restore the backups on new machines, with 'argosy cluster rebuild' or 'argosy app restore'"
+_STAY_OFF = (
+    "the lost machines must stay off the network for good: if a majority of them returns, it has a quorum, and runs a "
+    "second copy of every application, with your providers' tokens"
+)
+
+
+def recover(survivor: Survivor, uses_last_copy: bool, is_confirmed: bool) -> Answer:
+    """Make all checks, and only then recover the store and the storage."""
+    survivor.require_loss(may_continue=uses_last_copy or is_confirmed)
+    copy = survivor.last_copy() if uses_last_copy else None
+    if copy is not None or is_confirmed:
+        for machine in survivor.require_silence():
+            warn(show.cell(f"a machine is on at {machine.address}; make sure that it is not the old {machine.name}"))
+    if copy is not None:
+        _examine(survivor, copy)
+        _confirm(is_confirmed)
+        survivor.require_silence()  # A machine may have finished booting in the meantime.
+        is_confirmed = True
+    else:
+        _warn_of_consequences(survivor, is_confirmed)
+    recovered = survivor.recover(is_confirmed)
+    lines = ["The store needs no further recovery.  Start the host."]
+    if recovered.aside:
+        lines = [
+            f"{recovered.keys} keys at revision {recovered.revision} (before: {recovered.was}); "
+            f"the old state is in {recovered.aside}.  Start the host, then let others join."
+        ]
+    saved = _recover_storage(copy) if copy is not None else ""
+    if saved:
+        lines.append(f"The storage's old monitor database is in {saved}.")
+        lines.append("The volumes now have only one copy: add two machines with 'argosy machine add --storage'.")
+    return Answer(asdict(recovered) | {"storage_aside": saved}, *lines)
+
+
+def _warn_of_consequences(survivor: Survivor, is_confirmed: bool) -> None:
+    if survivor.is_storage_stranded:
+        warn(
+            "the replicated volumes will stay unavailable. Either repeat this command with --last-copy, to continue "
+            f"with the copy on {survivor.name}, or {_FROM_BACKUPS}. Keep all data directories until then"
+        )
+    if is_confirmed:
+        warn(_STAY_OFF)
+    else:
+        warn(
+            "earlier backups will not expire, a provider's floating address and DNS records will not move, and no "
+            f"heartbeat will be sent, until you repeat this command with {CONFIRMATION}"
+        )
+
+
+def _examine(survivor: Survivor, copy: LastCopy) -> None:
+    """Show the findings, and exit if the copy cannot be used."""
+    contact = survivor.last_contact
+    warn(f"lost members of the storage: {', '.join(member.name for member in survivor.other_members)}")
+    warn(f"replicated volumes: {some(survivor.volumes) or 'none'}")
+    warn(f"last contact of {survivor.name} with the others: {_moment(contact) if contact else 'unknown'}")
+    _show_backups(survivor)
+    try:
+        problem = LEFT_BEHIND if survivor.was_left_behind else copy.examine(_show_progress)
+    except Failed as error:
+        die(f"nothing was changed, because the copy on {survivor.name} cannot be read: {error}", FAILED)
+    if problem:
+        die(
+            f"nothing was changed, because {survivor.name} has no usable copy: {problem}. Bring back another member "
+            f"of the storage, or {_FROM_BACKUPS}",
+            FAILED,
+        )
+    warn(
+        f"Ceph knows of no write that this copy lacks. But {survivor.name} cannot know whether the others went on "
+        "without it: any writes after its last contact are lost"
+    )
+
+
+def _show_backups(survivor: Survivor) -> None:
+    backups = survivor.backups()
+    for backup in backups.latest:
+        line = (
+            f"latest backup of {backup.subject}: {backup.snapshot[:8]} in {backup.repository}, {_moment(backup.time)}"
+        )
+        is_newer = 0 < survivor.last_contact < backup.time
+        warn(show.cell(f"{line}; it is NEWER than the last contact" if is_newer else line))
+    for repository, reason in backups.unreadable.items():
+        warn(show.cell(f"{repository} may have newer backups, but cannot be read: {reason}"))
+    if not backups.latest and not backups.unreadable:
+        warn(f"{survivor.name} knows of no backups")
+
+
+def _moment(moment: float) -> str:
+    return f"{show.stamp(moment)} ({show.age(max(0.0, time.time() - moment))} ago)"
+
+
+def _show_progress(done: int, total: int) -> None:
+    if sys.stderr.isatty():
+        click.echo(f"\rchecking the copy: {done} of {total} placement groups", err=True, nl=done == total)
+
+
+def _confirm(is_confirmed: bool) -> None:
+    warn(f"this cannot be undone, and {_STAY_OFF}")
+    if is_confirmed:
+        return
+    if not sys.stdin.isatty():
+        die(f"nothing was changed; to confirm that the lost machines are off for good, add {CONFIRMATION}", USAGE)
+    if not click.confirm("Are the lost machines off for good?", err=True):
+        die("nothing was changed", FAILED)
+
+
+def _recover_storage(copy: LastCopy) -> str:
+    warn("removing the lost members from the storage; if this is interrupted, repeat the command")
+    try:
+        return str(copy.recover())
+    except (Failed, OSError) as error:
+        die(f"the storage is not recovered yet: {error}. Fix the cause, and repeat this command", FAILED)

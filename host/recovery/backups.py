@@ -1,0 +1,72 @@
+"""Lists a cluster's latest backups with the secrets of a stopped host.  It only reads the repositories."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from brain.store import Store, prefix_end
+from fleet.apps.backups.catalog import MANIFEST, application_of
+from fleet.cluster.keyring import Keyring, SecretError
+from fleet.rebuild.catalog import CLUSTER_STATE
+from fleet.records import SECRETS, UNITS, UnitRecord, key_of
+from fleet.volumes import backups
+from kernel.backups import Snapshot
+from kernel.ports import VolumeError
+from runners.storage.sealing import SealedFile, SealError
+from runners.volumes import restic
+from transport.tls import PrivateFile
+
+from ..membership import keyring_path
+
+
+@dataclass(frozen=True, slots=True)
+class LatestBackup:
+    """The latest backup of an application, a volume or the cluster's state in one repository."""
+
+    subject: str
+    repository: str  # without credentials
+    snapshot: str
+    time: float
+
+
+@dataclass(frozen=True, slots=True)
+class Backups:
+    """What the repositories of a cluster hold."""
+
+    latest: list[LatestBackup] = field(default_factory=list)
+    unreadable: dict[str, str] = field(default_factory=dict)  # the reason for each repository
+
+
+def find_backups(folder: Path, store: Store, clusters: Collection[str]) -> Backups:
+    """Return the backups that were made under these ids.  A repository that fails must not prevent a recovery."""
+    units = (UnitRecord.load(item.value) for _, item in store.range(UNITS, prefix_end(UNITS)))
+    found = Backups()
+    for address in sorted({backups.repository_in(unit.content) for unit in units} - {""}):
+        shown = backups.without_password(address)
+        try:
+            snapshots = _list(folder, store, address)
+        except (VolumeError, SecretError, SealError, OSError, ValueError) as error:
+            found.unreadable[shown] = str(error)
+            continue
+        latest = {_subject(one): one for one in snapshots if one.is_complete and one.cluster in (*clusters, "")}
+        found.latest.extend(LatestBackup(name, shown, one.id, one.time) for name, one in sorted(latest.items()) if name)
+    return found
+
+
+def _list(folder: Path, store: Store, address: str) -> list[Snapshot]:
+    keyring = Keyring(SealedFile.peek(PrivateFile(keyring_path(folder))).decode())
+    secrets = {}
+    for name in backups.secrets_of(address):
+        if (item := store.live.get(key_of(SECRETS, name))) is None:
+            raise ValueError(f"the secret {name} is not set")
+        secrets[name] = keyring.decrypt(name, item.value)
+    return restic.snapshots(backups.read_only(backups.opened(address, secrets)), False)
+
+
+def _subject(snapshot: Snapshot) -> str:
+    """Say what a snapshot is a backup of.  The result is empty for the parts of an application's backup."""
+    if application := application_of(snapshot.series):
+        return f"application {application}" if snapshot.volume == MANIFEST else ""
+    return "the cluster's state" if snapshot.volume == CLUSTER_STATE else f"volume {snapshot.volume}"

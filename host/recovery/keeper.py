@@ -1,0 +1,91 @@
+"""Keeps a host's copy of the lineage current, and reports lost machines that are running again."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from pathlib import Path
+
+from actors.ingress.inheritance import inherit
+from actors.replica.messages import Propose, Query, Range
+from brain import commands
+from fleet.cluster.lineage import LINEAGE, Lineage
+from fleet.problem_codes import ProblemCode
+from fleet.troubles.report import some
+from kernel.actor import Ref
+from kernel.errors import Failed
+from kernel.problems import Problems
+from runners.storage.lineage import read_lineage, write_lineage
+
+from ..addresses import RETRY_S, ask
+
+logger = logging.getLogger("argosy.host")
+
+#: Seconds between two reads of the lineage in a recovered cluster.  It is also the longest pause after a failed read.
+SYNC_S = 20.0
+#: Seconds for which a lost machine is reported after its last attempt to connect.
+REPORT_S = 120.0
+
+
+class LineageKeeper:
+    """In a cluster that was never recovered, it reads one key and ends."""
+
+    def __init__(self, folder: Path, cluster: str, raft: Ref, problems: Problems) -> None:
+        self._folder = folder
+        self._cluster = cluster
+        self._raft = raft
+        self._problems = problems
+        self._lineage = read_lineage(folder, cluster)
+        self._lost = self._lineage.lost
+        self._heard_at: dict[str, float] = {}  # by the name of a lost machine
+
+    def saw_stranger(self, machine: str) -> None:
+        """Note a machine that has proved its identity, but has not completed the handshake."""
+        if machine in self._lost:
+            self._heard_at[self._lost[machine].name] = time.monotonic()
+            self._report()
+
+    async def run(self) -> None:
+        """Synchronize the file and the store until the task is cancelled."""
+        pause = RETRY_S
+        while True:
+            try:
+                await self._synchronize()
+            except Exception as error:  # There is no quorum yet, or the disk is full.
+                logger.debug("the cluster's lineage was not synchronized: %s", error)
+                pause = min(2 * pause, SYNC_S)
+            else:
+                if not self._lineage.recoveries:
+                    return
+                pause = SYNC_S
+            self._report()
+            await asyncio.sleep(pause)
+
+    async def _synchronize(self) -> None:
+        """The file is ahead of the store only on the machine where an administrator has just confirmed the recovery."""
+        _, items = await ask(self._raft, Range(LINEAGE, linearizable=True))
+        stored = Lineage.load(items[0][1].value).of(self._cluster) if items else Lineage()
+        if len(self._lineage.replaced) > len(stored.replaced):
+            await self._publish_confirmation()
+        elif stored.recoveries and stored != self._lineage:
+            await asyncio.to_thread(write_lineage, self._folder, stored)
+            self._lineage = stored
+            self._lost = stored.lost
+
+    async def _publish_confirmation(self) -> None:
+        lineage = self._lineage
+        guards, steps = await ask(self._raft, Query(lambda store: inherit(store, lineage.replaced, self._cluster)))
+        result = await ask(self._raft, Propose(commands.txn(guards, [*steps, commands.put(LINEAGE, lineage.dump())])))
+        if not result["succeeded"]:
+            raise Failed("the ingress was changed at the same time")
+
+    def _report(self) -> None:
+        names = sorted(name for name, heard_at in self._heard_at.items() if time.monotonic() < heard_at + REPORT_S)
+        problem = ""
+        if names:
+            problem = (
+                f"{ProblemCode.OLD_MACHINE_RUNNING}: {some(names)} tried to connect as part of the cluster from before "
+                "'argosy cluster recover', and may be running a second copy of the applications"
+            )
+        self._problems.report("old-machines", problem)

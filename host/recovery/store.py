@@ -1,0 +1,168 @@
+"""Reads the store of a stopped host, and founds a new cluster with it."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import time
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from actors.replica.messages import ForwardedChange
+from brain import commands
+from brain.journal import Journal
+from brain.protocol import EXTERNAL, Config
+from brain.restore import refound, replay
+from brain.store import Store, prefix_end
+from brain.wal import DamagedLogError
+from fleet.records import AGENTS, ALIVE, LOCKS, MACHINES, ORDERS, PLACES, REBALANCE, STATES, UPDATES, key_of, name_in
+from kernel.atomic_file import sync_directory
+from transport import tls
+from transport.client import Client, ClientTimeout, Credentials, UnreachableError
+from transport.errors import RemoteError
+
+from ..membership import HostError, Membership
+
+#: Seconds that another member has to answer.
+STEP_S = 3.0
+
+
+@dataclass(frozen=True, slots=True)
+class Recovered:
+    """The new cluster of one host, after the old one lost its majority."""
+
+    revision: int
+    was: int  # the last revision of the old cluster that this host knew
+    keys: int
+    aside: str  # where the old state is
+
+
+class _ReadOnlyDisk:
+    """The disk port over a folder, for reading only."""
+
+    full = ""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+
+    def list(self) -> list[str]:
+        """Names, sorted."""
+        return sorted(path.name for path in self._folder.iterdir())
+
+    def read(self, name: str) -> bytes:
+        """The whole file."""
+        return (self._folder / name).read_bytes()
+
+    def submit(self, operations: Any, done: Any) -> None:
+        """Nothing is written."""
+
+
+def set_aside(folder: Path, replacement: Path | None = None) -> Path:
+    """Rename the old state, and put a replacement or an empty directory in its place; nothing is deleted."""
+    aside = folder.with_name(f"raft.{time.strftime('%Y%m%dT%H%M%S')}")
+    os.replace(folder, aside)
+    if replacement is None:
+        folder.mkdir(mode=0o700)
+    else:
+        os.replace(replacement, folder)
+    sync_directory(folder.parent)
+    return aside
+
+
+def as_machine(folder: Path, membership: Membership, endpoints: list[str]) -> Client:
+    """Return a client that connects with this host's identity."""
+    identity = folder / "identity"
+    files = Credentials()
+    if membership.secure:
+        files = Credentials(identity / "ca.crt", identity / "host.crt", identity / "host.key")
+    return Client(endpoints, files, machine=(membership.cluster, membership.machine))
+
+
+def read_state(folder: Path, membership: Membership) -> tuple[Store, Config]:
+    """Return the store and the members that a stopped host knew last; raises :class:`HostError`."""
+    try:
+        if not (folder / "raft").exists() and (folder / "raft.new").exists():  # interrupted between two renames
+            os.replace(folder / "raft.new", folder / "raft")
+        store, config = replay(Journal(_ReadOnlyDisk(folder / "raft")).open())
+    except (DamagedLogError, OSError) as error:
+        raise HostError(f"the state cannot be read: {error}") from None
+    if membership.machine not in dict(config.info):
+        raise HostError("this host is not a member in its own log")
+    return store, config
+
+
+def start_over(
+    folder: Path, membership: Membership, store: Store, info: tuple[str, str, str], cluster: str
+) -> Recovered:
+    """Found a cluster of this host alone.  The old state stays in place until the new one is on the disk."""
+    last_revision = store.revision
+    forget_machines(store, membership.machine)
+    name, data = refound(store, membership.machine, info)
+    fresh = folder / "raft.new"
+    try:
+        shutil.rmtree(fresh, ignore_errors=True)
+        fresh.mkdir(mode=0o700)
+        tls.write_private(fresh / name, data)
+        sync_directory(fresh)
+        membership.cluster = cluster  # members of the old cluster that return are refused
+        membership.seeds, membership.wants_vote = {}, False
+        membership.save(folder)
+        aside = set_aside(folder / "raft", fresh)
+    except OSError as error:
+        raise HostError(f"{error.filename}: {error.strerror}") from None
+    return Recovered(store.revision, last_revision, len(store.live), str(aside))
+
+
+def recovery_refusal(folder: Path, membership: Membership, config: Config) -> str:
+    """Return why the cluster may still be able to operate, or an empty string."""
+    info = dict(config.info)
+    others = sorted(config.hosts - {membership.machine})
+    alive = [host for host in others if _is_reachable(folder, membership, info[host][1])]
+    names = ", ".join(info[host][0] for host in alive)
+    if EXTERNAL in config.voters:
+        if alive:
+            return f"{names} can be reached, and with etcd one host is enough to continue; stop all hosts first"
+    elif config.voters == {membership.machine}:
+        return "this host is the only voter, so it has a quorum by itself; start the host"
+    elif len(alive) + 1 > len(config.voters) // 2:
+        return f"{names} can be reached: with this host that is a majority, so nothing is lost; start the host"
+    return ""
+
+
+def _is_reachable(folder: Path, membership: Membership, address: str) -> bool:
+    client = as_machine(folder, membership, [address])
+    try:
+        client.ask(ForwardedChange("none", membership.machine, ["", "", ""]), STEP_S, "raft")
+    except (UnreachableError, ClientTimeout):
+        return False
+    except RemoteError:
+        return True
+    finally:
+        client.close()
+    return True
+
+
+def forget_machines(store: Store, kept: str) -> None:
+    """Remove all machines except ``kept`` from the state of a cluster that starts over with one host.
+
+    The others belong to no cluster now, and join as new machines.  Were they still known, they would count as
+    lost at once, and the scheduler would move nothing.
+    """
+    now_ms = store.log_time_ms
+    names = {}
+    for key, item in store.range(MACHINES, prefix_end(MACHINES)):
+        names[name_in(MACHINES, key)] = json.loads(item.value)["name"]
+    groups = [name_in(LOCKS, key) for key, _ in store.range(LOCKS, prefix_end(LOCKS))]
+    for machine, name in names.items():
+        if machine != kept:
+            for group in groups:
+                store.apply(now_ms, commands.lock_forget(group, name))
+    leases = {item.lease for key, item in store.range(ALIVE, prefix_end(ALIVE)) if key != key_of(ALIVE, kept)}
+    store.apply(now_ms, commands.lease_revoke(sorted(leases - {0})))  # with states, and announcements of services
+    for prefix in (MACHINES, ALIVE, AGENTS, ORDERS, UPDATES, PLACES, STATES):
+        for key, _ in store.range(prefix, prefix_end(prefix)):
+            if key[len(prefix) :].decode().partition("/")[0] != kept:
+                store.apply(now_ms, commands.delete(key))
+    store.apply(now_ms, commands.delete(REBALANCE))

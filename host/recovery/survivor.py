@@ -1,0 +1,170 @@
+"""The stopped host from which a cluster is recovered (docs/decisions/151-recovery.md).
+
+The store is recovered before the storage, so that the lost machines are rejected by the time Ceph is changed.  A second
+run finds the first part done, and continues with the rest.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+from actors.storage.access import cluster_of, status_of
+from brain import commands
+from brain.store import prefix_end
+from fleet.cluster.lineage import LINEAGE, MACHINES_MAX, Lineage, LostMachine, Recovery
+from fleet.records import MACHINES, MachineRecord, name_in
+from fleet.storage.cluster import CLUSTER, Member, StorageCluster
+from fleet.storage.status import STATUS
+from fleet.storage.volumes import CLIENTS, REPLICATED, Clients, ReplicatedVolume
+from runners.ceph.servers.last_copy import LastCopy
+from runners.storage.lineage import read_lineage, write_lineage
+from transport import tls
+
+from ..membership import HostError, Membership, lock_directory
+from . import probes
+from .backups import Backups, find_backups
+from .store import Recovered, read_state, recovery_refusal, start_over
+
+
+@contextmanager
+def surviving_host(folder: Path, name: str) -> Iterator[Survivor]:
+    """Lock and read a data directory, whose host must have this name; raises :class:`HostError`."""
+    lock = lock_directory(folder)
+    try:
+        yield Survivor(folder, name)
+    except OSError as error:
+        raise HostError(f"{error.filename or folder}: {error.strerror or error}") from None
+    finally:
+        os.close(lock)
+
+
+class Survivor:
+    """What a stopped host knows of its cluster.  Only :meth:`recover` changes that."""
+
+    def __init__(self, folder: Path, name: str) -> None:
+        membership = Membership.load(folder)
+        if membership is None:
+            raise HostError(f"{folder} belongs to no cluster; --data-dir is the directory of a host that is stopped")
+        self.name = name
+        self._folder = folder
+        self._membership = membership
+        self._store, config = read_state(folder, membership)
+        self._info = dict(config.info)[membership.machine]
+        if name != self._info[0]:
+            raise HostError(f"--confirm must be the name of this host, {self._info[0]}, not {name!r}")
+        #: Why the store needs no recovery.  It is empty if the quorum is lost.
+        self._refusal = recovery_refusal(folder, membership, config)
+        self._others = {machine: LostMachine(machine, info[0], info[1]) for machine, info in config.info}
+        for machine, value in self._scan(MACHINES):
+            record = MachineRecord.load(value)
+            self._others.setdefault(machine, LostMachine(machine, record.name, record.address))
+        del self._others[membership.machine]
+        self._lineage = self._next_lineage()
+        self._storage = cluster_of(self._store.live.get(CLUSTER)) or StorageCluster("")
+
+    def _scan(self, prefix: bytes) -> Iterator[tuple[str, bytes]]:
+        return ((name_in(prefix, key), item.value) for key, item in self._store.range(prefix, prefix_end(prefix)))
+
+    def _next_lineage(self) -> Lineage:
+        lineage = read_lineage(self._folder, self._membership.cluster)
+        if self._refusal:
+            return lineage
+        lease = self._folder / "lease"  # It is written whenever a majority renews the machine's lease.
+        recovery = Recovery(
+            old_cluster=self._membership.cluster,
+            new_cluster=secrets.token_hex(16),
+            survivor=self._membership.machine,
+            time=time.time(),
+            last_contact=max(lease.stat().st_mtime if lease.exists() else 0.0, self._store.log_time_ms / 1000),
+            lost=tuple(self._others.values())[:MACHINES_MAX],
+            was_left_behind=status_of(self._store.live.get(STATUS)).writes_without(self._membership.machine),
+        )
+        return Lineage((*lineage.recoveries, recovery))
+
+    @property
+    def other_members(self) -> list[Member]:
+        """The other machines that have kept copies of the replicated volumes."""
+        return [member for member in self._storage.members if member.machine != self._membership.machine]
+
+    @property
+    def is_storage_stranded(self) -> bool:
+        """Whether the storage has other members, of which none is in the recovered cluster."""
+        staying = self._others if self._refusal else {}
+        return bool(self.other_members) and not any(member.machine in staying for member in self.other_members)
+
+    @property
+    def volumes(self) -> list[str]:
+        """The names of the replicated volumes."""
+        return [name for name, value in self._scan(REPLICATED) if ReplicatedVolume.load(value).is_active]
+
+    @property
+    def last_contact(self) -> float:
+        """When this machine last reached the other members of the storage; 0 if that is not known."""
+        return loss.last_contact if (loss := self._loss_of_members()) else 0.0
+
+    @property
+    def was_left_behind(self) -> bool:
+        """Whether the store says that the storage went on without this copy.
+
+        If only the private network was cut, the host has stayed in contact, and its own Ceph knows nothing of that.
+        """
+        return (loss := self._loss_of_members()) is not None and loss.was_left_behind
+
+    def _loss_of_members(self) -> Recovery | None:
+        members = {member.machine for member in self.other_members}
+        return next((one for one in self._lineage.recoveries if any(lost.id in members for lost in one.lost)), None)
+
+    def backups(self) -> Backups:
+        """List the repositories, which may know of writes that this machine has missed."""
+        return find_backups(self._folder, self._store, self._lineage.ids(self._membership.cluster))
+
+    def require_loss(self, may_continue: bool = False) -> None:
+        """Raise :class:`HostError` unless the quorum is lost, or an earlier recovery may be continued."""
+        if self._refusal and not (may_continue and (self._lineage.recoveries or self.is_storage_stranded)):
+            raise HostError(self._refusal)
+
+    def require_silence(self) -> list[LostMachine]:
+        """Raise :class:`HostError` if a lost machine answers.  Return those at whose address something else does."""
+        context = tls.client_context(self._folder / "identity") if self._membership.secure else None
+        found = probes.probe_hosts(self._lineage.lost.values(), context)
+        running = {machine.name for machine, presence in found.items() if presence is probes.Presence.HOST}
+        if self.is_storage_stranded and (own := self._storage.member(self._membership.machine)):
+            running |= probes.serving_members(own, self.other_members)
+        if running:
+            raise HostError(
+                f"nothing was changed, because these machines still answer: {', '.join(sorted(running))}. "
+                "Start Argosy on them if they can be repaired, or else switch them off"
+            )
+        return [machine for machine, presence in found.items() if presence is probes.Presence.UNKNOWN]
+
+    def last_copy(self) -> LastCopy | None:
+        """Return this machine's copy of the volumes, or None if the storage already consists of it alone."""
+        if not self._storage.members or not self._storage.is_ready:
+            raise HostError("--last-copy: this cluster's machines serve no replicated storage; leave the option out")
+        if not self.other_members:
+            return None
+        if not self.is_storage_stranded:
+            names = ", ".join(member.name for member in self.other_members if member.machine in self._others)
+            raise HostError(f"--last-copy: the cluster has a quorum, and further copies on {names}; start the host")
+        machine = self._membership.machine
+        clients = (client for _, value in self._scan(CLIENTS) for client in Clients.load(value).entries)
+        return LastCopy(
+            self._folder, self._storage, machine, [one.address for one in clients if one.machine != machine]
+        )
+
+    def recover(self, is_confirmed: bool) -> Recovered:
+        """Found a cluster of this host alone, if necessary.  The host publishes a confirmation at its start."""
+        store = self._store
+        revision = store.revision
+        write_lineage(self._folder, self._lineage.confirmed() if is_confirmed else self._lineage)
+        if self._refusal:
+            return Recovered(revision, revision, len(store.live), "")
+        store.apply(store.log_time_ms, commands.put(LINEAGE, self._lineage.dump()))
+        cluster = self._lineage.recoveries[-1].new_cluster
+        return replace(start_over(self._folder, self._membership, store, self._info, cluster), was=revision)

@@ -1,0 +1,136 @@
+"""``cluster recover`` on a data directory: what it refuses, and that it can be repeated after a crash at any step."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+from click.testing import CliRunner
+
+from actors.stored_units import new_record
+from brain import commands, snapshot
+from brain.protocol import Config
+from brain.restore import founding_meta
+from brain.store import Store
+from cli.commands.recovery import cluster_recover
+from fleet.rebuild.records import CONFIRMATION
+from fleet.records import UNITS, key_of
+from fleet.storage.cluster import CLUSTER, Member, Phase, StorageCluster
+from fleet.storage.staleness import LEFT_BEHIND
+from fleet.storage.status import STATUS, Health, MemberStatus, StorageStatus
+from host.membership import Membership
+from host.recovery import probes
+from host.recovery.store import read_state
+from runners.ceph.servers.last_copy import LastCopy
+from runners.storage.lineage import read_lineage
+
+
+@pytest.fixture
+def other() -> Iterator[socket.socket]:
+    """The port of the lost machines, on which nothing listens."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield reserved
+
+
+@pytest.fixture
+def folder(tmp_path: Path, other: socket.socket, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The directory of m1, which is one of three voters and members of the storage."""
+    names = ("m1", "m2", "m3")
+    members = tuple(Member(name, name, "", number, 1) for number, name in enumerate(names))
+    store = Store()
+    store.apply(0, commands.put(CLUSTER, StorageCluster("0" * 32, Phase.READY, members=members).dump()))
+    backup = new_record("[Service]\nEnvironment=RESTIC_REPOSITORY=/backups\n")
+    store.apply(0, commands.put(key_of(UNITS, "backup.service"), backup.dump()))
+    info = tuple((name, (name, f"127.0.0.1:{other.getsockname()[1]}", "")) for name in names)
+    meta = founding_meta(Config(frozenset(names), info=info))
+    (tmp_path / "raft").mkdir()
+    (tmp_path / "raft" / snapshot.file_name(meta.index)).write_bytes(snapshot.dump(meta, store))
+    Membership("m1", "old", secure=False).save(tmp_path)
+    monkeypatch.setattr("host.recovery.store._is_reachable", Mock(return_value=False))
+    monkeypatch.setattr(probes, "serving_members", Mock(return_value=set()))
+    return tmp_path
+
+
+def recover(folder: Path, *options: str, status: int = 0) -> str:
+    result = CliRunner().invoke(
+        cluster_recover, [f"--data-dir={folder}", "--confirm=m1", *options], catch_exceptions=False
+    )
+    assert result.exit_code == status, result.output
+    return result.output
+
+
+def refused(folder: Path, *options: str, status: int = 1) -> str:
+    output = recover(folder, *options, status=status)
+    assert Membership.load(folder).cluster == "old"
+    assert {path.name for path in folder.iterdir()} == {"host.json", "lock", "raft"}
+    return output
+
+
+def test_nothing_changes_while_a_lost_machine_answers(folder: Path, other: socket.socket) -> None:
+    probes.serving_members.return_value = {"m3"}
+    assert "still answer: m3." in refused(folder, "--last-copy", CONFIRMATION)
+    other.listen()
+    assert "still answer: m2, m3." in refused(folder, CONFIRMATION)
+
+
+def test_an_unusable_copy_changes_nothing_and_the_backups_are_named(folder: Path) -> None:
+    output = refused(folder, "--last-copy", CONFIRMATION)
+    assert "m1 has no usable copy: it is missing" in output and "cluster rebuild" in output
+    assert "/backups may have newer backups, but cannot be read" in output
+
+
+def test_a_copy_whose_ceph_alone_was_cut_off_is_refused_also_after_the_quorum_is_recovered(folder: Path) -> None:
+    def store_status(status: StorageStatus) -> None:
+        (file,) = (folder / "raft").iterdir()
+        meta, store = snapshot.load(str(file), file.read_bytes())
+        store.apply(0, commands.put(STATUS, status.dump()))
+        file.write_bytes(snapshot.dump(meta, store))
+
+    store_status(StorageStatus(Health.DEGRADED, members=(MemberStatus("m1", "m1", is_up=False),)))
+    assert LEFT_BEHIND in refused(folder, "--last-copy", CONFIRMATION)
+    recover(folder)
+    store_status(StorageStatus())
+    assert LEFT_BEHIND in recover(folder, "--last-copy", CONFIRMATION, status=1)
+
+
+def test_the_last_copy_needs_the_confirmation(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(LastCopy, "examine", Mock(return_value=""))
+    output = refused(folder, "--last-copy", status=2)
+    assert all(text in output for text in ("last contact", "cannot be undone", "providers' tokens", CONFIRMATION))
+
+
+def test_a_later_confirmation_keeps_the_new_id(folder: Path) -> None:
+    assert "volumes will stay unavailable" in recover(folder)
+    cluster = Membership.load(folder).cluster
+    assert read_lineage(folder, cluster).replaced == []
+    assert "only voter" in recover(folder, status=1)
+    recover(folder, CONFIRMATION)
+    assert Membership.load(folder).cluster == cluster != "old"
+    assert read_lineage(folder, cluster).replaced == ["old"]
+
+
+@pytest.mark.parametrize("renames", range(5))
+def test_a_crash_at_any_rename_is_repaired_by_a_second_run(folder: Path, renames: int) -> None:
+    replace = os.replace
+    left = iter(range(renames))
+
+    def crashing(*paths: Path) -> None:
+        if next(left, None) is None:
+            raise KeyboardInterrupt
+        replace(*paths)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "replace", crashing)
+        recover(folder, CONFIRMATION, status=1)
+    recover(folder, CONFIRMATION)
+    membership = Membership.load(folder)
+    store, config = read_state(folder, membership)
+    assert config.voters == {"m1"} and CLUSTER in store.live
+    lineage = read_lineage(folder, membership.cluster)
+    assert lineage.first_cluster("m1", membership.cluster) == "old" != membership.cluster
+    assert "old" in lineage.replaced

@@ -1,0 +1,1 @@
+"""The recovery guide, followed on clusters that run an application."""

@@ -1,0 +1,57 @@
+"""The floating address and the DNS records of a cluster whose id has changed in a recovery."""
+
+from __future__ import annotations
+
+import pytest
+
+from actors.host_actors import Environment
+from actors.ingress.inheritance import inherit
+from actors.replica.messages import Propose
+from brain import commands
+from brain.store import Store
+from fleet.ingress.records import CONFIG, IngressConfig
+from fleet.notify.heartbeat import HEARTBEAT, Heartbeat
+from fleet.steering.records import ELECTION, Election
+from kernel.sim import Faults, World
+
+from .. import fleet as simulated
+from .cloud import TOKEN, Rented
+
+
+@pytest.fixture
+def pair(monkeypatch):
+    with World(1, Faults()) as world:
+        yield Rented(world, monkeypatch, 1, 1)
+
+
+def test_the_heartbeat_and_the_dns_challenges_are_passed_on_too():
+    store = Store()
+    store.apply(0, commands.put(HEARTBEAT, Heartbeat("old").dump()))
+    store.apply(0, commands.put(CONFIG, IngressConfig(acme_dns_cluster="old").dump()))
+    assert inherit(store, ["another"], "new") == ([], [])
+    store.apply(0, commands.txn(*inherit(store, ["old"], "new")))
+    assert Heartbeat.load(store.live[HEARTBEAT].value).cluster == "new"
+    assert IngressConfig.load(store.live[CONFIG].value).acme_dns_cluster == "new"
+
+
+@pytest.mark.parametrize(("before", "after"), [("a1", "m1"), ("outsider", "outsider")])
+def test_the_confirmation_takes_them_from_a_lost_machine_but_not_from_a_stranger(pair, monkeypatch, before, after):
+    pair.enable()
+    pair.ask("ingress.dns.enable", names=["a.test"], zones=["test"], provider="rfc2136", credentials=TOKEN)
+    pair.wait(lambda: len(pair.cloud.records["a.test"]) == 2)
+    monkeypatch.setattr(simulated, "Environment", lambda _, *rest: Environment("recovered", *rest))
+    for name in ("m1", "a1"):
+        pair.machine(name).crash()
+    pair.cloud.holder = before
+    pair.machine("m1").start()
+    pair.world.run(60)
+    pair.ask("machine.remove", machine="a1")
+    assert (pair.cloud.holder, len(pair.cloud.records["a.test"])) == (before, 2)
+
+    raft = pair.machine("m1").host.raft
+    store = raft.view.store
+    assert inherit(store, ["another"], "recovered") == ([], [])
+    old = Election.load(store.live[ELECTION].value).cluster
+    raft.ask(Propose(commands.txn(*inherit(store, [old], "recovered"))), block=False)
+    pair.world.run(60)
+    assert (pair.cloud.holder, len(pair.cloud.records["a.test"])) == (after, 1)
