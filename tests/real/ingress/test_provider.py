@@ -150,7 +150,7 @@ def test_a_stalled_holder_whose_haproxy_answers_keeps_the_address(site, provider
     machine = site[int(provider.holder[1:])]
     chain = "add table ip probes; add chain ip probes in { type filter hook input priority 0; }"
     machine.ok("nft", f"{chain}; add rule ip probes in tcp dport 80 tcp flags syn counter")
-    with stopped(machine, r".*python.* start --name"):
+    with stopped(machine, r".*python.* start --"):
         wait_until("more probes than a silent ingress gets", lambda: probes() > MISSES_MAX + 1)
         assert site.json("machine", "show", machine.name)["cannot"] == ["take-units", "supervise"]
         assert provider.holder == machine.name and is_served()
