@@ -63,6 +63,9 @@ GUARANTEES = {
     "a half-dead machine gives up its database": (
         "real/storage/test_half_dead.py::test_the_database_moves_with_its_synced_writes[stuck]"
     ),
+    "visitors leave a stuck machine": (
+        "real/ingress/test_provider.py::test_visitors_leave_a_stuck_holder_that_still_has_its_lease[all processes]"
+    ),
     "the fence acts without the guard": (
         "real/containers/test_guard_failures.py::test_the_host_kills_exclusive_containers_while_the_guard_is_stopped[True]"
     ),
