@@ -49,6 +49,7 @@ from ..operator.verbs import trouble as trouble_verbs
 from ..ports import Ports
 from ..replica.distance import stored_machines
 from ..replica.messages import Query
+from .backup_errors import with_restic_errors
 from .leader_actor import LeaderActor, Round
 
 logger = logging.getLogger("argosy.notify")
@@ -198,7 +199,14 @@ class Notifier(LeaderActor):
         item = self.items(NOTIFY)[REPORTED]
         reported = Reported.load(item.value)
         changes = self._removals(reported)
-        if change := self._damper.observe(troubles, reported, self.now(), self._ports.clock.wall(), departures):
+        now = self.now()
+        wall = self._ports.clock.wall()
+        if change := self._damper.observe(troubles, reported, now, wall, departures):
+            # Logs are read only when a notice is due, which is then worded again.
+            troubles = await with_restic_errors(self, troubles, change.reported.open.keys() - reported.open.keys())
+            if term != self.term:
+                return
+            change = self._damper.observe(troubles, reported, now, wall, departures) or change
             notice = commands.put(notice_key(change.notice.number), change.notice.dump())
             changes += [notice, commands.put(REPORTED, change.reported.dump())]
         if changes:

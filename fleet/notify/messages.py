@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
 from ..troubles.kinds import KINDS, NOTIFIED
+from ..volumes.repository_addresses import without_credentials
 from .port import Message
 from .records import Group, Notice
 from .services import Service
@@ -23,8 +24,6 @@ _NEWS = {UPDATE_LIVE: ("updated", "updates"), UPDATE_STOPPED: ("stopped update o
 #: The group of the routes that are down.  It comes first, so that even a message that is cut names the sites.
 SITE_DOWN = "site-down"
 _HEADINGS = NOUNS | _NEWS | {SITE_DOWN: ("outage of", "sites down")}
-#: The user and the password in a URL, as a tool may print them.
-_LOGIN = re.compile(r"(?<=://)[^/\s]*@")
 #: The most characters of a title, and of one text in a notice.
 TITLE_CHARS_MAX, TEXT_CHARS_MAX = 140, 500
 _NOT_IN_TITLE = re.compile(r"[^A-Za-z0-9._@:/-]")
@@ -55,7 +54,7 @@ def compose(
         parts.append(f"{dropped} earlier notices could not be delivered; argosy events shows what happened.")
     taken: list[Notice] = []
     for notice in notices:
-        text = _disarmed(_LOGIN.sub("***@", "\n".join(_lines(notice, cluster))), service)
+        text = _disarmed("\n".join(map(without_credentials, _lines(notice, cluster))), service)
         if taken and sum(len(part) + 2 for part in parts) + len(text) > service.chars_max:
             break
         parts.append(text)

@@ -58,14 +58,14 @@ def _certified_names(connection: ssl.SSLSocket) -> set[str]:
 
 def _sends_away(connection: ssl.SSLSocket, host: str, deadline: float) -> bool:
     """Return whether a request for a host gets 421, after which a browser opens a new connection."""
-    request = hpack.Encoder().encode({":method": "HEAD", ":scheme": "https", ":authority": host, ":path": "/"})
+    request = hpack.Encoder().encode([(":method", "HEAD"), (":scheme", "https"), (":authority", host), (":path", "/")])
     try:
         connection.sendall(_PREFACE + _frame(_SETTINGS, 0, 0, b"") + _frame(_HEADERS, _WHOLE_REQUEST, 1, request))
         while True:
             length, kind, _, _ = _FRAME_HEAD.unpack(_read(connection, _FRAME_HEAD.size, deadline))
             payload = _read(connection, int.from_bytes(length), deadline)
             if kind == _HEADERS:
-                return (b":status", b"421") in hpack.Decoder().decode(payload, raw=True)
+                return dict(hpack.Decoder().decode(payload, raw=True)).get(b":status") == b"421"
     except (OSError, hpack.HPACKError):
         return False
 

@@ -12,6 +12,7 @@ from fleet.notify.messages import NOUNS, compose
 from fleet.notify.port import Outcome
 from fleet.notify.records import Notice, Reported, Result, Target
 from fleet.notify.services import SERVICES, service_of
+from fleet.troubles.discretion import restic_error
 from fleet.troubles.kinds import KINDS
 from fleet.troubles.trouble import Kind, Severity, Subject, Trouble, Troubles
 
@@ -194,3 +195,30 @@ def test_a_title_does_not_name_the_cluster_by_its_id(kind: Kind) -> None:
     leader = Leader()
     assert leader.see(60, trouble("c1", kind)) == [f"{NOUNS[kind][0]} the cluster"]
     assert leader.see(60) == [f"resolved: {NOUNS[kind][0]} the cluster"]
+
+
+def test_problems_that_exist_at_the_first_look_are_one_message_whatever_their_delays() -> None:
+    assert len(Leader().see(400, *(trouble(kind, Kind(kind)) for kind in NOUNS))) == 1
+
+
+def test_looks_that_fail_neither_postpone_a_trouble_nor_end_it() -> None:
+    leader = Leader()
+    titles = []
+    for _ in range(5):
+        titles += leader.see(4, trouble("m2"))
+        leader.now += 2 * END_S
+        leader.damper.skip(leader.now)
+        titles += leader.see(2)
+    assert titles == ["lost machine m2"]
+
+
+def test_a_quoted_url_loses_its_login() -> None:
+    leader = Leader()
+    leader.see(60, trouble("shop", Kind.BACKUP_FAILED, reason="cannot open rest:https://bob:p@ss@backup.test/shop"))
+    assert "Reason: cannot open rest:https://***@backup.test/shop" in compose(leader.notices, MAIL, "c1")[0].body
+
+
+def test_only_restic_is_quoted_from_the_log_of_a_backup() -> None:
+    dump = ["m1: shop.db: the dump of db has failed: restic: hunter2", "FATAL: wrong password hunter2"]
+    assert restic_error(dump) == ""
+    assert restic_error([*dump, "m1: shop.files: restic: Fatal: no space"]) == "restic: Fatal: no space"

@@ -10,6 +10,7 @@ import dataclasses
 import math
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Any
 
 import pytest
@@ -24,6 +25,8 @@ from kernel.sim import Faults, SimMachine, World
 
 from .fleet import Fleet, FleetFailure
 from .ingress.edge import add_proxies
+from .notify.pager import TOLD_S, Pager
+from .notify.senders import add_senders
 from .stalls import freeze_disk
 from .steering.cloud import ADDRESS, TOKEN, SimCloud, add_providers
 from .storage.volume_site import VolumeSite
@@ -46,6 +49,8 @@ _SILENCING = ("stuck", "small packets")
 MIXED_EVERY = 3
 #: In every so many seeds, the cluster also loses its quorum.
 NO_QUORUM_EVERY = 4
+#: In every so many seeds, so many machines have the same fault that a site stays down.
+LONG_OUTAGE_EVERY = 16
 _SAMPLE_S = 0.25
 
 
@@ -181,14 +186,24 @@ class HalfDead(HalfDeadSite):
             options = {"floating_provider": "hetzner", "floating_addresses": [ADDRESS], "floating_token": TOKEN}
             self.fleet.do("ingress.enable-with-provider", **options)
         self.wait(lambda: all(map(self.answers_visitor, self.units)))
+        self.pager = self._subscribe() if self._judges else None  # older voters have no heartbeat
+
+    def _subscribe(self) -> Pager:
+        pager = Pager(self.fleet, self._recipients, ignored=["the replicated storage is degraded"])
+        for unit in self.units:
+            pager.watch(f"{unit}.test", partial(self.answers_visitor, unit))
+        return pager
 
     def prepare(self, fleet: Fleet) -> None:
         super().prepare(fleet)
         self.proxies = add_proxies(fleet, self._patch)
         add_providers(fleet, self._patch, self.cloud)
+        self._recipients = add_senders(fleet)
 
     def strike(self, name: str, fault: str, seconds: float = 1000.0) -> None:
         super().strike(name, fault, seconds)
+        if self.pager is not None:
+            self.pager.note_problem()
         if fault in _SILENCING:
             self.cloud.hung.add(name)
 
@@ -261,6 +276,8 @@ class HalfDead(HalfDeadSite):
 
     def crash_without_a_quorum(self) -> None:
         """The hosts of all voters but one stall, and a service crashes.  It must restart with its secret."""
+        if self.pager is not None:
+            self.pager.note_problem()
         (home,) = self.copies("web")
         spared = home if home in self.fleet.members else "m1"
         for name in self.fleet.members:
@@ -271,6 +288,14 @@ class HalfDead(HalfDeadSite):
         self.world.run(RESTART_S)
         self._require_visits(["web", "api"], f"{RESTART_S:g} s after a crash without a quorum")
         self._settle()
+
+    def endure_everywhere(self, fault: str) -> None:
+        """Strike all machines, so that no failover helps.  Somebody must be told."""
+        for machine in self.fleet.machines:
+            self.strike(machine.name, fault)
+        self.world.run(TOLD_S + 5.0)
+        if self.pager is not None:
+            self.pager.check()
 
     def _disturb_others(self, victim: str, delay_s: float) -> None:
         """Plan a brief fault of another machine, or of all.  No time is stated until it is over."""
@@ -316,6 +341,8 @@ class HalfDead(HalfDeadSite):
 
         self.world.run(LEASE_S)
         self.wait(is_settled, 60.0)
+        if self.pager is not None:
+            self.pager.check()
 
 
 @contextmanager
@@ -332,7 +359,9 @@ def play(seed: int, size: int = 3) -> None:
             site.play_round()
             if seed % NO_QUORUM_EVERY == 1:
                 site.crash_without_a_quorum()
+            if seed % LONG_OUTAGE_EVERY == LONG_OUTAGE_EVERY - 2:
+                site.endure_everywhere(site.world.random.choice(sorted(STATED_S)))
     except FleetFailure:
         raise
-    except AssertionError as error:  # of a wait
+    except AssertionError as error:  # of a wait, or of the rules of alerting
         raise FleetFailure(str(error)) from None

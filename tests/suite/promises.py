@@ -41,6 +41,9 @@ CLAIMS = {
 }
 #: What the rest of the manual promises.
 GUARANTEES = {
+    "somebody is told when a site is down": (
+        "real/apps/test_alerts.py::test_a_target_is_told_of_an_outage_while_the_heartbeat_goes_on"
+    ),
     "a slow machine keeps its services": "real/faults/test_kill.py::test_a_paused_host_keeps_its_service",
     "no unit runs twice in a partition": (
         "real/faults/test_partitions.py::test_units_move_and_none_runs_twice[the leader, cut off]"

@@ -7,7 +7,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from itertools import pairwise
 
@@ -29,10 +29,22 @@ class Outage:
     last_seen: float
 
 
-class Pager:
-    """Subscribes to a running cluster.  ``servers`` is what ``add_senders`` has returned before its start."""
+@dataclass
+class Paragraph:
+    at: float
+    label: str
+    summary: str
+    text: str
 
-    def __init__(self, fleet: Fleet, servers: dict[str, Server]) -> None:
+
+class Pager:
+    """Subscribes to a running cluster.  ``servers`` is what ``add_senders`` has returned before its start.
+
+    ``ignored`` has the summaries of problems that the test's cluster always has.  They count for neither rule.
+    """
+
+    def __init__(self, fleet: Fleet, servers: dict[str, Server], ignored: Collection[str] = ()) -> None:
+        self._ignored = ignored
         self._world = fleet.world
         self._first_problem = math.inf
         self._current: dict[str, Outage] = {}
@@ -72,23 +84,28 @@ class Pager:
             if outage.last_seen - outage.began > TOLD_S:
                 has_stopped = any(noticed <= outage.began + TOLD_S and end > outage.began for noticed, end in silences)
                 assert has_stopped or self._was_notified(outage), f"nobody was told of {outage}: {self.target.titles}"
-        for at, message in zip(self.target.arrivals, self.target.messages, strict=True):
-            assert message.level != "failure" or at >= self._first_problem, f"a false alarm: {message.body}"
+        for told in self._paragraphs():
+            assert told.label != "Trouble" or told.at >= self._first_problem, f"a false alarm: {told.text}"
         for noticed, _ in silences:
             assert noticed >= self._first_problem, f"the heartbeat had stopped at {noticed:.0f} s, without a problem"
 
     def _was_notified(self, outage: Outage) -> bool:
         """Return whether an alarm came in time, or an earlier one about the site had not been resolved."""
         standing: set[str] = set()
-        for at, message in zip(self.target.arrivals, self.target.messages, strict=True):
-            if at > outage.began + TOLD_S:
+        for told in self._paragraphs():
+            if told.at > outage.began + TOLD_S:
                 break
-            if at >= outage.began and message.level == "failure":
+            if told.label == "Trouble" and told.at >= outage.began:
                 return True
-            for paragraph in message.body.split("\n\n"):
-                label, _, summary = paragraph.partition("\n")[0].partition(": ")
-                if label == "Trouble" and outage.site in paragraph:
-                    standing.add(summary)
-                elif label == "Resolved":
-                    standing.discard(summary)
+            if told.label == "Trouble" and outage.site in told.text:
+                standing.add(told.summary)
+            elif told.label == "Resolved":
+                standing.discard(told.summary)
         return bool(standing)
+
+    def _paragraphs(self) -> Iterator[Paragraph]:
+        for at, message in zip(self.target.arrivals, self.target.messages, strict=True):
+            for text in message.body.split("\n\n"):
+                label, _, summary = text.partition("\n")[0].partition(": ")
+                if summary not in self._ignored:
+                    yield Paragraph(at, label, summary, text)

@@ -5,13 +5,18 @@ from __future__ import annotations
 import pytest
 
 from actors.replica.messages import Propose
+from actors.update import updater
 from brain import commands
 from fleet.notify.damping import Damper
 from fleet.records import MACHINES, MachineRecord, key_of
+from kernel.sim import Faults, World
 
+from .. import half_dead
 from ..apps.shop import arguments
 from ..settings.estate import open_estate
-from .pager import Pager
+from ..steering.cloud import Rented
+from .pager import TOLD_S, Pager
+from .senders import add_senders
 from .watched import OUTPUT, SITE, watched
 
 ON_AGENT = "[X-Fleet]\nMachineID=a1\n"
@@ -97,6 +102,49 @@ def test_a_drained_machine_may_be_off_but_hides_no_outage(monkeypatch):
         site.expect_outage()
         site.is_sick = True
         site.wait(lambda: site.titles == [SICK], 120)
+
+
+@pytest.mark.parametrize("returns", [True, False])
+def test_a_planned_reboot_is_an_outage_only_if_the_machine_stays_away(monkeypatch, returns):
+    monkeypatch.setattr(updater, "RETURN_S", 120.0)
+    with watched(monkeypatch, agents=1, more=ON_AGENT) as site:
+        site.systems["a1"].returns = False
+        site.ask("release.policy", policy={"commit_after": 1.0, "drain_limit": 5.0})
+        site.ask("machine.reboot", machines=["a1"])
+        site.world.run(90)
+        assert not site.machine("a1").alive and not site.serves()
+        if returns:
+            site.machine("a1").start()
+            site.world.run(60)
+            assert site.serves() and site.titles == []
+        else:
+            site.pager.note_problem()
+            site.wait(lambda: site.titles, 240)
+            assert site.titles[0].startswith(f"outage of {SITE}")
+
+
+def test_a_token_that_the_provider_rejects_is_reported(monkeypatch):
+    class Subscribed(Rented):
+        def prepare(self, fleet, monkeypatch):
+            super().prepare(fleet, monkeypatch)
+            self.servers = add_senders(fleet)
+
+    with World(1, Faults()) as world:
+        site = Subscribed(world, monkeypatch, 1, 1)
+        site.enable()
+        messages = Pager(site.fleet, site.servers).target.messages
+        site.cloud.tokens = set()
+        site.wait(lambda: messages, 600)
+        assert "Reason: the provider rejects the token" in messages[0].body
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("fault", half_dead.STATED_S)
+def test_somebody_is_told_when_all_machines_are_half_dead(fault):
+    with half_dead.running(1) as site:
+        site.world.run(65)
+        site.endure_everywhere(fault)
+        assert any(outage.last_seen - outage.began > TOLD_S for outage in site.pager.outages)
 
 
 def test_the_gauge_needs_no_target(monkeypatch):

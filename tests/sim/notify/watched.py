@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 
 import pytest
 
@@ -13,6 +14,7 @@ from runners.sim.processes import SimProcesses
 from ..apps import shop as units
 from ..fleet import Fleet
 from ..ingress.edge import Edge
+from ..updates.test_reboots import SimDistribution
 from .pager import Pager
 from .senders import add_senders
 
@@ -35,6 +37,14 @@ class Watched(Edge):
     def prepare(self, fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
         super().prepare(fleet, monkeypatch)
         self.servers = add_senders(fleet)
+        self.systems = {machine.name: SimDistribution(machine, fleet, []) for machine in fleet.machines}
+        ports_of = fleet._ports
+
+        def with_system(machine):
+            ports, *rest = ports_of(machine)
+            return replace(ports, distribution=self.systems[machine.name]), *rest
+
+        monkeypatch.setattr(fleet, "_ports", with_system)
         probe = SimProcesses.probe
 
         def probe_or_fail(processes, wanted, done):

@@ -1,0 +1,46 @@
+"""Adds restic's error to the notification about a failed backup, whose state has only an exit status."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+import msgspec
+from msgspec.structs import replace
+
+from fleet.notify.damping import ENTRIES_MAX
+from fleet.troubles.discretion import restic_error
+from fleet.troubles.trouble import Kind, Trouble, Troubles
+from kernel.actor import Actor
+
+from ..operator.verbs import unit as unit_verbs
+
+#: The last lines of a log that are searched.
+LINES = 30
+#: Seconds that a notification waits for one log.
+LOG_S = 2.0
+
+
+class _Stream(msgspec.Struct):
+    lines: list[tuple[float, str, str]]  # the time, the text and the invocation
+
+
+class _Logs(msgspec.Struct):
+    streams: list[_Stream]
+
+
+async def with_restic_errors(actor: Actor, troubles: Troubles, ids: Collection[str]) -> Troubles:
+    """Return the troubles, with a fuller ``alert_reason`` for the first failed backups among ``ids``."""
+    failed = [one for one in troubles.troubles if one.id in ids and one.kind is Kind.BACKUP_FAILED and one.unit]
+    quoted = {trouble.id: await _quoted(actor, trouble) for trouble in failed[:ENTRIES_MAX]}
+    return replace(troubles, troubles=[quoted.get(trouble.id, trouble) for trouble in troubles.troubles])
+
+
+async def _quoted(actor: Actor, trouble: Trouble) -> Trouble:
+    try:
+        answer = await actor.ask(actor.system.find("control"), unit_verbs.LOGS([trouble.unit], lines=LINES), LOG_S)
+        lines = [line for stream in msgspec.convert(answer, _Logs).streams for line in stream.lines]
+    except Exception:  # The message still names the command that shows the log.
+        return trouble
+    _, _, last_run = max(lines, default=(0.0, "", ""))
+    error = restic_error(text for _, text, run in lines if run == last_run)
+    return replace(trouble, alert_reason=f"{trouble.reason}; {error}") if error else trouble

@@ -1,0 +1,48 @@
+"""The limits of what planned work excuses."""
+
+from __future__ import annotations
+
+import pytest
+
+from fleet.apps.records import AppRecord, Change, Contents, Deployment, Phase, Release
+from fleet.records import Drain, Orders
+from fleet.storage.cluster import Phase as StoragePhase
+from fleet.storage.cluster import StorageCluster
+from fleet.storage.ledger import Ledger
+from fleet.storage.status import Health, MemberStatus, StorageStatus
+from fleet.troubles import ingress, machines, storage
+from fleet.troubles.planned import DEGRADED_S, MOVE_S, Application, Work, marked
+from fleet.troubles.units import Copy
+
+DOWN = ingress.route_down("shop.test", Copy("shop-web.service", "shop"))
+DRAINED = {"m1": Orders(drain=Drain(0.0, 3600.0, ""))}
+
+
+@pytest.mark.parametrize(("now", "lost", "is_planned"), [(1, "m1", True), (1, "m2", False), (MOVE_S, "m1", False)])
+def test_a_drain_excuses_a_site_for_a_while_unless_another_machine_is_lost(now, lost, is_planned):
+    shop = Application(AppRecord((Release(1, "bob", 0.0, {}),), 1), Contents(), has_pending_service=True)
+    work = Work(now, DRAINED, {"shop": shop}, StorageStatus(), has_reboot_round=False)
+    assert marked([DOWN, machines.lost(lost, lost, Orders())], work)[0].is_planned is is_planned
+
+
+@pytest.mark.parametrize("change", [Change.CREATE, Change.UPDATE])
+def test_a_long_pull_excuses_only_a_service_that_is_new(change):
+    record = AppRecord((Release(2, "bob", 0.0, {DOWN.unit: change}),), 1, Deployment(Phase.FETCHING))
+    work = Work(1000.0, {}, {"shop": Application(record, Contents(), False)}, StorageStatus(), has_reboot_round=False)
+    assert marked([DOWN], work)[0].is_planned is (change is Change.CREATE)
+
+
+@pytest.mark.parametrize(
+    ("now", "health", "down", "is_planned"),
+    [
+        (1, Health.DEGRADED, "m1", True),
+        (1, Health.REPAIRING, "", True),
+        (1, Health.DEGRADED, "m2", False),
+        (1, Health.BLOCKED, "m1", False),
+        (DEGRADED_S, Health.DEGRADED, "m1", False),
+    ],
+)
+def test_a_drain_excuses_only_the_missing_copies_of_its_machine(now, health, down, is_planned):
+    status = StorageStatus(health, members=tuple(MemberStatus(name, name, name != down) for name in ("m1", "m2", "m3")))
+    troubles = list(storage.of_storage("c", Ledger(StorageCluster("f", StoragePhase.READY), {}), status))
+    assert marked(troubles, Work(now, DRAINED, {}, status, has_reboot_round=False))[0].is_planned is is_planned
