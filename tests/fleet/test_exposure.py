@@ -73,6 +73,12 @@ def test_a_release_with_the_same_routes_is_not_edited(occasion):
     assert (back.texts, back.said) == (release, "")
 
 
+def test_a_port_in_the_engines_arguments_stays_closed_too():
+    earlier = service("[Container]", "PodmanArgs=-p 8080:80 --publish=2222:22", "[X-Argosy]")
+    back = Returned(Occasion.ROLLBACK, {"web": earlier}, {"web": service(f"Route=shop.test,port=80,{OFFICE}")})
+    assert back.ports == ["2222:22"]
+
+
 def test_only_a_restore_keeps_a_stored_route_without_protections():
     earlier = {"web": service(stored("old.test"))}
     present = {"web": service(stored("new.test"))}

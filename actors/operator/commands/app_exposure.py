@@ -57,7 +57,7 @@ async def _returning(
     chosen = choices.read(source.texts()) if occasion is Occasion.RESTORE else []
     new, notes = await _carry(call, await _transfer(call, name, occasion, earlier, source, chosen), earlier)
     if present.parts:
-        notes = [*carrying.differences(name, present.by_name(), new.by_name()), *notes]
+        notes = [*carrying.differences(name, present, new), *notes]
     return Carried(new, [*notes, _OLD_ROUTES] if new != earlier and source.parts else notes)
 
 

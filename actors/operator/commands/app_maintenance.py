@@ -6,10 +6,9 @@ from msgspec.structs import replace
 
 from brain import commands
 from fleet.apps import maintenance
-from fleet.apps.exposure.files import is_public, spelled
+from fleet.apps.exposure.files import public_ports
 from fleet.apps.records import APPS, AppRecord, Contents, Window
 from fleet.apps.remembered import REMEMBERED, Remembered
-from fleet.apps.replicas import instance_spec
 from fleet.ingress.claims import claims_of
 from fleet.ingress.maintenance_page import MaintenancePage, problem_of
 from fleet.ingress.routes import is_stream
@@ -119,14 +118,9 @@ def about_routes(name: str, texts: dict[str, str]) -> list[str]:
 
 def open_entrances(release: Contents) -> list[str]:
     """Name the routes and published ports of a release that a window does not close."""
-    found = []
-    for unit, part in release.parts.items():
-        if part.units:
-            found += [claim.route for claim in claims_of(unit, part.content) if is_stream(claim.route)]
-        container = instance_spec(unit, part.content).container if part.units and part.has_image else None
-        if container is not None:
-            found += [f"the published port {spelled(port)}" for port in container.publish if is_public(port)]
-    return list(dict.fromkeys(found))
+    claims = (claim for unit, part in release.parts.items() if part.units for claim in claims_of(unit, part.content))
+    streams = sorted({claim.route for claim in claims if is_stream(claim.route)})
+    return [*streams, *(f"the published port {port}" for port in public_ports(release))]
 
 
 async def window_for_restore(

@@ -5,11 +5,13 @@ See docs/decisions/145-protections-stay.md.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 
 from .. import choices, stored_routes
 from ..choices import Kind
+from ..records import Contents
 from . import healing, omitting, routing
+from .files import public_ports
 from .transfer import Transfer
 
 #: For each kind of choice that outlives its release, the function that makes it in stored unit files.  A network is
@@ -27,8 +29,8 @@ def carry(transfer: Transfer) -> None:
         carrier(transfer)
 
 
-def differences(application: str, present: Mapping[str, str], coming: Mapping[str, str]) -> Iterator[str]:
-    """Yield a line for each route and omission in which the files of a release differ from the present ones."""
+def differences(application: str, present: Contents, coming: Contents) -> Iterator[str]:
+    """Yield a line for each route, opened port and omission in which a release differs from the present one."""
     before = _described(application, present)
     after = _described(application, coming)
     for route in sorted(before.keys() | after.keys()):
@@ -38,18 +40,20 @@ def differences(application: str, present: Mapping[str, str], coming: Mapping[st
             yield f"note: the route {route} is added ({after[route]})"
         elif before[route] != after[route]:
             yield f"note: the route {route} changes: {before[route]} -> {after[route]}"
+    for port in sorted(set(public_ports(coming)).difference(public_ports(present))):
+        yield f"warning: the port {port} is published again"
     for service in sorted(_omitted(present) - _omitted(coming)):
         yield f"warning: {service} is no longer omitted"
     for service in sorted(_omitted(coming) - _omitted(present)):
         yield f"note: {service} is omitted again"
 
 
-def _described(application: str, texts: Mapping[str, str]) -> dict[str, str]:
+def _described(application: str, release: Contents) -> dict[str, str]:
     return {
         row.route: ",".join([f"{row.service}:{row.port}".removesuffix(":"), *row.options])
-        for row in stored_routes.listed(application, texts)
+        for row in stored_routes.listed(application, release.by_name())
     }
 
 
-def _omitted(texts: Mapping[str, str]) -> set[str]:
-    return {choice.subject for choice in choices.read(texts.values()) if choice.kind == Kind.OMISSION}
+def _omitted(release: Contents) -> set[str]:
+    return {choice.subject for choice in choices.read(release.texts()) if choice.kind == Kind.OMISSION}

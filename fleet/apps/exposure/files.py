@@ -16,6 +16,7 @@ from ...unitfile.files import SECRET_VERSION_KEY
 from .. import choices
 from ..choices import Choice, Kind
 from ..namespace import replace_line, split_lines
+from ..records import Contents
 from ..replicas import instance_spec
 from ..restart_with import as_submitted
 
@@ -25,6 +26,8 @@ _READ = (_OWN, "X-Fleet", "Container", "Pod")
 _SECTION = "[X-Argosy]"
 #: What follows the translated file in a stored unit: the comment that names its first companion or drop-in.
 _COMPANION = "\n\n# "
+#: A published port in ``PodmanArgs=``.
+_PUBLISH_OPTION = re.compile(r"""(?<!\S)((?:--publish|-p)[= ]+)(["']?)([^\s"']+)\2""")
 #: The options of a route that keep visitors out.
 _PROTECTIONS = ("allow", "password-secret", "rate")
 
@@ -178,8 +181,13 @@ class ServiceFile:
             kept = [port for port in ports if port not in closed]
             return [value] if kept == ports else list(map(spelled, kept))
 
+        def remaining_options(value: str) -> list[str]:
+            kept = _PUBLISH_OPTION.sub(lambda found: " ".join(found[1] + one for one in remaining(found[3])), value)
+            return [kept.strip()] if kept.strip() or not value else []  # An empty value would reset the list.
+
         for file in (self.publisher, *self.publisher.members):
             file.edit("PublishPort", remaining)
+            file.edit("PodmanArgs", remaining_options)
 
     def forget(self, dropped: Collection[Choice]) -> None:
         """Remove the lines that record some choices."""
@@ -232,6 +240,13 @@ def link(files: Collection[ServiceFile]) -> Services:
             file.publisher = by_unit[file.spec.container.pod]
             file.publisher.members.append(file)
     return found
+
+
+def public_ports(release: Contents) -> list[str]:
+    """Name the published ports of a release that other machines can reach."""
+    specs = (instance_spec(unit, part.content) for unit, part in release.parts.items() if part.units and part.has_image)
+    ports = (port for spec in specs if spec.container is not None for port in spec.container.publish)
+    return list(dict.fromkeys(map(spelled, filter(is_public, ports))))
 
 
 def is_public(port: Publish) -> bool:

@@ -184,7 +184,7 @@ class _Routing:
             if entrance.route.port.isidentifier() and entrance.route.port not in dict(file.spec.ports):
                 raise ValueError(f"{file.service} has no port {entrance.route.port}")
             return entrance
-        ports = file.ports
+        ports = file.ports - {_NOWHERE}
         if entrance.port in ports or not ports or _names_port(entrance.choice):
             return entrance.leading_to(entrance.port) if entrance.port else entrance
         ports = {one.port for one in self._earlier.get(entrance.subject, ()) if one.name == entrance.name} or ports

@@ -79,11 +79,14 @@ class Transfer:
             reachable = {_reach(one) for one in now.published} if now is not None and runs else set()
             added = (one for one in file.published if _reach(one) not in reachable)
             self.close(file, [one for one in added if one.port == port or not is_named])
+            if _has_host_network(file) and not (now is not None and _has_host_network(now)):
+                self.notes.append(f"warning: {file.service} uses its machine's network, so its ports cannot be closed")
 
     def close(self, file: ServiceFile, ports: Iterable[Publish]) -> None:
         """Stop publishing those of the ports that other machines could reach."""
         ports = list(filter(is_public, ports))
-        file.unpublish(ports)
+        if ports:
+            file.unpublish(ports)
         for port in ports:
             self.closed.add((file.publisher.service, port))
             self.notes.append(f"note: {file.publisher.service}: the port {spelled(port)} stays closed")
@@ -96,3 +99,8 @@ class Transfer:
 
 def _reach(port: Publish) -> tuple[int, str, str]:
     return port.port, port.protocol, port.address
+
+
+def _has_host_network(file: ServiceFile) -> bool:
+    container = file.publisher.spec.container
+    return container is not None and "host" in container.networks

@@ -305,3 +305,20 @@ def test_what_runs_stays_when_its_machine_turns_out_to_lack_an_emulator(shop):
     assert shop.machines() == {"m1", "m2", "m3"}
     shop.write(web={"platform": "linux/riscv64", "deploy": {"placement": {"constraints": ["node.hostname == m1"]}}})
     assert "the image is only for linux/riscv64, and the machine is arm64" in shop.run(1, "deploy")
+
+
+@thorough
+def test_a_remembered_route_waits_for_an_administrator_and_its_port_stays_closed(shop):
+    shop.write(web={"ports": ["8080:80"]}, extra={})
+    shop.enable_ingress()
+    shop.run(0, "deploy", "--route", "web=shop.test,allow=192.0.2.0/24", "--omit", "extra", "--heal", "web")
+    shop.yard.act_as(role="operator", applications=["shop"])
+    for _ in range(2):
+        shop.run(0, "remove")
+        assert "only an administrator's deployment can add a route" in shop.run(0, "deploy")
+        assert "nothing to change" in shop.run(0, "deploy")
+        assert not shop.published() and "PublishPort" not in shop.yard.ok("unit", "cat", "shop-web")
+        assert "shop-extra" not in shop.yard.units()
+    shop.yard.relay = shop.yard.ask
+    shop.run(0, "deploy")
+    assert shop.published() == ["shop.test"] and "PublishPort" not in shop.yard.ok("unit", "cat", "shop-web")
