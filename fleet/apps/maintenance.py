@@ -101,7 +101,7 @@ def with_data(window: Window | None, saved: Window | None) -> Window | None:
         return saved
     if saved is None or not saved.migration:
         return replace(window, is_restored=bool(window.migration))
-    if window.migration:
+    if window.migration and not (window.is_inherited and saved.backup):
         return replace(window, is_restored=False)
     return replace(saved, who=window.who, since=window.since, release=window.release)
 

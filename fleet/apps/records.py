@@ -209,6 +209,8 @@ class Window(Record, frozen=True, omit_defaults=True):
     is_restored: bool = False
     #: Of an inherited migration: the id of the last backup from before it, if that is known.
     backup: str = ""
+    #: The further arguments that its restore needs, because backups may no longer be set up.
+    restore_with: tuple[str, ...] = ()
 
 
 class MaintenancePlan(Record, frozen=True, omit_defaults=True):

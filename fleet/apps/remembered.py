@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from ..ingress.claims import claims_of
 from ..records import Record
-from . import choices, maintenance
+from . import choices, maintenance, way_back
 from .choices import Choice, Kind
 from .records import APPS_MAX, AppRecord, Checkout, Contents, Window
 
@@ -42,6 +42,16 @@ def at_removal(record: AppRecord, live: Contents, earlier: Remembered | None) ->
     if found.window is not None and (found.window.is_restored or not found.window.migration):
         found = replace(found, window=None)
     return found if found.choices or found.window or found.has_protections else None
+
+
+def with_repository(kept: Remembered | None, repository: str) -> Remembered | None:
+    """Note how the backup from before a failed migration is restored once the removal has ended the backups.
+
+    The advice never adds ``--trust`` by itself, because an operator may have named that backup.
+    """
+    if kept is None or kept.window is None or not kept.window.backup or kept.window.restore_with:
+        return kept
+    return replace(kept, window=replace(kept.window, restore_with=way_back.restore_arguments(repository)))
 
 
 def at_rebuild(record: AppRecord, live: Contents, earlier: Remembered | None) -> Remembered:

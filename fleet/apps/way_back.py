@@ -9,6 +9,7 @@ import shlex
 from collections.abc import Sequence
 
 from ..storage.snapshots import KEPT_S
+from ..volumes.backups import without_password
 from .records import AppRecord, Release
 
 
@@ -74,11 +75,25 @@ def command(name: str, leave: Sequence[str] = (), before: int = 0) -> str:
     return shlex.join(["argosy", "app", "rollback", name, "--data", *options])
 
 
+def restore_arguments(repository: str, is_trusted: bool = False) -> tuple[str, ...]:
+    """The arguments for the advice to restore a backup.  Everybody who reads the status sees them."""
+    shown = repository if repository and without_password(repository) == repository else "REPOSITORY"
+    return (shown, "--trust") if is_trusted else (shown,)
+
+
 def advice(name: str, record: AppRecord, now: float) -> tuple[str, str]:
     """For an application whose data may not fit its release: a sentence, and the command that it introduces."""
     undone = release_to_undo(record)
     if record.window is not None and record.window.backup and record.damaged_by:
-        restore = ["argosy", "app", "restore", name, "--snapshot", record.window.backup[:8]]
+        restore = [
+            "argosy",
+            "app",
+            "restore",
+            name,
+            *record.window.restore_with,
+            "--snapshot",
+            record.window.backup[:8],
+        ]
         return "To return to the data from before the migration, restore its last backup", shlex.join(restore)
     if undone is not None and undone.before is not None and undone.before.migration and record.damaged_by:
         undone = None  # Its copies have the damage.

@@ -26,6 +26,8 @@ CHALLENGES = "/.well-known/acme-challenge"
 TCP, WILDCARD = "tcp:", "*."
 #: What the name of a route begins with whose TLS connections are passed through to the unit.
 TLS = "tls:"
+#: The port of a route that only keeps its requests from a shorter one.  Nothing is expected to listen there.
+DISCARD_PORT = 9
 #: The options that are read here, and the empty name, which stands for the host and path.
 NAMES = (
     "port",

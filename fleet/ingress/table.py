@@ -10,6 +10,7 @@ from ..records import EndpointRecord
 from . import offers
 from .proxy import Server, short_digest
 from .records import RouteRecord
+from .routes import DISCARD_PORT
 from .servers import target
 
 
@@ -125,7 +126,8 @@ class RouteTable:
     def forwarded(self, key: bytes) -> list[str]:
         """Return the routes whose requests are sent to an endpoint.  The ingress answers a redirect itself."""
         endpoint = self._endpoints[key]
-        records = ((route, self.routes.get(route)) for route, _ in self._servers_of(key, endpoint))
+        served = (route for route, server in self._servers_of(key, endpoint) if server.port != DISCARD_PORT)
+        records = ((route, self.routes.get(route)) for route in served)
         return [route for route, one in records if one and one.admits(endpoint.service) and not one.options.redirect]
 
     def _servers_of(self, key: bytes, record: EndpointRecord | None) -> list[tuple[str, Server]]:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from msgspec.structs import replace
 
 from brain import commands
-from fleet.apps import maintenance
+from fleet.apps import maintenance, way_back
 from fleet.apps.backups import catalog, tasks
 from fleet.apps.backups.catalog import MANIFEST, AppBackup
 from fleet.apps.backups.saved_settings import SavedSettings
@@ -162,6 +162,7 @@ async def plan_restore(call: Call, args: RestoreArguments) -> RestorePlan:
     if migration := backup.failed_migration:
         good = catalog.last_unmarked(catalog.backups_of(snapshots, args.name), backup)
         window = Window(call.caller, round(call.wall(), 3), migration, migration, True, backup=good.id if good else "")
+        window = replace(window, restore_with=way_back.restore_arguments(address, args.trust))
         other = f"; --snapshot {good.id[:8]} restores the last backup from before that" if good is not None else ""
         warnings.append(maintenance.about_damaged(args.name, f"backup {backup.id[:8]}", migration) + other)
     elif SavedSettings.of_snapshot(manifest).is_in_maintenance and await _is_newest_state(call, args.name):

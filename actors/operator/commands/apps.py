@@ -469,6 +469,8 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
         ended = await _backup_units(call, name)
         steps = [commands.put(key, record.dump()), *(commands.delete(key_of(UNITS, unit)) for unit in ended)]
         kept = remembered.at_removal(record, contents(fleet, name, record.current), await remembered_of(call, name))
+        service = fleet.unit(tasks.backup_unit(name))
+        kept = remembered.with_repository(kept, backups.repository_in(service.content) if service else "")
         steps += await _remembering(call, name, kept)
         chosen = [f"{choice.kind} {choice.subject}" for choice in kept.choices] if kept and not args.volumes else []
         if revision := await admit_and_commit(call, request, [guard], steps):

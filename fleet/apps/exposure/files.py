@@ -168,7 +168,9 @@ class ServiceFile:
         """Give secrets these versions.  One whose version is empty follows its current value."""
         self.edit(SECRET_VERSION_KEY, lambda old: list(filter(None, [versions.get(secrets.secret_of(old), old)])))
         added = [version for name, version in versions.items() if version and name not in self.spec.secret_versions]
-        self.append(_OWN, [f"{SECRET_VERSION_KEY}={version}" for version in added])
+        if added:  # The comment is that of a deployment, so that the next one finds nothing to change.
+            self.text += "\n# argosy.service.d/~secrets"
+            self.append(_OWN, [f"{SECRET_VERSION_KEY}={version}" for version in added])
 
     def unpublish(self, closed: Collection[Publish]) -> None:
         """Stop publishing some ports."""

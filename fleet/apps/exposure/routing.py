@@ -16,9 +16,6 @@ from . import protections
 from .files import Entrance, ServiceFile, Services, spelled, with_options
 from .transfer import Occasion, Transfer
 
-#: Where a route leads that only keeps requests from a shorter one: the port of the discard protocol.
-_NOWHERE = 9
-
 #: Routes by their subjects.  A subject has two if its TLS is passed through.
 _Groups = dict[str, list[Entrance]]
 
@@ -184,7 +181,7 @@ class _Routing:
             if entrance.route.port.isidentifier() and entrance.route.port not in dict(file.spec.ports):
                 raise ValueError(f"{file.service} has no port {entrance.route.port}")
             return entrance
-        ports = file.ports - {_NOWHERE}
+        ports = file.ports - {routes.DISCARD_PORT}
         if entrance.port in ports or not ports or _names_port(entrance.choice):
             return entrance.leading_to(entrance.port) if entrance.port else entrance
         ports = {one.port for one in self._earlier.get(entrance.subject, ()) if one.name == entrance.name} or ports
@@ -275,7 +272,7 @@ class _Routing:
             services = [service for service, file in self._transfer.target.items() if file.takes_routes]
             if services:
                 guard = replace(lost, service=outer.service if outer is not None else services[0], choice=None)
-                self._result[lost.subject] = [guard.leading_to(_NOWHERE)]
+                self._result[lost.subject] = [guard.leading_to(routes.DISCARD_PORT)]
                 self._transfer.notes.append(f"note: requests for {lost.name} get an error, and do not go to {name}")
             return
 

@@ -93,8 +93,14 @@ class Transfer:
 
     def suspend(self, choice: Choice, ports: Collection[int] = ()) -> None:
         """Record a choice that has no effect now, so that the next deployment which it fits makes it again."""
+
+        def rank(file: ServiceFile) -> tuple[bool, bool, bool, str]:
+            """A new line restarts a service, so prefer one that has it already, or that changes anyway."""
+            now = self.present.get(file.service)
+            return now is None or choice not in now.choices, not file.is_edited, not file.spec.routes, file.service
+
         if self.may_record and self.target:
-            self.target[min(self.target)].insert([choices.suspended_lines(choice, ports)])
+            min(self.target.values(), key=rank).insert([choices.suspended_lines(choice, ports)])
 
 
 def _reach(port: Publish) -> tuple[int, str, str]:

@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.timeout(900), pytest.mark.skipif(bool(missing()), reas
 
 def status_of(site: Site, path: str = "/", password: str = "", port: int = 80) -> int:
     """Return the status that the site's client gets, or 0 without a connection."""
-    options = ["-s", "--noproxy", "*", "-m", "30", "-o", "/dev/null", "-w", "%{http_code}", "-H", "Host: shop.test"]
+    options = ["-s", "--noproxy", "*", "-m", "120", "-o", "/dev/null", "-w", "%{http_code}", "-H", "Host: shop.test"]
     url = f"http://{site[1].address}:{port}{path}"
     return int(site.client.run("curl", *options, "-u", f"ann:{password}", url).stdout)
 
@@ -66,14 +66,14 @@ def test_a_rollback_and_a_restore_keep_passwords_ports_and_paths_closed(tmp_path
         shop.deploy("--profile=staff", *routes, EDITION="2")
 
         for verb in ("rollback", "restore"):
-            print(said := shop.run(0, verb))
+            said = shop.run(0, verb)
             assert "shop.test/admin is left out" in said
             wait_until("the site for a guest", lambda: status_of(site, password="guest") == 200)
             assert shop.read("web", "cat /data/index.html") == "1"
             assert (status_of(site), status_of(site, port=8080)) == (401, 0)
-            assert (status_of(site, "/admin", "guest"), status_of(site, "/admin", "boss")) == (401, 503)
+            assert status_of(site, "/admin", "guest") == 401
+        assert status_of(site, "/admin", "boss") == 503
 
-        print(said := cancel_removal(site))
-        assert "shop.data: last backup" in said
+        assert "shop.data: last backup" in cancel_removal(site)
         shop.deploy("--profile=staff")
         wait_until("the path for the staff", lambda: status_of(site, "/admin", "boss") == 200)

@@ -1,5 +1,5 @@
 x-server: &server
-  image: localhost/box:1
+  image: argosy.test/musl:1
   restart: always
   stop_signal: SIGKILL
   deploy: {update_config: {monitor: 1s}}
@@ -13,6 +13,7 @@ services:
   sidecar:
     <<: *server
     network_mode: service:web
+    command: [sleep, "86400"]
   admin:
     <<: *server
     command: [sh, -c, "touch /tmp/admin; exec busybox httpd -f -p 80 -h /tmp"]
