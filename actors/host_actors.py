@@ -14,6 +14,7 @@ from brain import snapshot
 from brain.raft import Config, Message
 from brain.store import Store
 from fleet.records import REMOVED
+from fleet.unitfile.spec import UnitSpec
 from kernel.actor import Ref
 from kernel.dispatch import Dispatcher
 from kernel.supervision import RestartLimit
@@ -44,6 +45,7 @@ from .leader.etcd_keys import EtcdKeys
 from .leader.file_collector import FileCollector
 from .leader.heartbeat import HeartbeatCaller
 from .leader.notifier import Notifier
+from .leader.old_containers import OldContainers
 from .leader.reboots import Reboots
 from .leader.releases import Releases
 from .leader.rollouts import Rollouts
@@ -52,6 +54,7 @@ from .leader.timers import Timers
 from .leader.volume_operations import VolumeOperations
 from .leader.voter_manager import VoterManager
 from .local.departure import Departure
+from .local.path_watch import PATH_WATCH, PathWatch
 from .local.volume_watch import VOLUME_WATCH, VolumeWatch
 from .lock_manager import LockManager
 from .machine import Identity, Machine
@@ -80,6 +83,7 @@ from .storage.server import StorageServer
 from .storage.server_requests import SERVER
 from .storage.standby_images import StandbyImages
 from .storage.upkeep import VolumeUpkeep
+from .unit_manager import UnitManager
 from .update.updater import Updater
 from .volume_worker import WORKER, VolumeWorker
 
@@ -170,6 +174,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     actors.timers = system.spawn(Timers, ports, raft, name="timers", limit=LIMIT)
     actors.rollouts = system.spawn(Rollouts, identity.id, ports, raft, router, name="rollouts", limit=LIMIT)
     system.spawn(Releases, identity.id, ports, raft, router, name="releases", limit=LIMIT)
+    system.spawn(OldContainers, identity.id, ports, raft, router, name="old-containers", limit=LIMIT)
     system.spawn(Clones, ports, raft, name="clones", limit=LIMIT)
     system.spawn(VolumeOperations, identity.id, ports, raft, router, name="volume-operations", limit=LIMIT)
     if ports.proxy is not None:
@@ -228,6 +233,12 @@ def _start(
     return HostActors(system, router, raft, control)
 
 
+def _unit_specs(system: System) -> list[UnitSpec]:
+    """Return the parsed files of this machine's units."""
+    running = (mailbox.actor for mailbox in system.mailboxes())
+    return [actor.service.spec for actor in running if isinstance(actor, UnitManager) and actor.service is not None]
+
+
 def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None:
     """Start the actors that run units and install updates, on a machine with a vote or without."""
     system, raft = actors.system, actors.raft
@@ -248,6 +259,8 @@ def _start_machine(actors: HostActors, ports: Ports, identity: Identity) -> None
         system.spawn(ImageCleaner, identity.id, ports.images, ports.clock, raft, router, name=CLEANER, limit=LIMIT)
     if ports.presence is not None:  # likewise
         system.spawn(VolumeWatch, identity.id, ports.presence, raft, name=VOLUME_WATCH, limit=LIMIT)
+    if ports.paths is not None:  # likewise
+        system.spawn(PathWatch, ports.paths, partial(_unit_specs, system), name=PATH_WATCH, limit=LIMIT)
     actors.machine = system.spawn(Machine, identity, ports, raft, actors.secret_keys, name="machine", limit=LIMIT)
     system.spawn(Departure, identity.id, ports, actors.router, actors.machine, name=DEPARTURE, limit=LIMIT)
     if ports.network is not None and ports.bridge is not None and ports.containers is not None:

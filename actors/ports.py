@@ -19,6 +19,7 @@ from fleet.steering.ports import LocalAddresses, Providers
 from fleet.storage.server_port import StorageServers
 from fleet.updates.distribution import Distribution
 from fleet.volumes.backup_jobs import Backups
+from fleet.volumes.missing_paths import PathMemory
 from fleet.volumes.pauses import Pauses
 from fleet.volumes.presence import Presence
 from fleet.workloads import Containers, Processes
@@ -83,6 +84,8 @@ class Ports:
     providers: Providers | None = None
     #: None on a machine that cannot hold a floating address
     local_addresses: LocalAddresses | None = None
+    #: None where only the store runs
+    paths: PathMemory | None = None
 
     def paused_within(self, seconds: float) -> float:
         """For how many of the last seconds a backup has paused units of this machine."""

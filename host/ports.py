@@ -37,6 +37,7 @@ from runners.storage.sealing import SealedFile
 from runners.units.shipped_files import ShippedFiles, root_of
 from runners.volumes.port import MachineVolumes
 from runners.volumes.presence import SeenVolumes
+from runners.volumes.seen_paths import SeenPaths
 from transport import tls
 from transport.tcp import TcpNet
 
@@ -71,6 +72,7 @@ class HostPorts:
         self._containers = Containers(config.engine, loop, folder, machine, label, prefix=prefix)
         engine = self._containers.engine
         self._presence = SeenVolumes(engine, loop, folder)
+        self._paths = SeenPaths(loop, folder)
         self._volumes = MachineVolumes(engine, loop, base=folder, cluster=membership.cluster, seen=self._presence)
         self._backups = HostBackups(folder, config.engine, membership.cluster)
         self._replicated = LazyVolumes(folder / "mounts")
@@ -106,6 +108,7 @@ class HostPorts:
             volumes=self._volumes,
             backups=self._backups,
             presence=self._presence,
+            paths=self._paths,
             replicated=self._replicated.port,
             pauses=self._pauses,
             storage_servers=self._storage_servers,

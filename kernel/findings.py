@@ -15,6 +15,8 @@ class Question(Struct, frozen=True):
     paths: tuple[str, ...] = ()
     projects: tuple[str, ...] = ()
     directories: tuple[str, ...] = ()
+    #: whether :attr:`Findings.returning` is wanted
+    returning: bool = False
 
 
 class User(Struct, frozen=True):
@@ -40,6 +42,8 @@ class Finding(Struct, frozen=True):
     #: whether this machine has copied a directory into a volume, and whether the directory has changed since
     was_copied: bool = False
     has_changed: bool = False
+    #: the volumes that this machine has copied it into, the latest first; versions before 0.7.0 kept no record
+    copies: tuple[str, ...] = ()
 
 
 class ComposeMount(Struct, frozen=True):
@@ -52,6 +56,20 @@ class ComposeMount(Struct, frozen=True):
     replica: str = "1"
 
 
+class ComposeContainer(Struct, frozen=True):
+    """A container of Compose that the engine starts whenever it starts itself."""
+
+    id: str
+    name: str
+    project: str
+    service: str
+    #: its restart policy, as ``docker update --restart`` takes it
+    policy: str
+    is_running: bool = False
+    #: the volumes and paths to which it may write
+    sources: tuple[str, ...] = ()
+
+
 class Findings(Struct, frozen=True):
     """``found``: by name or path, what was asked for and the sources of ``mounts``."""
 
@@ -59,3 +77,6 @@ class Findings(Struct, frozen=True):
     mounts: tuple[ComposeMount, ...] = ()
     #: the projects' other volumes that have data of their own
     others: tuple[str, ...] = ()
+    returning: tuple[ComposeContainer, ...] = ()
+    #: the paths that have held data of a unit, and are missing
+    missing: tuple[str, ...] = ()

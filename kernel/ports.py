@@ -199,6 +199,13 @@ class Volumes(Protocol):
     def search(self, cluster: str, question: Question) -> Findings:
         """Look for existing data, and for its users other than the units of a cluster."""
 
+    def switch_restarts(self, policies: Mapping[str, str], is_on: bool, revision: int) -> None:
+        """Switch the restart policies of stopped containers off, or back on; ``policies`` has them by container.
+
+        A policy is put back only at a later ``revision`` than it was switched off at: a request may be delayed.
+        """
+        raise VolumeError("this host cannot change other containers")
+
     def compare(self, volume: str, mount: str, tree: bytes, seconds: float) -> bytes:
         """What a packed folder would change in a volume, in JSON.  ``mount``: where a replicated one is mounted."""
 

@@ -23,12 +23,13 @@ from ..units.origins import origin_of
 
 
 class AdoptOptions(NamedTuple):
-    """``--adopt-from``, ``--adopt-project``, ``--no-adopt`` and ``--adopt-path``."""
+    """``--adopt-from``, ``--adopt-project``, ``--no-adopt``, ``--adopt-path`` and ``--adopt-again``."""
 
     machines: tuple[str, ...] = ()
     project: str = ""
     is_declined: bool = False
     paths: tuple[str, ...] = ()
+    copies_again: bool = False
 
 
 class DataPlan(Struct, frozen=True):
@@ -48,6 +49,7 @@ def search_of(project: Project, imports: Mapping[str, Path], options: AdoptOptio
         stamps={volume: stamp_of(str(folder)) for volume, folder in imports.items()},
         machines=options.machines,
         paths=options.paths,
+        copies_again=options.copies_again,
         expects_project=bool(options.project),
         placeholders=tuple(volume for volume, folder in imports.items() if not any(folder.glob("[!.]*"))),
     )

@@ -99,6 +99,11 @@ def adopt_options(command: Callable[..., Any]) -> Callable[..., Any]:
             metavar="DIR",
             help="Copy this host path into a volume, and mount that in this and all later releases; repeatable.",
         ),
+        click.option(
+            "--adopt-again",
+            is_flag=True,
+            help="Copy existing data even if another volume has an earlier copy, with later writes.",
+        ),
     ):
         command = option(command)
     return command
@@ -113,6 +118,7 @@ def pop_adopt_options(choices: dict[str, Any]) -> AdoptOptions:
         choices.pop("adopt_project", ""),
         choices.pop("no_adopt", False),
         choices.pop("adopt_path", ()),
+        choices.pop("adopt_again", False),
     )
     if chosen.project and chosen.is_declined:
         die("--adopt-project and --no-adopt exclude each other", USAGE)

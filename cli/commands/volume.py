@@ -116,6 +116,8 @@ def volume_forget(session: ClientSession, name: str, machine: str | None, delete
 
     Its units may then start on other machines, with an empty volume.  Nothing is deleted on the machine.
     To start them with the data of a backup instead, use `argosy volume restore --machine`.
+
+    NAME may also be a host path that is missing. The services that wait for it then start with an empty directory.
     """
     if delete:
         session.call(volume_verbs.DELETE(volume=name))

@@ -11,16 +11,19 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from kernel.findings import Finding, Findings, Question
+from kernel.findings import Finding, Findings, Question, User
 
 from ..compose import folders
 from ..records import VolumePhase
 from ..scheduling.placement import Placements, lasting_refusal
+from ..unitfile import names as unit_names
 from ..unitfile.spec import UnitSpec
-from ..volumes import host_paths
+from ..volumes import host_paths, missing_paths
+from . import earlier_copies, old_containers
 from .data_search import Copy, Search
 from .precautions import Precautions
 from .project import scoped
+from .records import RetiredContainer
 from .replication import Replication
 from .storage import Use, groups, mounts, uses
 
@@ -53,6 +56,10 @@ class Adoption:
     refusals: list[str] = field(default_factory=list)
     replication: Replication = field(default_factory=Replication)
     precautions: Precautions = field(default_factory=Precautions)
+    #: the stopped containers of Compose whose restart policy it switches off
+    retired: list[RetiredContainer] = field(default_factory=list)
+    #: whether units have had one of its volumes before
+    was_used: bool = False
 
 
 class _Candidate(NamedTuple):
@@ -68,6 +75,13 @@ class _Candidate(NamedTuple):
     def is_directory(self) -> bool:
         """Whether it is the host path that the volume replaces."""
         return host_paths.is_copy_of_path(self.use.source, self.source)
+
+    @property
+    def rivals(self) -> list[User]:
+        """The other containers that must not use it any more.  A path that stays in place may have many readers."""
+        if self.source.startswith("/") and not self.is_directory:
+            return [user for user in self.finding.users if user.writes and not self.use.only_reads_path]
+        return list(self.finding.users)
 
     @property
     def what(self) -> str:
@@ -114,10 +128,19 @@ class Adopter:
         self._survey = survey
         self._state = state
         self._result = Adoption()
+        self._mounted: set[str] = set()  # the volumes of the release
+        self._taken: list[_Candidate] = []  # the data that it uses, in place or as a copy
 
     def decide(self, specs: Sequence[UnitSpec], wanted: Sequence[Use], live: Sequence[UnitSpec] = ()) -> Adoption:
         """Choose a machine for each group of units that shares storage."""
         volumes = self._state.volumes
+        self._mounted = {volume for spec in specs for volume in spec.volumes}
+        self._result.was_used = any(copy.units for name in self._mounted for copy in volumes.copies(name).values())
+        # The client has the copies made between its plan and its deployment.
+        sources = (
+            data for data in self._by_name(wanted) if data.is_directory or data.use.source in data.finding.copies
+        )
+        self._taken += [data for data in sources if data.use.source in self._copies_of(data)]
         wanted = [use for use in wanted if volumes.kind(use.source) == "local" or volumes.copies(use.source)]
         by_unit: dict[str, list[Use]] = {}
         for use in wanted:
@@ -137,6 +160,9 @@ class Adopter:
         untied = untied_uses(specs, live)
         self._check_untied(untied)
         self._name_others(untied, is_first=not live)
+        self._name_missing_paths()
+        self._name_earlier_imports()
+        self._retire_containers()
         new = sorted({use.source for use in (*wanted, *untied) if not self._state.volumes.copies(use.source)})
         if new and self._survey.without_engine:
             result.warnings.append(
@@ -177,6 +203,64 @@ class Adopter:
             for volume in sorted(answer.others)
             if is_first or volume in new
         ]
+
+    def _name_missing_paths(self) -> None:
+        self._result.warnings += [
+            f"{path} held data on {self._name(machine)}, and is missing, so a service would wait for it there; "
+            f"{missing_paths.remedy(path, self._name(machine))}"
+            for machine, answer in self._survey.answers.items()
+            for path in answer.missing
+        ]
+
+    def _name_earlier_imports(self) -> None:
+        """Only warn: the folder of a project is often the seed of several applications."""
+        search = self._search
+        for volume, stamp in search.stamps.items():
+            if self._state.volumes.exists(volume) or volume in search.placeholders:
+                continue
+            for earlier in earlier_copies.of_folder(stamp, self._state.volumes)[-1:]:
+                self._result.warnings.append(
+                    f"the folder for {volume} was imported into {earlier} earlier, and lacks what was written to that; "
+                    f"to go on with that data, {earlier_copies.how_to_use(earlier, self._application)}"
+                )
+
+    # -- the containers that it replaces ------------------------------------------------------------
+
+    def _retire_containers(self) -> None:
+        """Choose the stopped containers that must not return, and name the others that would use the data again."""
+        result = self._result
+        projects = {(data.machine, project) for data in self._taken for project in self._projects_of(data)}
+        result.retired = [
+            old_containers.retired(machine, container)
+            for machine, answer in self._survey.answers.items()
+            for container in answer.returning
+            if (machine, container.project) in projects and container.service in self._search.services
+            if not container.is_running
+        ]
+        result.warnings += old_containers.announcements(result.retired, self._name)
+        retired = {(container.machine, container.name) for container in result.retired}
+        for data in self._taken:
+            for user in data.rivals:
+                if not user.is_running and (data.machine, user.name) not in retired:
+                    (result.warnings if data.project or data.is_directory else result.refusals).append(
+                        f"the container {user.name} starts again whenever Docker restarts, and then uses "
+                        f"{self._where(data)}; run '{old_containers.update_command('no', [user.name])}' there"
+                    )
+
+    def _projects_of(self, data: _Candidate) -> set[str]:
+        """Return the Compose projects whose data this is.  Data that is used in place may be shared with others."""
+        if data.project:
+            return {data.project}
+        answer = self._survey.answers[data.machine]
+        writers = [container for container in answer.returning if data.source in container.sources]
+        projects = {container.project for container in writers}
+        projects |= {mount.project for mount in answer.mounts if mount.source == data.source}
+        own = projects.intersection(self._search.projects) if data.use.writes or data.is_directory else set()
+        if own or not data.is_directory:
+            return own
+        # The project's folder may have another name on the machine.
+        unit = unit_names.parse(data.use.unit).prefix
+        return {container.project for container in writers if self._search.services.get(container.service) == unit}
 
     # -- candidates -------------------------------------------------------------------------------
 
@@ -358,11 +442,7 @@ class Adopter:
             return
         if one.project or one.is_directory or not self._is_own(one.use):
             result.adopted.append(self._where(one))
-        if one.use.is_path and one.finding.was_copied and not one.finding.is_empty and not self._search.machines:
-            result.refusals.append(
-                f"{self._where(one)} was copied into a volume earlier, and lacks what was written to that; "
-                f"'--adopt-from {self._name(one.machine)}' uses the directory all the same"
-            )
+        self._refuse_stale(one)
         if volume in self._search.required and volume.startswith(scoped(self._application, "")):
             why = "it is external, but named like the application's own"
             result.warnings.append(f"'app remove --volumes' would delete {self._where(one)}: {why}")
@@ -377,6 +457,27 @@ class Adopter:
         else:
             remark = ", which is empty" if one.finding.is_empty else ""
             result.notes.append(f"{one.use.unit} uses {self._where(one)}{remark}")
+
+    def _refuse_stale(self, data: _Candidate) -> None:
+        """Data that has been copied before lacks all later writes, so using it again needs an explicit choice."""
+        copies = [volume for volume in self._copies_of(data) if volume not in self._mounted]
+        if self._search.copies_again or data.finding.is_empty:
+            return
+        if data.use.is_path and data.finding.was_copied and not self._search.machines:
+            override = f"'--adopt-from {self._name(data.machine)}' uses the directory all the same"
+        elif copies and (data.project or data.is_directory):
+            override = "--adopt-again copies the older data all the same"
+        else:
+            return
+        if copies:
+            override = f"to go on with that data, {earlier_copies.how_to_use(copies[0], self._application)}; {override}"
+        self._result.refusals.append(
+            f"{self._where(data)} was copied into {_listed(copies) or 'a volume'} earlier, and lacks what was written "
+            f"to that; {override}"
+        )
+
+    def _copies_of(self, data: _Candidate) -> list[str]:
+        return earlier_copies.of_source(data.source, data.machine, data.finding, data.project, self._state.volumes)
 
     def _leave(self, one: _Candidate, obstacle: str, is_meant: bool) -> None:
         text = f"{one.use.unit} does not get {self._where(one)}: {obstacle}"
@@ -397,13 +498,12 @@ class Adopter:
             problems.append(f"the external volume {use.source} {where}; create it with 'docker volume create'")
         elif use.is_path and folders.looks_like_file(use.source, use.target):
             problems.append(f"the file {use.source} {where}; create it, or a folder of that name if it is one")
-        else:
+        elif not any(use.source in answer.missing for answer in self._survey.answers.values()):
             result.warnings.append(f"{use.source} {where}, so it starts empty")
 
     def _check_users(self, one: _Candidate) -> None:
-        for user in one.finding.users:
-            if one.source.startswith("/") and not one.is_directory and (one.use.only_reads_path or not user.writes):
-                continue
+        self._taken.append(one)
+        for user in one.rivals:
             if user.is_running and self._search.is_preview:
                 self._result.warnings.append(
                     f"the container {user.name} uses {self._where(one)}; stop it before you deploy, for example with "
@@ -412,11 +512,6 @@ class Adopter:
             elif user.is_running:
                 how = "stop it first, for example with 'docker compose stop'"
                 self._result.refusals.append(f"the container {user.name} uses {self._where(one)}; {how}")
-            else:
-                (self._result.warnings if one.project or one.is_directory else self._result.refusals).append(
-                    f"the container {user.name} starts again whenever Docker restarts, and then uses "
-                    f"{self._where(one)}; run 'docker update --restart=no {user.name}' there"
-                )
 
     def _is_imported(self, one: _Candidate) -> bool:
         """Whether it is the client's own folder.  The stamp of one that is in use changes at any time."""

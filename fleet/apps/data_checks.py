@@ -15,6 +15,11 @@ from ..volumes import databases, of_images
 from . import storage
 from .rehearsals.data_formats import REINDEX, data_change, library_change
 
+#: The bugfix and LTS series of MySQL, none of which an upgrade may skip.
+_MYSQL_SERIES = [(5, 7), (8, 0), (8, 4)]
+#: Nor may one skip a major release of MongoDB.  Since 5.0, those are the versions that end in 0.
+_MONGO_EARLY_SERIES = [(4, 2), (4, 4)]
+
 
 class Database(NamedTuple):
     """A container's unit, with what its image declares; see ``LocalImage``."""
@@ -110,17 +115,31 @@ def _unreadable(old: Database, new: Database) -> str:
     for product in ("PG", "MYSQL", "MONGO"):
         before, after = old.version(product), new.version(product)
         if before and after and not _can_read(product, before, after):
-            return f"{new.image} has version {_shown(after)}, which cannot read the files of version {_shown(before)}"
+            text = f"{new.image} has version {_shown(after)}, which cannot read the files of version {_shown(before)}"
+            skipped = _skipped_version(product, before, after)
+            return f"{text}; upgrade to version {_shown(skipped)} first" if skipped else text
     return ""
 
 
 def _can_read(product: str, before: tuple[int, ...], after: tuple[int, ...]) -> bool:
     """False only where the product's manual rules it out."""
-    if product == "MYSQL":  # there is no downgrade, and 5.7 must pass through 8.0
-        return before <= after and not (before < (8,) and after > (8, 0))
-    if product == "MONGO":  # no major version may be skipped
-        return abs(after[0] - before[0]) < 2
+    if _skipped_version(product, before, after):
+        return False
+    if product == "MYSQL":  # there is no downgrade
+        return before <= after
+    if product == "MONGO":
+        return before[0] - after[0] < 2
     return before == after
+
+
+def _skipped_version(product: str, before: tuple[int, ...], after: tuple[int, ...]) -> tuple[int, ...]:
+    """Return the first version that an upgrade must pass through, and leaves out; or nothing."""
+    if product == "MONGO":
+        required = [*_MONGO_EARLY_SERIES, (before[0] + 1, 0)]
+    else:
+        required = _MYSQL_SERIES if product == "MYSQL" else []
+    # Without a minor version, an image may be of any series of its major version.
+    return min((series for series in required if before < series[: len(before)] and series < after), default=())
 
 
 def _may_be_client(database: Database) -> bool:

@@ -29,6 +29,8 @@ class Search(Struct, frozen=True, omit_defaults=True):
     is_preview: bool = False
     #: ``--adopt-path``: the host paths that become volumes
     paths: tuple[str, ...] = ()
+    #: ``--adopt-again``: data is copied even if another volume has an earlier copy of it
+    copies_again: bool = False
 
     @property
     def projects(self) -> tuple[str, ...]:

@@ -256,6 +256,15 @@ class Checkout(Record, frozen=True, omit_defaults=True):
     has_own_name: bool = False  # it is not named after its folder
 
 
+class RetiredContainer(Record, frozen=True):
+    """A stopped container of Docker Compose whose restart policy a release has switched off."""
+
+    machine: str  # its id
+    id: str
+    name: str
+    policy: str
+
+
 class AppRecord(Record, frozen=True, omit_defaults=True):
     """An application."""
 
@@ -272,6 +281,9 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
     platforms: dict[str, tuple[str, ...]] = {}
     window: Window | None = None  # hosts before 0.6.0 drop it, and the page
     maintenance_page: MaintenancePage | None = None
+    #: The containers that get their restart policy back when the deployment has ended.  They are dropped if it may have
+    #: started a service, and by hosts before 0.7.0.
+    retired: tuple[RetiredContainer, ...] = ()
 
     @property
     def kept(self) -> set[int]:

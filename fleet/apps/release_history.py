@@ -55,6 +55,8 @@ def unreturned(progress: Mapping[str, Progress]) -> list[str]:
 
 def finish(record: AppRecord, now: float) -> AppRecord:
     """The record once its newest release has ended, whether it succeeded or was rolled back."""
+    if not record.releases[-1].failure:
+        record = replace(record, retired=())
     releases = (*record.releases[:-1], replace(record.releases[-1], ended=now))
     return trimmed(replace(record, releases=releases, deployment=None))
 
@@ -79,6 +81,8 @@ def fail(record: AppRecord, why: str, culprit: str = "", cause: Cause | None = N
     )
     is_canceled = not culprit and (cause or cause_of_old_message(why)) is Cause.CANCELED
     deployment = replace(record.deployment, phase=Phase.RETURNING, progress=progress, is_canceled=is_canceled)
+    if record.deployment.phase not in (Phase.FETCHING, Phase.RETURNING):  # a service may have started on the data
+        record = replace(record, retired=())
     return replace(record, releases=(*earlier, release), deployment=deployment)
 
 

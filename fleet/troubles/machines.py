@@ -12,8 +12,8 @@ from ..figures.values import Disk
 from ..machine_verdict import MachineVerdict
 from ..problem_codes import ProblemCode
 from ..records import Orders
-from ..volumes import presence
-from .missing_volumes import missing
+from ..volumes import missing_paths, presence
+from .missing_volumes import missing, missing_path
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 
 #: The share of a disk, or of the store's quota, from which it is nearly full.
@@ -105,6 +105,9 @@ def of_problems(machine: str, name: str, problems: Sequence[str], cannot_write: 
         summary, _, reason = text.partition(": ")
         if summary == presence.PROBLEM:
             found |= {one.id: one for one in (missing(machine, name, one) for one in presence.missing_in([text]))}
+        elif summary == missing_paths.PROBLEM:
+            troubles = (missing_path(machine, name, path) for path in missing_paths.named_in([text]))
+            found |= {trouble.id: trouble for trouble in troubles}
         elif summary != ProblemCode.STORE_FULL:  # every voter reports it: see of_store
             trouble = _of_problem(machine, name, summary, reason or summary, cannot_write)
             found.setdefault(trouble.id, trouble)

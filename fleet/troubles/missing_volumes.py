@@ -21,3 +21,20 @@ def missing(machine: str, name: str, volume: str) -> Trouble:
         fix=argosy("volume", "restore", volume),
         details=argosy("volume", "show", volume),
     )
+
+
+def missing_path(machine: str, name: str, path: str) -> Trouble:
+    """A service waits for a host path.  ``machine`` and ``name`` are the id and the name of its machine."""
+    return Trouble(
+        id=id_of(Kind.MACHINE_PROBLEM, machine, "path-missing", path),
+        kind=Kind.MACHINE_PROBLEM,
+        severity=Severity.CRITICAL,
+        subject=Subject.MACHINE,
+        name=name,
+        machine=name,
+        summary=f"the host path {path} is missing on {name}",
+        reason="it held data, and its disk is not mounted or it was deleted; its services wait for it",
+        remedy="Mount the disk or put the data back, and they start by themselves. To start them empty on purpose",
+        fix=argosy("volume", "forget", path, name),
+        details=argosy("machine", "show", name),
+    )

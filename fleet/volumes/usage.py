@@ -125,6 +125,15 @@ class Volumes:
         """A volume's copies by machine; callers must not modify the result."""
         return self._copies.get(volume, {})
 
+    def exists(self, volume: str) -> bool:
+        """Return whether a machine or the replicated storage has a volume."""
+        return volume in self._copies or volume in self.replicated
+
+    def of_path(self, path: str) -> list[str]:
+        """Return the volumes that have replaced a host path, in any application."""
+        named = (host_paths.volume_of(application, path) for application in sorted(self._with_path_volumes))
+        return list(filter(self.exists, named))
+
     def home(self, volume: str, unit: str) -> str:
         """The machine that has a unit's data in a volume; empty if there is none yet."""
         return self._homes.get((volume, unit), "")

@@ -20,6 +20,8 @@ from .stamps import stamp_of
 _NETWORK_TYPES = re.compile(r"nfs4?|cifs|smb3|ceph|9p|virtiofs|lustre|ocfs2|gfs2|fuse\.(?!mergerfs$|fuse-overlayfs$).+")
 #: The folder in the host's directory that has the stamp of each directory at the time of its copy.
 _STAMPS = "copied-paths"
+#: The most copies that are remembered of one source.
+_COPIES_MAX = 20
 
 
 def obstacle(path: str, base: Path | None) -> str:
@@ -40,13 +42,25 @@ def obstacle(path: str, base: Path | None) -> str:
 
 def network_share(path: str, mount_table: str) -> str:
     """The mount point of a network file system that holds a directory or a part of it; empty if there is none."""
+    types = _mount_types(mount_table)
+    holder, _ = mount_of(path, mount_table)
+    points = [point for point in types if point == holder or point.startswith(f"{path}/")]
+    return next((point for point in points if _NETWORK_TYPES.fullmatch(types[point])), "")
+
+
+def mount_of(path: str, mount_table: str) -> tuple[str, str]:
+    """Return the mount point and the type of the file system that holds a resolved path."""
+    types = _mount_types(mount_table)
+    holder = max((point for point in types if f"{path}/".startswith(f"{point.rstrip('/')}/")), key=len, default="")
+    return holder, types.get(holder, "")
+
+
+def _mount_types(mount_table: str) -> dict[str, str]:
     types = {}
     for line in mount_table.splitlines():
         _, point, kind, *_ = line.split(" ")
         types[re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), point)] = kind
-    holder = max((point for point in types if f"{path}/".startswith(f"{point.rstrip('/')}/")), key=len, default="")
-    points = [point for point in types if point == holder or point.startswith(f"{path}/")]
-    return next((point for point in points if _NETWORK_TYPES.fullmatch(types[point])), "")
+    return types
 
 
 def measure(path: str, base: Path | None) -> int:
@@ -73,6 +87,23 @@ def note_copy(base: Path, path: str, stamp: str) -> None:
     """Remember the state in which a directory was copied."""
     (base / _STAMPS).mkdir(exist_ok=True)
     write_atomically(_stamp_file(base, path), stamp.encode(), sync=True)
+
+
+def note_target(base: Path, source: str, volume: str) -> None:
+    """Remember the volume that a directory or another volume was copied into."""
+    volumes = list(dict.fromkeys([volume, *copies_of(base, source)]))[:_COPIES_MAX]
+    (base / _STAMPS).mkdir(exist_ok=True)
+    write_atomically(_targets_file(base, source), "\n".join(volumes).encode(), sync=True)
+
+
+def copies_of(base: Path, source: str) -> tuple[str, ...]:
+    """Return the volumes that a directory or a volume was copied into on this machine, the latest first."""
+    file = _targets_file(base, source)
+    return tuple(file.read_text().splitlines()) if file.exists() else ()
+
+
+def _targets_file(base: Path, source: str) -> Path:
+    return _stamp_file(base, source).with_suffix(".of-path" if source.startswith("/") else ".of-volume")
 
 
 def was_copied(base: Path, path: str) -> bool:

@@ -43,6 +43,7 @@ from .mounted import copy_live, copy_rest, mirror
 from .paths import NoVolume, VolumeDirectory, VolumeLocator, path_of, remove_entry, size_of
 from .presence import SeenVolumes, has_disappeared
 from .repositories import Repositories
+from .restart_policies import RestartPolicies
 from .search import search
 from .staging import NotStaged, Staging, check_empty, copy_attributes, entries, remove_all
 from .stamps import stamp_of
@@ -148,6 +149,7 @@ class MachineVolumes:
         self._cluster = cluster
         self._repositories = Repositories(base, cluster)
         self._engine = engine
+        self._policies = RestartPolicies(engine)
         self._locator = VolumeLocator(engine, state_root)
         self._loop = loop
         self._streams: dict[str, _Stream] = {}
@@ -332,6 +334,9 @@ class MachineVolumes:
         except (OSError, EngineUnavailable, Refused) as error:
             raise VolumeError(str(error)) from None
 
+    def switch_restarts(self, policies: Mapping[str, str], is_on: bool, revision: int) -> None:
+        self._policies.switch(policies, is_on, revision)
+
     def compare(self, volume: str, mount: str, tree: bytes, seconds: float) -> bytes:
         deadline = time.monotonic() + seconds
 
@@ -355,6 +360,8 @@ class MachineVolumes:
             self._locator.check_unused(source)
             if stamp and stamp_of(path_of(old.folder)) != stamp:
                 raise VolumeError(f"volume {source} was changed meanwhile; stop what writes to it, and try again")
+            if self._base is not None:
+                host_paths.note_target(self._base, source, volume)
             fetch.is_sealing = True
             staging.seal(part)
 
@@ -383,6 +390,7 @@ class MachineVolumes:
                 staging.seal(staging.resume())
             if self._base is not None:
                 host_paths.note_copy(self._base, path, stamp)
+                host_paths.note_target(self._base, path, volume)
 
     def _remember(self, key: tuple[str, str], arrived: frozenset[bytes]) -> None:
         """Keep the result of a live copy for its last pass."""

@@ -7,17 +7,19 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
 from fleet.volumes.host_paths import overlap
-from kernel.findings import ComposeMount, Finding, Findings, Question, User
+from kernel.findings import ComposeContainer, ComposeMount, Finding, Findings, Question, User
 
 from ..containers.engine import QUERY_S_MAX, Engine, Missing
 from ..containers.record import CLUSTER
 from ..storage.lineage import read_lineage
 from . import host_paths
+from .restart_policies import returning_policy
+from .seen_paths import missing_among
 from .stamps import stamp_of
 
 _PROJECT, _SERVICE, _NUMBER, _ONE_OFF = (
@@ -42,7 +44,8 @@ def search(engine: Engine, cluster: str, question: Question, base: Path | None =
     """What this machine has of what is asked for; raises the engine's errors.  ``base``: the host's directory."""
     volumes = engine.call(QUERY_S_MAX, lambda client: client.volumes())["Volumes"] or ()
     bound = {one["Name"]: _bound_folder(one.get("Options") or {}) for one in volumes}
-    mounts = list(_foreign_mounts(engine, read_lineage(base, cluster).ids(cluster), bound))
+    containers = engine.call(QUERY_S_MAX, lambda client: client.containers(all=True))
+    mounts = list(_foreign_mounts(containers, read_lineage(base, cluster).ids(cluster), bound))
     of_projects = tuple(
         ComposeMount(
             one.labels[_PROJECT],
@@ -73,19 +76,49 @@ def search(engine: Engine, cluster: str, question: Question, base: Path | None =
         if not (one.get("Options") or {}).get("device")
         if one["Driver"] != "local" or not os.access(one["Mountpoint"], os.R_OK) or not _is_empty(one["Mountpoint"])
     )
-    return Findings(found, of_projects, others)
+    returning = tuple(_returning(engine, containers)) if question.returning else ()
+    if base is None:
+        return Findings(found, of_projects, others, returning)
+    found = {name: replace(finding, copies=host_paths.copies_of(base, name)) for name, finding in found.items()}
+    return Findings(found, of_projects, others, returning, missing_among(base, question.paths))
+
+
+def _returning(engine: Engine, containers: list[dict[str, Any]]) -> Iterator[ComposeContainer]:
+    for container in containers:
+        labels = container.get("Labels") or {}
+        # Images that Compose has built pass the project's label on to every container, but not the one for one-offs.
+        if _PROJECT not in labels or labels.get(_ONE_OFF) != "False" or CLUSTER in labels:
+            continue
+        if policy := returning_policy(engine, container["Id"]):
+            yield ComposeContainer(
+                container["Id"],
+                _name_of(container),
+                labels[_PROJECT],
+                labels.get(_SERVICE, ""),
+                policy,
+                is_running=container["State"] not in _STOPPED,
+                sources=tuple(
+                    mount.get("Name") or mount.get("Source", "")
+                    for mount in container.get("Mounts") or ()
+                    if mount["RW"]
+                ),
+            )
+
+
+def _name_of(container: dict[str, Any]) -> str:
+    return str(min(container["Names"] or [container["Id"]], key=len)).lstrip("/")
 
 
 def _bound_folder(options: dict[str, str]) -> str:
     return options.get("device", "") if {"bind", "rbind"} & {*options.get("o", "").split(",")} else ""
 
 
-def _foreign_mounts(engine: Engine, clusters: list[str], bound: dict[str, str]) -> Iterator[_Mount]:
-    for container in engine.call(QUERY_S_MAX, lambda client: client.containers(all=True)):
-        labels, name = container.get("Labels") or {}, min(container["Names"] or [container["Id"]], key=len).lstrip("/")
+def _foreign_mounts(containers: list[dict[str, Any]], clusters: list[str], bound: dict[str, str]) -> Iterator[_Mount]:
+    for container in containers:
+        labels = container.get("Labels") or {}
         for mount in container.get("Mounts") or () if labels.get(CLUSTER) not in clusters else ():
             if mount["Type"] in ("volume", "bind"):
-                user = User(name, container["State"] not in _STOPPED, mount["RW"])
+                user = User(_name_of(container), container["State"] not in _STOPPED, mount["RW"])
                 folder = mount["Source"] if mount["Type"] == "bind" else bound.get(mount.get("Name", ""))
                 path = os.path.realpath(folder) if folder else ""
                 yield _Mount(container["Id"], user, labels, mount.get("Name", ""), path, mount["Destination"])
@@ -123,6 +156,7 @@ def _of_directory(engine: Engine, path: str, mounts: list[_Mount], base: Path | 
             users,
             stamp=stamp_of(path),
             obstacle=host_paths.obstacle(path, base),
+            was_copied=base is not None and host_paths.was_copied(base, path),
             has_changed=base is not None and host_paths.has_changed(base, path),
         )
     except PermissionError:
@@ -135,11 +169,7 @@ def _users(engine: Engine, mounts: list[_Mount]) -> tuple[User, ...]:
 
 def _returns(engine: Engine, container: str) -> bool:
     """With ``restart: always``, even a container that was stopped by hand starts with the engine."""
-    try:
-        info = engine.call(QUERY_S_MAX, lambda client: client.inspect_container(container))
-    except Missing:
-        return False
-    return bool(info["HostConfig"]["RestartPolicy"]["Name"] == "always")
+    return returning_policy(engine, container) == "always"
 
 
 def _is_empty(path: str) -> bool:

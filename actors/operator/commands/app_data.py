@@ -57,7 +57,9 @@ async def plan_data(
     if search is not None:
         search = _checked(call, name, search)
         if wanted or untied or (search.projects and not live):
-            survey = await survey_machines(call, adoption.question(search, wanted, untied))
+            # Only administrators may change containers that are no units.
+            question = replace(adoption.question(search, wanted, untied), returning=not call.keeps_rights)
+            survey = await survey_machines(call, question)
             for machine in (one for one in search.machines if one not in survey.answers):
                 raise Failed(f"--adopt-from: {fleet.machine_name(machine)} could not be searched; see 'argosy doctor'")
     result = Adoption()
@@ -136,7 +138,9 @@ def _checked(call: Call, name: str, search: Search) -> Search:
     return replace(search, machines=tuple(map(call.fleet.find_machine, search.machines)))
 
 
-async def survey_machines(call: Call, question: Question, among: Collection[str] | None = None) -> Survey:
+async def survey_machines(
+    call: Call, question: Question, among: Collection[str] | None = None, seconds: float = SEARCH_S
+) -> Survey:
     """Ask every machine with an engine, or those ``among`` them."""
     fleet = call.fleet
     machines = {machine: record for machine, record in fleet.machines().items() if record.engine}
@@ -145,7 +149,7 @@ async def survey_machines(call: Call, question: Question, among: Collection[str]
     older = {machine for machine, record in machines.items() if is_older(record.argosy, GUARDS_DATA)}
     asked = [machine for machine in machines if machine not in older and fleet.is_alive(machine)]
     command = volume_verbs.SEARCH_HERE(question)
-    replies = await call.on_all([(machine, command) for machine in asked], SEARCH_S)
+    replies = await call.on_all([(machine, command) for machine in asked], seconds)
     answers = {
         machine: msgspec.convert(reply, Findings)
         for machine, reply in zip(asked, replies, strict=True)

@@ -7,6 +7,7 @@ A command only checks a release and records it in the store. The leader then car
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -46,6 +47,7 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..troubles import survival
 from ..verbs.app import DeployArguments, RollbackArguments
+from . import old_containers
 from .admission import admit, admit_update
 from .app_contents import files_of, read_deployed, read_earlier, refuse_forgotten_choices
 from .app_data import homes_transaction
@@ -315,8 +317,10 @@ async def _begin(
             guards = guards + data_guards
             steps = steps + data_steps
         begun = replace(begun, checkout=checkout or begun.checkout, deployment=deployment, platforms=draft.platforms)
+        begun = replace(begun, retired=old_containers.to_put_back(draft))
         record_guards, record_steps = _record_transaction(name, draft, begun, new)
-        revision = await _commit(call, draft, part_of, guards + record_guards, steps + record_steps)
+        commit = partial(_commit, call, draft, part_of, guards + record_guards, steps + record_steps)
+        revision = await old_containers.retire_for(call, draft, commit)
         if revision:
             await call.fleet.catch_up(APPS, revision)
             return answer

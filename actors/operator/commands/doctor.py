@@ -34,6 +34,7 @@ from ..troubles import (
     hung_services,
     limits,
     losses,
+    old_containers,
     own_proxies,
     precautions,
     refusing_routes,
@@ -173,6 +174,7 @@ async def _check_units(call: Call, findings: Findings) -> None:
     if call.fleet.items(CLUSTER):
         findings.made(Check.UNITS, await survival.unreplicated(call))
     await host_paths.check_originals(call, findings)
+    await old_containers.check(call, findings)
     storage = cluster_of(call.fleet.items(CLUSTER).get(CLUSTER))
     if storage is not None and storage.default_sync is None and not call.fleet.lacking(TENDS_STORAGE):
         findings.add([advice.slow_default()])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any, TypeVar
 
 from msgspec import Struct
@@ -26,7 +27,7 @@ from fleet.records import (
     names_in,
 )
 from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, Clients, ReplicatedVolume, VolumeUsage
-from fleet.volumes import old_copies, presence
+from fleet.volumes import host_paths, missing_paths, old_copies, presence
 from fleet.volumes import operations as volume_operations
 from fleet.volumes.usage import is_awaited
 from kernel._aliases import keep_old_names
@@ -266,6 +267,8 @@ async def forget(call: Call, args: VolumeArguments) -> Forgotten:
         admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(args.volume,)))
         await commit_change(call, args.volume, guards, steps)
         return Forgotten(args.volume, failed[-1].target_name, [])
+    if args.volume.startswith("/") and not any(volume == args.volume for volume, _ in all_copies(call.fleet)):
+        return await _forget_path(call, host_paths.normalized(args.volume), args.machine)
     machine, copy = find_copy(call.fleet, args.volume, args.machine)
     refuse_busy([one for one in running_on(call.fleet, args.volume) if call.fleet.is_alive(one.target)])
     if (former := old_copies.former_name(copy)) and key_of(MACHINES, machine) in call.fleet.items(MACHINES):
@@ -279,6 +282,30 @@ async def forget(call: Call, args: VolumeArguments) -> Forgotten:
         steps.append(commands.put(key_of(VOLUMES, machine, name), old.dump()))
     await commit_change(call, args.volume, guards, [*steps, commands.delete(key_of(VOLUMES, machine, args.volume))])
     return Forgotten(args.volume, copy.machine, list(copy.units))
+
+
+async def _forget_path(call: Call, path: str, wanted: str) -> Forgotten:
+    """Let a missing host path start empty, on the named machine or on the one that reports it."""
+    fleet = call.fleet
+    machines = [
+        machine for machine, record in fleet.machines().items() if path in missing_paths.named_in(record.problems)
+    ]
+    if wanted:
+        machines = [fleet.find_machine(wanted)]
+    if len(machines) > 1:
+        raise BadRequest(
+            f"{path} is missing on {', '.join(sorted(map(fleet.machine_name, machines)))}: name one machine"
+        )
+    for machine in filter(fleet.is_alive, machines):
+        if await call.on(machine, volume_verbs.FORGET_PATH_HERE(path), STEP_S):
+            return Forgotten(path, fleet.machine_name(machine), [])
+    raise Missing(f"no machine has a volume {path}, or misses such a host path; 'argosy volume list' shows all volumes")
+
+
+async def forget_path_here(call: Call, args: VolumeArguments) -> bool:
+    """Let a host path of this machine start empty, and return whether it was missing."""
+    paths = call.host.ports.paths
+    return paths is not None and bool(await call.actor.outcome(partial(paths.forget, args.volume)))
 
 
 def _is_movable(fleet: FleetMirror, volume: str, copy: VolumeCopy) -> bool:

@@ -131,6 +131,14 @@ class ImportArguments(FilesArguments, frozen=True):
     stamp: str = ""
 
 
+class RestartsArguments(Arguments, frozen=True):
+    """See :meth:`kernel.ports.Volumes.switch_restarts`.  ``revision`` is that of the application's record."""
+
+    policies: dict[str, str]
+    is_on: bool
+    revision: int
+
+
 class SearchArguments(Arguments, frozen=True):
     """A search for existing data."""
 
@@ -219,6 +227,10 @@ FINISH = Verb("volume.finish", FinishArguments)
 PATH = Verb("volume.path", VolumeArguments)
 PATH_HERE = Verb("host.volume-path", VolumeArguments)
 SEARCH_HERE = Verb("host.volume-search", SearchArguments)
+#: Seconds to wait for the answer to the next verb.
+RESTARTS_S = 20.0
+RESTARTS_HERE = Verb("host.restart-policies", RestartsArguments).answering(type(None))
+FORGET_PATH_HERE = Verb("host.forget-path", VolumeArguments).answering(bool)
 SEND_HERE = Verb("host.volume-send", SendArguments)
 READ_HERE = Verb("host.volume-read", SessionArguments)
 RECEIVE_HERE = Verb("host.volume-receive", ReceiveArguments)

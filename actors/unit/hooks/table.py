@@ -6,6 +6,7 @@ from .backup import BackupHook
 from .directories import DirectoriesHook
 from .files import FilesHook
 from .hook import Hook
+from .host_paths import HostPathsHook
 from .ingress import IngressHook
 from .names import NamesHook
 from .network import NetworkHook
@@ -22,6 +23,7 @@ HOOKS: tuple[type[Hook], ...] = (
     PortsHook,
     VolumesHook,
     PresenceHook,
+    HostPathsHook,
     DirectoriesHook,
     ProcessSecretsHook,  # This also writes the token to a file.
     ContainerSecretsHook,

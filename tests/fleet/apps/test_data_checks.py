@@ -44,6 +44,12 @@ OWN_PATH = f"Volume=pg:{DATA}\nEnvironment=PGDATA={DATA}"
         (mysql("8.4"), mysql("8.0"), "cannot read"),
         (mysql("5.7"), mysql("8.4"), "cannot read"),
         (mongo("6.0"), mongo("8.0"), "cannot read"),
+        (mongo("8.0"), mongo("6.0"), "cannot read"),
+        (mysql("8.0"), mysql("9.7"), "upgrade to version 8.4 first"),
+        (mysql("8.3"), mysql("9.0"), "upgrade to version 8.4 first"),
+        (mysql("5.7"), mysql("9.7"), "upgrade to version 8.0 first"),
+        (mongo("7.0"), mongo("8.3"), "upgrade to version 8.0 first"),
+        (mongo("4.2"), mongo("5.0"), "upgrade to version 4.4 first"),
     ],
 )
 def test_certain_losses_stop_a_deployment(old, new, words):
@@ -57,6 +63,10 @@ def test_certain_losses_stop_a_deployment(old, new, words):
         (postgres(16), postgres(17, image="pgautoupgrade/pgautoupgrade")),
         (mysql("8.0"), mysql("8.4")),
         (mongo("7.0"), mongo("8.0")),
+        (mysql("8.0"), mysql("8.3")),
+        (mysql("8.4"), mysql("9.7")),
+        (mongo("8.0"), mongo("8.3")),
+        (mongo("4.4"), mongo("5.0")),
         (postgres(16, lines="Volume=dumps:/dumps"), postgres(17, lines="Volume=dumps:/dumps")),
     ],
 )

@@ -63,8 +63,7 @@ def test_a_stopped_project_is_taken_over_with_all_its_data(site: Site) -> None:
     for used in ("the volume photos", "/etc/office", "/etc/bound", project.folder / "inbox"):
         assert f"the container office-files-1 uses {used} on h3" in refusal
     compose("stop")
-    assert "docker update --restart=no office-files-1" in project.run(1, "deploy")
-    on_h3("docker", "update", "--restart=no", "office-files-1")
+    assert "docker update --restart=always office-files-1" in project.run(1, "plan")
     checkout = site.folder / "workstation/office"
     (checkout / "inbox").mkdir(parents=True)
     (checkout / "inbox/.gitkeep").touch()
@@ -73,6 +72,7 @@ def test_a_stopped_project_is_taken_over_with_all_its_data(site: Site) -> None:
     assert not site.json("volume", "list")
 
     assert "was rolled back" in project.run(1, "deploy", FILES="exit 1", RESTART="no")
+    assert on_h3("docker", "inspect", "--format={{.HostConfig.RestartPolicy.Name}}", "office-files-1") == "no"
     compose("start", "db")
     inside("db", f"{PSQL} 'insert into t values (0)'")
     compose("stop")

@@ -1,0 +1,117 @@
+"""The real :class:`fleet.volumes.missing_paths.PathMemory`.  Its memory is one file in the host's directory."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import stat
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+
+from kernel.atomic_file import write_atomically
+
+from ..machine.threads import call_in_thread
+from .host_paths import mount_of
+
+FILE = "paths.seen"
+#: The most paths that a machine remembers.  Those that were used longest ago give way.
+PATHS_MAX = 10_000
+#: File systems that are empty after every boot.
+_IN_MEMORY = ("tmpfs", "ramfs")
+
+_Done = Callable[[bool | None, BaseException | None], None]
+
+
+class _Sight(NamedTuple):
+    """What is at a path now."""
+
+    mount_point: str  # empty if the path does not exist
+    has_data: bool = False
+    is_lasting: bool = False
+
+    def lacks(self, former_mount_point: str | None) -> bool:
+        """Return whether the data is missing.  A directory that was emptied on its own disk is meant to be so."""
+        return former_mount_point is not None and not self.has_data and self.mount_point != former_mount_point
+
+
+class SeenPaths:
+    """The host paths that have held data on this machine, each with the mount point of its disk."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, base: Path) -> None:
+        self._loop = loop
+        self._file = base / FILE
+        self._lock = threading.Lock()
+        self._seen = _read(self._file)
+        self._stored = dict(self._seen)
+
+    def look(self, path: str, done: _Done) -> None:
+        """See the port."""
+        self._call(lambda: self._examine(path, forgets=False), done)
+
+    def forget(self, path: str, done: _Done) -> None:
+        """See the port."""
+        self._call(lambda: self._examine(path, forgets=True), done)
+
+    def knows(self, path: str) -> bool:
+        """See the port."""
+        return path in self._stored
+
+    def _call(self, work: Callable[[], bool], done: _Done) -> None:
+        """Use a thread for each path, because a network share may hang."""
+
+        def ended(result: bool | None, error: BaseException | None) -> None:
+            with suppress(RuntimeError):  # the host is stopping
+                self._loop.call_soon_threadsafe(done, result, error)
+
+        call_in_thread("host path", work, ended)
+
+    def _examine(self, path: str, forgets: bool) -> bool:
+        if (sight := _sight_of(path)) is None:
+            return False
+        with self._lock:
+            is_missing = sight.lacks(self._seen.get(path))
+            if sight.has_data or (is_missing and forgets):
+                self._seen.pop(path, None)
+            if sight.has_data and sight.is_lasting:
+                self._seen[path] = sight.mount_point
+            if len(self._seen) > PATHS_MAX:
+                del self._seen[next(iter(self._seen))]
+            if self._seen != self._stored:
+                with suppress(OSError):  # on a full disk, the next look tries again
+                    write_atomically(self._file, msgspec.json.encode(self._seen), mode=0o600, sync=True)
+                    self._stored = dict(self._seen)
+        return is_missing
+
+
+def missing_among(base: Path, paths: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the paths that the host with this directory would wait for.  This blocks, and changes nothing."""
+    seen = _read(base / FILE) if paths else {}
+    return tuple(path for path in paths if path in seen and (sight := _sight_of(path)) and sight.lacks(seen[path]))
+
+
+def _sight_of(path: str) -> _Sight | None:
+    """Return None if this host cannot tell; the engine may have more rights."""
+    try:
+        mode = os.stat(path).st_mode
+        has_data = stat.S_ISREG(mode)
+        if stat.S_ISDIR(mode):
+            with os.scandir(path) as entries:  # this triggers an automount, so the mount table is read afterwards
+                has_data = any(entry.name != "lost+found" for entry in entries)
+    except (FileNotFoundError, NotADirectoryError):
+        return _Sight("")
+    except OSError:
+        return None
+    point, kind = mount_of(os.path.realpath(path), Path("/proc/self/mounts").read_text(errors="replace"))
+    return _Sight(point or "/", has_data, kind not in _IN_MEMORY)
+
+
+def _read(file: Path) -> dict[str, str]:
+    try:
+        return msgspec.json.decode(file.read_bytes(), type=dict[str, str])
+    except (OSError, msgspec.DecodeError):
+        return {}
