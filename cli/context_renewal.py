@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import os
+import re
+import ssl
 import sys
 import time
 from collections.abc import Collection
 from dataclasses import replace
+from typing import Any
 
 from actors.operator.verbs import cluster as cluster_verbs
 from transport import tls
@@ -20,12 +23,25 @@ CHECK_S = 86_400.0
 SIGN_S, VOTERS_S = 5.0, 1.0
 #: A failed renewal is reported if the certificate expires within this many days.
 WARN_DAYS = 60
+_DAY_S = 86_400.0
+#: The two times of a certificate in DER, with the day of the second.  From 2050 on they have another form.
+_VALIDITY = re.compile(rb"\x17\x0d\d{12}Z\x17\x0d(\d{6})\d{6}Z")
 
 
 def refresh(client: Client, context: Context) -> None:
     """Update a context file from the cluster; a failure does not fail the command."""
+    before = context
     context = _renew(client, context)
-    endpoints = _voters(client, context.endpoints, context.reached_at, context.ssh)
+    try:
+        status = client.ask(cluster_verbs.RAFT_STATUS(), VOTERS_S + client.distance_s)
+    except (RemoteError, ClientTimeout, UnreachableError):
+        return
+    if (ends := status.get("access_ends")) and ends - time.time() < WARN_DAYS * _DAY_S:
+        from .context_expiry import warning  # slow to import
+
+        if text := warning(before, ends):
+            print(f"argosy: {text}", file=sys.stderr)
+    endpoints = _voters(status, context.endpoints, context.reached_at, context.ssh)
     if endpoints != context.endpoints:
         try:
             replace(context, endpoints=endpoints).save()
@@ -34,17 +50,13 @@ def refresh(client: Client, context: Context) -> None:
 
 
 def _voters(
-    client: Client, known: tuple[str, ...], reached_at: dict[str, str], has_tunnel: Collection[str]
+    status: dict[str, Any], known: tuple[str, ...], reached_at: dict[str, str], has_tunnel: Collection[str]
 ) -> tuple[str, ...]:
     """The addresses of all voters, those that were known first.
 
     If none of the known ones belongs to a voter, the cluster is reached through a proxy or another network.  They
     stay then, and only the voters in ``reached_at`` or with a tunnel come and go.
     """
-    try:
-        status = client.ask(cluster_verbs.RAFT_STATUS(), VOTERS_S + client.distance_s)
-    except (RemoteError, ClientTimeout, UnreachableError):
-        return known
     voters = [status["info"][voter][1] for voter in status["voters"] if voter in status["info"]]
     if not status["leader"]:
         return known
@@ -59,7 +71,11 @@ def _voters(
 def _renew(client: Client, context: Context) -> Context:
     """Renew the certificate after a third of its lifetime."""
     identity = context.identity
-    if identity is None or not context.path.exists() or time.time() - context.path.stat().st_mtime < CHECK_S:
+    if identity is None or not context.path.exists():
+        return context
+    # A file that a CI job writes anew for each run always looks as if it had just been checked.
+    looks_checked = abs(time.time() - context.path.stat().st_mtime) < CHECK_S
+    if looks_checked and not _ends_soon(identity.certificate):
         return context
     from actors.operator.verbs import identity as identity_verbs
     from transport import ca
@@ -76,6 +92,9 @@ def _renew(client: Client, context: Context) -> Context:
         authorities = ca.merge(identity.authority, answer["authorities"], now)
         renewed = replace(context, identity=tls.Identity(authorities, answer["certificate"], identity.key))
         renewed.save()
+        if looks_checked:
+            copies = f"copies of the file expire on {known.end:%Y-%m-%d}, so replace them"
+            print(f"argosy: warning: the certificate in {context.path} was renewed; {copies}", file=sys.stderr)
         return renewed
     except (OSError, RemoteError, ClientTimeout, UnreachableError, tls.IdentityError) as error:
         days = (known.end - now).days
@@ -85,3 +104,13 @@ def _renew(client: Client, context: Context) -> Context:
                 file=sys.stderr,
             )
         return context
+
+
+def _ends_soon(certificate: bytes) -> bool:
+    """Return whether a certificate is close to its end.  Every command asks, so this does without ``cryptography``."""
+    try:
+        found = _VALIDITY.search(ssl.PEM_cert_to_DER_cert(certificate.decode()))
+    except ValueError:
+        return False
+    soon = time.strftime("%y%m%d", time.gmtime(time.time() + WARN_DAYS * _DAY_S))
+    return found is not None and found[1].decode() < soon

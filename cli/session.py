@@ -55,6 +55,28 @@ def _own_host() -> str:
     return f"unix://{MACHINE_SOCKET}" if MACHINE_SOCKET.exists() else "127.0.0.1:7001"
 
 
+class ExpiredContext(UnreachableError):
+    """No host accepts the certificate in the context file, because it is not valid at this time."""
+
+
+class _ContextClient(Client):
+    """A host drops the connection of an expired certificate without a reason, so this client looks at its own."""
+
+    def __init__(self, endpoints: list[str], context: Context) -> None:
+        super().__init__(endpoints, context.identity or Credentials(), is_ready=can_serve, tunnels=context.tunnels)
+        self._file = context
+
+    def _connect(self, deadline: float) -> None:
+        try:
+            super()._connect(deadline)
+        except UnreachableError:
+            from .context_expiry import why_unusable  # slow to import
+
+            if why := why_unusable(self._file):
+                raise ExpiredContext(why) from None
+            raise
+
+
 def _client_for(endpoints: list[str], context: Context | None) -> Client | LocalClient:
     scheme, _, path = endpoints[0].partition("://")
     if scheme == "unix":
@@ -63,7 +85,7 @@ def _client_for(endpoints: list[str], context: Context | None) -> Client | Local
         return LocalClient(Path(path))
     if context is None:
         return Client(endpoints, Credentials(), is_ready=can_serve)
-    return Client(endpoints, context.identity or Credentials(), is_ready=can_serve, tunnels=context.tunnels)
+    return _ContextClient(endpoints, context)
 
 
 def warn(text: str) -> None:
@@ -80,7 +102,7 @@ def die(text: str, status: int) -> NoReturn:
 def is_transient(error: Exception) -> bool:
     """Return whether an error may pass by itself, as after an election, a slow read or the restart of a host."""
     if not isinstance(error, RemoteError):
-        return True
+        return not isinstance(error, ExpiredContext)
     return error.code in ("overloaded", "not_found") or outcome_of(error).http == HTTPStatus.SERVICE_UNAVAILABLE
 
 
@@ -194,6 +216,8 @@ class ClientSession:
                     UNREACHABLE,
                 )
             die(str(error), TIMED_OUT)
+        except ExpiredContext as error:
+            die(str(error), UNREACHABLE)
         except UnreachableError as error:
             if isinstance(error, UnansweredError) and not only_reads(Command(verb, args)):
                 die(f"{verb} was sent, but {error}; check its effect before you repeat it", UNREACHABLE)

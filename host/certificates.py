@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import ssl
 import time
 from collections.abc import Awaitable, Callable, Iterator
@@ -17,8 +18,8 @@ from actors.operator.command import Command
 from actors.operator.verbs import identity as identity_verbs
 from actors.operator.verbs.identity import CertificateArguments
 from metrics.sample import Sample
-from transport import tls
-from transport.handshake import AGENT
+from transport import ca, tls
+from transport.handshake import AGENT, MACHINE
 from transport.identity import IdentityFolder
 
 logger = logging.getLogger("argosy.certificates")
@@ -27,6 +28,8 @@ logger = logging.getLogger("argosy.certificates")
 CHECK_S, AGAIN_S = 3600.0, 5.0
 #: Seconds between two checks whether this host has become a voter, and needs the authority's key.
 VOTE_S = 1.0
+#: Seconds between two looks at the wall clock, which may be set at any time.
+CLOCK_S = 10.0
 
 #: Ask the control actor of a machine; raises the error that it answers with.
 Ask = Callable[[str, Command], Awaitable[Any]]
@@ -55,6 +58,7 @@ class CertificateKeeper:
         self._on_change = on_change
         self._last_error = ""
         self.ends = identity.ends()
+        self._validity = ca.validity(identity.certificate)
 
     def certificate_end(self) -> float:
         """When this host's certificate expires, in seconds since 1970."""
@@ -72,6 +76,7 @@ class CertificateKeeper:
         due = 0.0
         while True:
             try:
+                self.follow_clock()
                 status = await self._status()
                 is_due = loop.time() >= due or self._lacks_key(status)
                 if is_due and status.voters:  # a host that just joined knows none yet
@@ -79,12 +84,29 @@ class CertificateKeeper:
                     due = loop.time() + CHECK_S
                 self._last_error = ""
                 may_lack_key = self._role != AGENT and not self._identity.has_keys
-                await asyncio.sleep(VOTE_S if may_lack_key or not due else CHECK_S)
+                await (asyncio.sleep(VOTE_S) if may_lack_key or not due else self._await_next_check())
             except Exception as error:  # the check is retried
                 if str(error) != self._last_error:
                     logger.warning("the certificates could not be checked: %s", error)
                 self._last_error = str(error)
                 await asyncio.sleep(AGAIN_S)
+
+    async def _await_next_check(self) -> None:
+        """Return early if the clock is set to a time at which this host's certificate is not valid."""
+        for _ in range(math.ceil(CHECK_S / CLOCK_S)):
+            await asyncio.sleep(CLOCK_S)
+            if not self._validity.includes(ca.utc_now()):
+                return
+
+    def follow_clock(self) -> None:
+        """Replace this host's certificate if the clock has been set to a time at which it is not valid."""
+        if self._identity.follow_clock(self._machine, AGENT if self._role == AGENT else MACHINE):
+            logger.warning(
+                "this host's certificate was valid from %s to %s, and has been replaced: the clock is or was wrong",
+                self._validity.start.date(),
+                self._validity.end.date(),
+            )
+            self._reload()
 
     def _lacks_key(self, status: Any) -> bool:
         return self._machine in status.voters and not self._identity.has_keys
@@ -101,10 +123,14 @@ class CertificateKeeper:
             await self._renew([self._machine] if self._identity.can_sign else others)
             is_new = True
         if is_new:
-            for context in self._contexts:
-                tls.load_into(context, self._identity.folder)
-            self.ends = self._identity.ends()
-            self._on_change()
+            self._reload()
+
+    def _reload(self) -> None:
+        for context in self._contexts:
+            tls.load_into(context, self._identity.folder)
+        self.ends = self._identity.ends()
+        self._validity = ca.validity(self._identity.certificate)
+        self._on_change()
 
     async def _fetch_keys(self, others: list[str]) -> bool:
         """Fetch the authorities and their keys from the other voters; returns whether one was new."""

@@ -9,6 +9,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Awaitable, Callable, Iterator
+from datetime import datetime
 from pathlib import Path
 
 from actors.operator.verbs import identity as identity_verbs
@@ -20,7 +21,7 @@ from transport.identity import IdentityFolder
 from transport.tls import IdentityError, write_private
 from transport.user_tls import TlsSettings, UserTls
 
-from .certificates import AGAIN_S, CHECK_S, Ask
+from .certificates import AGAIN_S, CLOCK_S, Ask
 from .config import HostConfig
 from .membership import HostError
 
@@ -78,7 +79,7 @@ class ServerCertificate:
         pause, problem = _FIRST_AGAIN_S, ""
         while True:
             try:
-                if validity is None or validity.is_due(ca.utc_now()):
+                if validity is None or validity.is_due(ca.utc_now()) or not validity.includes(ca.utc_now()):
                     validity = self._keep(await self._signed())
             except Exception as error:  # it is retried
                 if pause >= AGAIN_S and str(error) != problem:
@@ -88,12 +89,12 @@ class ServerCertificate:
                 pause = min(2 * pause, AGAIN_S)
             else:
                 problem = ""
-                await asyncio.sleep(CHECK_S)
+                await asyncio.sleep(CLOCK_S)
 
     async def _signed(self) -> bytes:
         identity = self._identity
         if identity.can_sign:
-            return identity.sign_server(identity.request(), self._names)
+            return identity.sign_server(identity.request(), self._names, self._end_if_early())
         command = identity_verbs.SERVER(certificate=identity.certificate, request=identity.request(), names=self._names)
         failure: Exception = ConnectionError("no voter is known")
         for voter in (await self._status()).voters:
@@ -110,6 +111,14 @@ class ServerCertificate:
                 )
             return bytes(answer["certificate"])
         raise failure
+
+    def _end_if_early(self) -> datetime | None:
+        """Return the end of the present certificate if it has not begun: it is good if the clock is behind."""
+        try:
+            present = ca.validity((self._identity.folder / _FILE_NAME).read_bytes())
+        except (OSError, IdentityError):
+            return None
+        return present.end if ca.utc_now() < present.start else None
 
     def _keep(self, certificate: bytes) -> ca.Validity:
         validity = ca.validity(certificate)

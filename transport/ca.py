@@ -19,6 +19,8 @@ from .tls import Identity, IdentityError
 
 #: Days a machine's or client's certificate is good for.
 CERTIFICATE_DAYS = 365
+#: How long before it is signed a certificate begins, for clocks that differ.
+BACKDATED = datetime.timedelta(days=1)
 #: Days the authority is good for.
 AUTHORITY_DAYS = 3650
 #: Days before its end at which an authority gets a successor.  The successor signs nothing until it is
@@ -69,7 +71,7 @@ def _name(common: str, unit: str) -> x509.Name:
 
 def _validity(days: int, now: datetime.datetime | None) -> tuple[datetime.datetime, datetime.datetime]:
     now = now or utc_now()
-    return now - datetime.timedelta(days=1), now + datetime.timedelta(days=days)
+    return now - BACKDATED, now + datetime.timedelta(days=days)
 
 
 def make_authority(cluster: str, now: datetime.datetime | None = None) -> tuple[bytes, bytes]:
@@ -123,19 +125,33 @@ def _load_request(request: bytes) -> x509.CertificateSigningRequest:
 
 
 def sign(
-    authority: bytes, authority_key: bytes, request: bytes, common: str, role: str, now: datetime.datetime | None = None
+    authority: bytes,
+    authority_key: bytes,
+    request: bytes,
+    common: str,
+    role: str,
+    now: datetime.datetime | None = None,
+    lasts_until: datetime.datetime | None = None,
 ) -> bytes:
-    """A certificate for the request's key; name and role are the signer's decision."""
+    """A certificate for the request's key; name and role are the signer's decision.
+
+    It is valid for a year, or to ``lasts_until`` if that is later.
+    """
     usages = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
-    return _sign(authority, authority_key, request, _name(common, role), [usages], now)
+    return _sign(authority, authority_key, request, _name(common, role), [usages], now, lasts_until)
 
 
 def sign_server(
-    authority: bytes, authority_key: bytes, request: bytes, hosts: list[str], now: datetime.datetime | None = None
+    authority: bytes,
+    authority_key: bytes,
+    request: bytes,
+    hosts: list[str],
+    now: datetime.datetime | None = None,
+    lasts_until: datetime.datetime | None = None,
 ) -> bytes:
     """A certificate that proves a server to be one of ``hosts``, and is good for nothing else."""
     extensions = [x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), alternative_names(hosts)]
-    return _sign(authority, authority_key, request, _name(SERVER, SERVER), extensions, now)
+    return _sign(authority, authority_key, request, _name(SERVER, SERVER), extensions, now, lasts_until)
 
 
 def alternative_names(hosts: list[str]) -> x509.SubjectAlternativeName:
@@ -165,10 +181,12 @@ def _sign(
     subject: x509.Name,
     extensions: list[x509.ExtensionType],
     now: datetime.datetime | None,
+    lasts_until: datetime.datetime | None,
 ) -> bytes:
     issuer = x509.load_pem_x509_certificate(authority)
     csr = _load_request(request)
     start, end = _validity(CERTIFICATE_DAYS, now)
+    end = max(end, lasts_until or end)
     builder = (
         x509.CertificateBuilder()
         .subject_name(subject)
@@ -205,8 +223,13 @@ class Validity:
     end: datetime.datetime
 
     def is_due(self, now: datetime.datetime) -> bool:
-        """Whether a certificate is due for renewal: a third of its time has passed."""
-        return now >= self.start + (self.end - self.start) / 3
+        """Whether a certificate is due for renewal: a third of its time, or of the usual time, has passed."""
+        usual = datetime.timedelta(days=CERTIFICATE_DAYS) + BACKDATED
+        return now >= self.start + min(self.end - self.start, usual) / 3
+
+    def includes(self, now: datetime.datetime) -> bool:
+        """Return whether the certificate has begun, and has not ended."""
+        return self.start <= now < self.end
 
 
 def validity(certificate: bytes) -> Validity:

@@ -26,7 +26,7 @@ from .race import Reached, race
 from .silence import limit_unacknowledged, probe_when_idle
 from .ssh_tunnel import OPEN_S, SshProcess, Tunnel, could_ask_user
 from .subjects import subject_of
-from .tls import Identity, identity_of, use
+from .tls import Identity, IdentityError, identity_of, use
 
 #: Longest time that one endpoint has to answer, in seconds.
 CONNECT_S_MAX = 5.0
@@ -40,6 +40,8 @@ _ROUND_TRIPS = 8
 _LOGIN_S = 2.0
 #: Bytes of a request that a machine acknowledges even while its host is too busy to read.
 _BUFFERED_BYTES = 32 * 1024
+#: OpenSSL's codes for a certificate that is not valid at this time.
+_UNTIMELY = {9: "is not valid yet", 10: "has expired"}
 
 
 class UnreachableError(Exception):
@@ -212,6 +214,8 @@ class Client:
         except (OSError, FrameError, ValueError) as error:
             is_broken = not isinstance(error, ssl.SSLCertVerificationError | FrameError | TimeoutError)
             reason = (self._ssh.complaint() if self._ssh is not None and is_broken else "") or _reason(error)
+            if isinstance(error, ssl.SSLCertVerificationError) and error.verify_code in _UNTIMELY and tunnel is None:
+                reason += _dates_of_certificate(endpoint, _connect_s(deadline))
             self.close()
             self._failure = f"ssh {tunnel.destination}: {reason}" if tunnel else f"{endpoint}: {reason}"
             raise UnreachableError(self._failure) from None
@@ -407,7 +411,21 @@ def _has_ended(idle: socket.socket) -> bool:
         return bool(selector.select(0))
 
 
+def _dates_of_certificate(endpoint: str, seconds: float) -> str:
+    """Fetch the certificate that a failed handshake does not give away.  It is only described, not trusted."""
+    from . import ca  # slow to import
+
+    try:
+        validity = ca.validity(ssl.get_server_certificate(split_host_port(endpoint), timeout=seconds).encode())
+    except (OSError, IdentityError):
+        return ""
+    return f" (it is valid from {validity.start:%Y-%m-%d %H:%M} to {validity.end:%Y-%m-%d %H:%M} UTC)"
+
+
 def _reason(error: Exception) -> str:
+    if isinstance(error, ssl.SSLCertVerificationError) and error.verify_code in _UNTIMELY:
+        now = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime())
+        return f"check its clock and this computer's, which says {now}: its certificate {_UNTIMELY[error.verify_code]}"
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate is not signed by the context's authority ({error.verify_message})"
     if isinstance(error, ssl.SSLError):

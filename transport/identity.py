@@ -17,6 +17,8 @@ from . import ca, tls
 from .tls import IdentityError
 
 Clock = Callable[[], datetime.datetime]
+#: The certificate that the present one has replaced.
+_SPARE = "host.spare.crt"
 
 
 class CannotSignError(ArgosyError):
@@ -68,10 +70,10 @@ class IdentityFolder:
         now = self._clock()
         return ca.sign(*self._signer(now), request, name, role, now)
 
-    def sign_server(self, request: bytes, hosts: list[str]) -> bytes:
+    def sign_server(self, request: bytes, hosts: list[str], lasts_until: datetime.datetime | None = None) -> bytes:
         """Likewise, for a server with these addresses and names."""
         now = self._clock()
-        return ca.sign_server(*self._signer(now), request, hosts, now)
+        return ca.sign_server(*self._signer(now), request, hosts, now, lasts_until)
 
     def _signer(self, now: datetime.datetime) -> tuple[bytes, bytes]:
         signer = ca.signer(self.certificates, self.keys, now)
@@ -97,10 +99,35 @@ class IdentityFolder:
         """Keep a new certificate for the same key; raises :class:`IdentityError` for any other."""
         if not ca.is_valid(self.certificates, certificate, self._clock()):
             raise IdentityError("the new certificate is not signed by an authority that this host trusts")
+        tls.write_private(self.folder / _SPARE, self.certificate)
         tls.write_private(self.folder / "host.crt", certificate)
+
+    def follow_clock(self, name: str, role: str) -> bool:
+        """Replace this host's certificate if it is not valid at this time; returns whether that was done.
+
+        That needs no other host, because none would accept the connection.  The clock may have been ahead, or may be
+        behind now, so no time is lost for which the certificate was good: see docs/decisions/157-wrong-clocks.md.
+        """
+        now = self._clock()
+        validity = ca.validity(self.certificate)
+        if validity.includes(now):
+            return False
+        if now < validity.start and self.can_sign:
+            self.renew(ca.sign(*self._signer(now), self.request(), name, role, now, lasts_until=validity.end))
+            return True
+        try:
+            spare = (self.folder / _SPARE).read_bytes()
+            is_usable = self.holder(spare, self.request()) == (name, role)
+        except (FileNotFoundError, IdentityError):
+            return False
+        if is_usable:
+            self.renew(spare)
+        return is_usable
 
     def trust(self, certificates: bytes, keys: bytes = b"") -> bool:
         """Add authorities and keys from a voter; returns whether any was new."""
+        if self._clock() >= ca.validity(self.certificate).end:
+            return False  # a clock that is years ahead would drop every authority as expired, with its key
         known, known_keys = self.certificates, self.keys
         merged = ca.merge(known, certificates, self._clock())
         merged_keys = ca.merge_keys(merged, known_keys, keys)

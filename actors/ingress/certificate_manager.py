@@ -111,7 +111,9 @@ class CertificateManager(LeaderActor):
         if plan.needs_authority:
             self._start(_SIGNING, [AUTHORITY], _create_authority)
         elif plan.sign and (authority := self._inventory.authority) is not None:
-            self._start(_SIGNING, [AUTHORITY], partial(_sign, authority=authority, hosts=plan.sign))
+            self._start(
+                _SIGNING, [AUTHORITY], partial(_sign, authority=authority, hosts=plan.sign, lasts_until=plan.sign_until)
+            )
         if plan.needs_account:
             self._start(_NEW_ACCOUNT, [ACCOUNT], acme_steps.create_account)
 
@@ -170,11 +172,12 @@ async def _create_authority(job: Job) -> None:
     await job.write([put_secret(AUTHORITY_KEY, encrypted), commands.put(AUTHORITY, record.dump())])
 
 
-async def _sign(job: Job, authority: AuthorityRecord, hosts: list[str]) -> None:
+async def _sign(job: Job, authority: AuthorityRecord, hosts: list[str], lasts_until: float) -> None:
     key = await job.secret(AUTHORITY_KEY)
     for start in range(0, len(hosts), BATCH):
         changes: list[Operation] = []
-        for issued in await job.run(partial(job.issuer.sign, authority, key, hosts[start : start + BATCH], job.now())):
+        sign = partial(job.issuer.sign, authority, key, hosts[start : start + BATCH], job.now())
+        for issued in await job.run(partial(sign, lasts_until) if lasts_until else sign):
             record = orders.scheduled(issued.record, authority.fingerprint, job.now())
             changes += put_certificate(record, await job.encrypt(record.secret, issued.pem))
         await job.write(changes)

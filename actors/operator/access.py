@@ -164,7 +164,10 @@ def of_sponsor(message: OnBehalf, machine: str, find: Find, now: float) -> Princ
 
 def _unexpired(name: str, access: Access, now: float) -> Access:
     if access.ends <= now:
-        raise UnknownCaller(f"the access of {name} has expired; 'argosy access grant' renews it")
+        raise UnknownCaller(
+            f"the access of {name} has expired; 'argosy access grant' renews it, "
+            "from an administrator's context or as root on a voter"
+        )
     return access
 
 

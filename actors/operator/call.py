@@ -136,6 +136,11 @@ class Call:
         return with_clones(self._who.access, self.fleet) if self._who is not None else ADMINISTRATOR
 
     @property
+    def access_ends(self) -> float | None:
+        """The Unix time at which the caller's role expires, if it does."""
+        return self._who.access.ends if self._who is not None and math.isfinite(self._who.access.ends) else None
+
+    @property
     def applications(self) -> tuple[str, ...]:
         """The applications of a caller who is an operator."""
         return self.access.applications

@@ -26,7 +26,7 @@ from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
 from ..apps import sites, visitors
-from ..session import ClientSession, default_context
+from ..session import ClientSession, ExpiredContext, default_context
 from . import entrances
 
 #: The id of the problem that no host answers.
@@ -170,7 +170,9 @@ def _is_too_old(error: Exception) -> bool:
 
 
 def _unreachable(endpoints: list[str], error: Exception) -> Problem:
-    is_refused = isinstance(error, RemoteError) and error.code == "unknown_caller"
+    is_refused = isinstance(error, ExpiredContext) or (
+        isinstance(error, RemoteError) and error.code == "unknown_caller"
+    )
     return Problem(
         check=Check.QUORUM,
         id=UNREACHABLE,
@@ -179,7 +181,7 @@ def _unreachable(endpoints: list[str], error: Exception) -> Problem:
         if is_refused
         else f"no answer from {some(endpoints)}",
         reason=str(error),
-        remedy="Ask an administrator for a new context file"
+        remedy=advice.NEW_CONTEXT
         if is_refused
         else "Check --context and your network connection. If the hosts are down, start them",
         fix=argosy("access", "grant", "NAME", "--role", "ROLE") if is_refused else RESTART_HOST,

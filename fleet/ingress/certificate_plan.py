@@ -29,6 +29,8 @@ from .routes import host_of
 
 #: How long a certificate outlives its route.  Let's Encrypt counts the certificates of a name for a week.
 KEPT_S = {Source.INTERNAL: orders.HOUR_S, Source.ACME: 7 * orders.DAY_S}
+#: No cluster has been off for longer, because the certificates of its hosts would have expired.
+_PLAUSIBLE_S = 365 * orders.DAY_S
 
 
 class Inventory:
@@ -115,6 +117,9 @@ class Plan:
     sign: list[str] = field(default_factory=list)  # host names
     order: list[str] = field(default_factory=list)  # host names to probe, or whose orders take a step
     ask: list[CertificateRecord] = field(default_factory=list)  # for renewal information
+    #: The end of the certificates that are signed again because they have not begun.  The clock may just as well be
+    #: behind now, so their replacements must last as long.
+    sign_until: float = 0.0
 
     def is_due(self, moment: float) -> bool:
         """Whether a time has come; if not, the plan is made again then."""
@@ -132,7 +137,7 @@ def make_plan(inventory: Inventory, now: float) -> Plan:
     ]
     chosen = choose(hosts, records)
     authority = inventory.authority
-    plan.needs_authority = inventory.config is not None and (authority is None or plan.is_due(authority.not_after))
+    plan.needs_authority = inventory.config is not None and (authority is None or _has_just_ended(plan, authority))
     ordered = set()
     for host, tls in hosts.items():
         served = chosen.get(host)
@@ -146,8 +151,13 @@ def make_plan(inventory: Inventory, now: float) -> Plan:
         if not is_used or record.unused_since or record is not stored:
             _plan_upkeep(plan, stored, record, is_used, record.name in chosen)
     idle = (host for host in inventory.orders if host not in ordered)
-    plan.forgotten = [host for host in idle if plan.is_due(orders.kept_until(inventory.orders[host]))]
+    plan.forgotten += [host for host in idle if plan.is_due(orders.kept_until(inventory.orders[host]))]
     return plan
+
+
+def _has_just_ended(plan: Plan, authority: AuthorityRecord) -> bool:
+    """Visitors trust the authority, so a clock that jumps decades past its end must not replace it."""
+    return plan.is_due(authority.not_after) and plan.now < authority.not_after + _PLAUSIBLE_S
 
 
 def _needs_signing(plan: Plan, served: CertificateRecord | None, authority: AuthorityRecord) -> bool:
@@ -155,20 +165,28 @@ def _needs_signing(plan: Plan, served: CertificateRecord | None, authority: Auth
         return True
     if served.source is not Source.INTERNAL:
         return False
+    if authority.created_at <= plan.now < served.not_before:
+        plan.sign_until = max(plan.sign_until, served.not_after)
+        return True
     return served.origin != authority.fingerprint or plan.is_due(served.renew_at)
 
 
 def _plan_acme(plan: Plan, inventory: Inventory, host: str) -> bool:
     """Returns whether the host name needs a new certificate."""
     held = inventory.certificates.get(f"{Source.ACME}/{host}")
-    if held is not None and held.origin == inventory.directory and not plan.is_due(held.renew_at):
-        if held.ask_at and plan.is_due(max(held.ask_at, inventory.paused_until)):
+    paused_until = inventory.paused_until
+    if paused_until > plan.now + orders.PAUSE_S_MAX + orders.HOUR_S:  # the clock was ahead
+        paused_until = 0.0
+    if held is not None and held.origin == inventory.directory and not plan.is_due(orders.renewal_time(held, plan.now)):
+        if held.ask_at and plan.is_due(max(held.ask_at, paused_until)):
             plan.ask.append(held)
         return False
     order = inventory.order_of(host)
-    if inventory.account is None:
+    if orders.is_from_future(order, plan.now):
+        plan.forgotten.append(host)
+    elif inventory.account is None:
         plan.needs_account = True
-    elif inventory.serving and plan.is_due(max(orders.allowed_at(order), inventory.paused_until)):
+    elif inventory.serving and plan.is_due(max(orders.allowed_at(order), paused_until)):
         if plan.is_due(order.next_at) or (order.doubt and not order.url):
             plan.order.append(host)
     return True
@@ -181,7 +199,12 @@ def _plan_upkeep(
     record = replace(record, unused_since=0.0 if is_used else record.unused_since or plan.now)
     if not is_used and record.source in KEPT_S:
         is_superseded = record.source is Source.INTERNAL and is_routed
-        if is_superseded or record.expired or plan.is_due(record.unused_since + KEPT_S[record.source]):
+        # With a route, an expired one is kept like any unused one: it is good again if the clock is only ahead.
+        if (
+            is_superseded
+            or (record.expired and not is_routed)
+            or plan.is_due(record.unused_since + KEPT_S[record.source])
+        ):
             plan.removals.append(record)
             return
     if record != stored:

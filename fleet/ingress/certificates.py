@@ -33,6 +33,8 @@ AUTHORITY_KEY, ACCOUNT_KEY = SECRETS_PREFIX + "authority", SECRETS_PREFIX + "acm
 ORDER_KEYS = SECRETS_PREFIX + "orders/"
 #: The most certificates that operators may add, and the most bytes of one with its chain and key.
 ADDED_MAX, BUNDLE_BYTES_MAX = 1000, 32_000
+#: The lifetime of the authority for internal certificates.
+AUTHORITY_DAYS = 20 * 365
 
 
 class Source(StrEnum):
@@ -84,6 +86,11 @@ class AuthorityRecord(Record, frozen=True):
     certificate: str  # in PEM
     fingerprint: str
     not_after: float
+
+    @property
+    def created_at(self) -> float:
+        """The time at which it was made.  A clock that shows an earlier one is behind."""
+        return self.not_after - AUTHORITY_DAYS * 86400.0
 
 
 class AccountRecord(Record, frozen=True):

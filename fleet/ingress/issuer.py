@@ -70,8 +70,10 @@ class Issuer(Protocol):
     def new_authority(self, now: float) -> tuple[AuthorityRecord, bytes]:
         """An authority for internal certificates, and its key."""
 
-    def sign(self, authority: AuthorityRecord, key: bytes, hosts: list[str], now: float) -> list[Issued]:
-        """An internal certificate for each host name."""
+    def sign(
+        self, authority: AuthorityRecord, key: bytes, hosts: list[str], now: float, lasts_until: float = 0.0
+    ) -> list[Issued]:
+        """Sign a certificate for each host name.  It lasts as long as usual, or to ``lasts_until`` if that is later."""
 
     def check(self, pem: bytes, now: float) -> Issued:
         """An operator's certificate with its chain and key; raises ``ValueError`` if it cannot be served."""

@@ -61,6 +61,20 @@ def kept_until(order: OrderRecord) -> float:
     return max(order.not_before, order.began_at + HOUR_S, *(at + HOUR_S for at in order.refused_at))
 
 
+def is_from_future(order: OrderRecord, now: float) -> bool:
+    """Return whether a record was written while the clock was far ahead, so that its pauses would last far too long."""
+    return max(order.began_at, order.next_at - BACKOFF_S[-1], order.not_before - RETRY_AFTER_S_MAX) > now + HOUR_S
+
+
+def renewal_time(record: CertificateRecord, now: float) -> float:
+    """Return when to renew a certificate.  If it was stored while the clock was ahead, only its own dates count."""
+    return min(record.renew_at, _after_two_thirds(record)) if record.stored_at > now + HOUR_S else record.renew_at
+
+
+def _after_two_thirds(record: CertificateRecord) -> float:
+    return record.not_after - (record.not_after - record.not_before) / 3
+
+
 def after_probe(order: OrderRecord, doubt: str, now: float) -> tuple[OrderRecord, bool]:
     """The record after a probe, and whether to order now.
 
@@ -99,7 +113,7 @@ def failed(order: OrderRecord, error: AcmeError, now: float) -> OrderRecord:
 def scheduled(record: CertificateRecord, origin: str, now: float) -> CertificateRecord:
     """The record of a new certificate, which is renewed after two thirds of its lifetime."""
     record = replace(record, origin=origin, stored_at=now, ask_at=now if record.renewal_id else 0.0)
-    return _renewed_at(record, record.not_after - (record.not_after - record.not_before) / 3)
+    return _renewed_at(record, _after_two_thirds(record))
 
 
 def advised(record: CertificateRecord, window: Window | None, share: float, now: float) -> CertificateRecord:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from ..cluster.voters import FIRST_VOTERS
 from ..problem_codes import ProblemCode
-from ..records import MachineRecord
+from ..records import MachineRecord, Role
 from ..updates import drift
 from ..version import is_older
 from .machines import REGAIN_QUORUM, RESTART_HOST
@@ -21,6 +21,8 @@ _DAY_S = 86400
 #: Seconds before its end from which a certificate is a problem: a host's, the authority's, and a context's.  All but
 #: those of ``access grant`` are renewed much earlier by themselves.
 HOST_CERTIFICATE_S, AUTHORITY_S, CONTEXT_S = 60 * _DAY_S, 365 * _DAY_S, 30 * _DAY_S
+#: What to do without a valid context file.
+NEW_CONTEXT = "Get a new context file. Any administrator can make one, and so can root on a voter, who needs none"
 #: Machines with an ingress from which fewer are recommended, unless the operator has chosen them.
 _INGRESSES_MANY = 50
 
@@ -160,16 +162,27 @@ def of_authority(end: float, leader: str, now: float) -> list[Problem]:
     ]
 
 
+def ends_soon(start: float, end: float, now: float) -> bool:
+    """Return whether an access is close enough to its end for a warning."""
+    return end - now <= min(CONTEXT_S, (end - start) / 5)
+
+
+def grant_command(name: str, *options: str) -> str:
+    """Return the command that gives a name a new context file.  The name in the cluster's first one is reserved."""
+    if name == Role.ADMINISTRATOR:
+        return argosy(*options, "access", "grant", "admin", "--role", Role.ADMINISTRATOR)
+    return argosy(*options, "access", "grant", name, "--role", "ROLE")
+
+
 def of_context(path: str, name: str, start: float, end: float, now: float, renews: bool) -> list[Problem]:
     """The caller's access has ended, or ends soon.  ``renews``: its role outlasts its certificate."""
-    if end - now > min(CONTEXT_S, (end - start) / 5):
+    if not ends_soon(start, end, now):
         return []
-    remedy, fix = "Ask an administrator for a new context file", argosy("access", "grant", name, "--role", "ROLE")
+    remedy = NEW_CONTEXT
+    fix = grant_command(name)
     if renews and end > now:
-        remedy, fix = (
-            "Make the context file writable, so that other commands can renew it; they try once a day",
-            argosy("cluster", "status"),
-        )
+        remedy = "Make the context file writable, so that other commands can renew it"
+        fix = argosy("cluster", "status")
     return [
         Problem(
             check=Check.CERTIFICATES,

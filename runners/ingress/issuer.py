@@ -37,10 +37,13 @@ class HostIssuer(Issuer):
 
         return x509.new_authority(now)
 
-    def sign(self, authority: AuthorityRecord, key: bytes, hosts: list[str], now: float) -> list[Issued]:
+    def sign(
+        self, authority: AuthorityRecord, key: bytes, hosts: list[str], now: float, lasts_until: float = 0.0
+    ) -> list[Issued]:
         from . import x509
 
-        return [x509.sign(authority, key, host, now) for host in hosts]
+        days = min(max(x509.INTERNAL_DAYS, (lasts_until - now) / 86400), x509.INTERNAL_DAYS_MAX)
+        return [x509.sign(authority, key, host, now, days) for host in hosts]
 
     def check(self, pem: bytes, now: float) -> Issued:
         from .certificate_files import Contents

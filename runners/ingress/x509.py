@@ -19,12 +19,16 @@ from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from fleet.ingress.certificates import AUTHORITY_DAYS as _AUTHORITY_DAYS
 from fleet.ingress.certificates import AuthorityRecord, CertificateRecord, Source
 from fleet.ingress.issuer import Issued
 
 from ..machine import linux
 
-AUTHORITY_DAYS, INTERNAL_DAYS = 20 * 365, 90
+AUTHORITY_DAYS = _AUTHORITY_DAYS
+INTERNAL_DAYS = 90
+#: Apple's clients reject a certificate that is valid for more than 825 days.
+INTERNAL_DAYS_MAX = 820
 #: Certificates are valid from this long before they are signed, for clients whose clocks are behind.
 BACKDATED = timedelta(hours=1)
 #: The limit of a common name in RFC 5280.

@@ -44,7 +44,13 @@ class Years:
             tls.save(host.folder, tls.Identity(authority, certificate, own))
             self.contexts[name] = (tls.server_context(host.folder), tls.client_context(host.folder))
             self.keepers[name] = CertificateKeeper(
-                host, name, role, self.contexts[name], self._status, self._ask, lambda: None
+                host,
+                name,
+                AGENT if role == AGENT else "voter",
+                self.contexts[name],
+                self._status,
+                self._ask,
+                lambda: None,
             )
         tls.write_private(self.hosts["v1"].folder / "ca.key", key)  # the founder; the others fetch it
 
@@ -143,3 +149,48 @@ def test_the_command_line_renews_an_administrators_certificate(tmp_path: Path) -
         assert identity is not None and (identity.certificate != old) == is_renewed
         proof = ca.make_request(identity.key)[0]
         assert cluster.hosts["v1"].holder(identity.certificate, proof) == ("administrator", "client")
+
+
+def _set_clocks(cluster: Years, days: int) -> None:
+    """The hosts get no connection to each other before they have looked at their own certificates."""
+    cluster.now += days * DAY
+    for keeper in cluster.keepers.values():
+        keeper.follow_clock()
+
+
+def test_voters_and_agents_link_again_after_their_clocks_were_ahead(tmp_path: Path) -> None:
+    cluster = Years(tmp_path, 0)
+    cluster.advance(300)
+    _set_clocks(cluster, -300)
+    for listening, dialing in permutations(cluster.contexts.values(), 2):
+        _handshake(listening[0], dialing[1])
+    voter = cluster.hosts["v1"]
+    assert voter.holder(voter.certificate, voter.request()) == ("v1", MACHINE)
+    cluster.advance(125)
+    assert ca.validity(cluster.hosts["v1"].certificate).end <= cluster.now + 365 * DAY
+
+
+@pytest.mark.parametrize("behind", [30, 500, 5000])
+def test_a_clock_that_is_behind_costs_no_host_its_validity(tmp_path: Path, behind: int) -> None:
+    cluster = Years(tmp_path, 700)
+    cluster.advance(340)
+    cluster.advance(340)
+    cluster.advance(20)
+    voter = cluster.hosts["v1"]
+    before = voter.certificate
+    _set_clocks(cluster, -behind)
+    assert ca.validity(voter.certificate).end == ca.validity(before).end
+    assert (voter.certificate == before) == (behind > 700)
+    _set_clocks(cluster, behind + 10)
+    cluster.assert_linked()
+
+
+def test_a_clock_beyond_the_end_of_the_authority_changes_nothing(tmp_path: Path) -> None:
+    cluster = Years(tmp_path, 0)
+    cluster.voters = ["v1"]
+    founder = cluster.hosts["v1"]
+    before = founder.certificates, founder.keys, founder.certificate
+    _set_clocks(cluster, 20 * 365)
+    with pytest.raises((ConnectionError, tls.IdentityError)):
+        cluster.advance(0)
+    assert (founder.certificates, founder.keys, founder.certificate) == before

@@ -85,7 +85,11 @@ async def show_raft(call: Call, _: Arguments) -> ReplicaStatus:
     """The cluster as this host's Raft peer sees it, and the problems of this machine."""
     status, problems = await call.status(), call.actor.system.problems
     return replace(
-        status, problems=list(problems.texts), cannot_write=problems.cannot_write, is_indexed=call.fleet.is_indexed
+        status,
+        problems=list(problems.texts),
+        cannot_write=problems.cannot_write,
+        is_indexed=call.fleet.is_indexed,
+        access_ends=call.access_ends,
     )
 
 

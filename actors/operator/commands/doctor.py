@@ -5,8 +5,6 @@ It changes nothing, and needs no quorum.  The client adds the checks that need m
 
 from __future__ import annotations
 
-import math
-
 from msgspec.structs import replace
 
 from fleet.apps.backups.tasks import backup_unit
@@ -92,8 +90,7 @@ async def check(call: Call, _: Arguments) -> Report:
         findings.add(await limits.problems(call))
         for one in _OF_RECORDS if not status.leader else ():
             findings.skip(one, next(iter(troubles.unchecked.values()), "the leader does not answer"))
-    ends = call.access.ends
-    return replace(findings.report(call.host.cluster), access_ends=ends if math.isfinite(ends) else None)
+    return replace(findings.report(call.host.cluster), access_ends=call.access_ends)
 
 
 def voters_of(status: ClusterStatus, silent: set[str]) -> advice.Voters:

@@ -10,7 +10,15 @@ from msgspec.structs import replace
 from fleet.ingress import orders
 from fleet.ingress.certificate_plan import Inventory, make_plan
 from fleet.ingress.certificate_status import State, rows
-from fleet.ingress.certificates import AccountRecord, AuthorityRecord, CertificateRecord, Source, choose, hosts_of
+from fleet.ingress.certificates import (
+    AccountRecord,
+    AuthorityRecord,
+    CertificateRecord,
+    PauseRecord,
+    Source,
+    choose,
+    hosts_of,
+)
 from fleet.ingress.issuer import AcmeError, Window
 from fleet.ingress.orders import DAY_S, HOUR_S
 from fleet.ingress.records import IngressConfig, Tls
@@ -147,3 +155,31 @@ def test_the_list_says_what_is_in_the_way() -> None:
     stopped = inventory(internal)
     stopped.serving = set()
     assert "no ingress is running" in shown(stopped)[1] and not make_plan(stopped, NOW).order
+
+
+def test_a_certificate_that_has_not_begun_is_signed_again_unless_the_clock_is_certainly_behind() -> None:
+    known = inventory(early := certificate(Source.INTERNAL), tls=Tls.INTERNAL)
+    plan = make_plan(known, NOW - 300 * DAY_S)
+    assert (plan.sign, plan.sign_until) == ([HOST], early.not_after)
+    assert not make_plan(known, known.authority.created_at - DAY_S).sign
+
+
+def test_a_wrong_clock_costs_neither_a_public_certificate_nor_the_authority() -> None:
+    public = certificate(Source.ACME)
+    assert not make_plan(inventory(public), NOW - 300 * DAY_S).order
+    known = inventory(public, certificate(Source.INTERNAL, days=400))
+    assert not make_plan(known, NOW + 36500 * DAY_S).needs_authority
+    ahead = make_plan(known, NOW + 300 * DAY_S)
+    assert not ahead.removals
+    known.certificates |= {record.id: record for record in ahead.updates}
+    assert make_plan(known, NOW).updates == [public]
+
+
+def test_times_from_a_clock_that_was_ahead_delay_no_order() -> None:
+    ahead = NOW + 300 * DAY_S
+    known = inventory(orders.scheduled(certificate(Source.ACME), CONFIG.acme, ahead))
+    known.pause = PauseRecord(CONFIG.acme, ahead)
+    known.orders[HOST] = orders.failed(known.order_of(HOST), OUTAGE, ahead)
+    assert make_plan(known, NOW + 61 * DAY_S).forgotten == [HOST]
+    known.orders.clear()
+    assert make_plan(known, NOW + 61 * DAY_S).order == [HOST]

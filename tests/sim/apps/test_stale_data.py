@@ -116,7 +116,7 @@ def test_a_second_copy_of_the_same_data_needs_a_choice_and_each_advice_works(sho
         assert f"deploy with '--name shop', or mount a volume with 'name: {copy}'" in shop.refusal(option)
 
     shop.deploy(option, "--name=shop")
-    assert shop.mounted == [copy, copy]
+    assert shop.volumes() == [copy] and shop.data["m2"][copy] == b"later rows"
     shop.shell.ok("app", "remove", "shop")
 
     shop.write({"kept": {"name": copy}}, db="kept:/data")
