@@ -38,7 +38,7 @@ _REPEAT_S = 0.3
 _LISTING_VERBS = """
     app.backup app.backups app.clone app.data-rollback app.plan-data-rollback app.plan-restore app.plan-takeover
     app.restore cluster.backup cluster.backups cluster.plan-settings cluster.plan-takeover cluster.rebuild-list
-    volume.backups volume.init-repository volume.open-dump volume.plan-restore volume.restore
+    volume.backups volume.init-repository volume.open-dump volume.plan-restore volume.read-dump volume.restore
 """.split()
 
 
@@ -83,8 +83,8 @@ def _client_for(endpoints: list[str], context: Context | None) -> Client | Local
         from transport.local import LocalClient
 
         return LocalClient(Path(path))
-    if context is None:
-        return Client(endpoints, Credentials(), is_ready=can_serve)
+    if context is None or context.identity is None:
+        return Client(endpoints, Credentials(), is_ready=can_serve, tunnels=context.tunnels if context else None)
     return _ContextClient(endpoints, context)
 
 

@@ -200,11 +200,7 @@ def _plan_upkeep(
     if not is_used and record.source in KEPT_S:
         is_superseded = record.source is Source.INTERNAL and is_routed
         # With a route, an expired one is kept like any unused one: it is good again if the clock is only ahead.
-        if (
-            is_superseded
-            or (record.expired and not is_routed)
-            or plan.is_due(record.unused_since + KEPT_S[record.source])
-        ):
+        if is_superseded or record.expired or plan.is_due(record.unused_since + KEPT_S[record.source]):
             plan.removals.append(record)
             return
     if record != stored:

@@ -11,7 +11,7 @@ from fleet.volumes.backup_jobs import DUMP_FILE
 from kernel.backups import Repository
 from kernel.ports import VolumeError
 
-from ..restic.listing import more_connections
+from ..restic.listing import more_connections, traffic_check
 from ..restic.process import Call
 from ..volumes import restic
 
@@ -19,6 +19,8 @@ PIECE_BYTES = 1024 * 1024
 #: The most open dumps on a machine, and the seconds after which an unread one is closed: a database that loads it may
 #: spend long on one statement.
 DUMPS_MAX, ABANDONED_S = 4, 3600.0
+#: Seconds for which a repository may send nothing before a dump begins.
+_SILENT_S = 90.0
 
 
 class _Dump:
@@ -27,7 +29,8 @@ class _Dump:
         self._cleanup = ExitStack()
         driver = restic.driver(repository, base)
         # A repository that is never pruned has an index file for each snapshot, and restic first reads them all.
-        self._reading = driver.reading(["dump", *more_connections(driver), snapshot, f"/{DUMP_FILE}"])
+        arguments = ["dump", *more_connections(driver), snapshot, f"/{DUMP_FILE}"]
+        self._reading = lambda: driver.reading(arguments, traffic_check(_SILENT_S))
         self._call: Call | None = None  # it begins with the first request, which has time for that
         self._timer = self._close_later()
 
@@ -41,7 +44,7 @@ class _Dump:
         self._timer.cancel()
         self._timer = self._close_later()
         try:
-            self._call = self._call or self._cleanup.enter_context(self._reading)
+            self._call = self._call or self._cleanup.enter_context(self._reading())
             piece = self._call.read(PIECE_BYTES)
         except (VolumeError, ValueError) as error:  # the second: it was closed
             raise VolumeError(f"the dump is incomplete: {error}") from None

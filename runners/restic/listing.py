@@ -18,7 +18,7 @@ from kernel.ports import VolumeError
 
 from ..volumes import traffic
 from . import cache as caches
-from .process import TIMED_OUT, Call, Restic, Result
+from .process import TIMED_OUT, Call, Check, Restic, Result
 
 logger = logging.getLogger("argosy.backup")
 
@@ -58,8 +58,9 @@ def more_connections(restic: Restic) -> list[str]:
 
 def read_ids(restic: Restic, patience_s: float) -> frozenset[str]:
     """Open the repository, and return the ids of its snapshots.  That takes one request for about a thousand."""
-    watchdog = _Watchdog(lambda call: call.output_bytes(), patience_s)
-    result = restic.attempt(["list", "snapshots", "--quiet", "--no-lock", "--no-cache"], is_stalled=watchdog.is_stalled)
+    watchdog = _Watchdog(patience_s)
+    arguments = ["list", "snapshots", "--quiet", "--no-lock", "--no-cache"]
+    result = restic.attempt(arguments, is_stalled=lambda call: watchdog.is_stalled(call.output_bytes))
     return frozenset(output_of(restic, result, patience_s).decode().split())
 
 
@@ -94,6 +95,17 @@ def read_entries(
     return entries
 
 
+def traffic_check(patience_s: float) -> Check:
+    """Return a ``check`` that ends the calling thread's command once that receives nothing any more."""
+    watchdog = _Watchdog(patience_s)
+
+    def check() -> None:
+        if watchdog.is_stalled(lambda: sum(moved.read for moved in traffic.below()) // _PROGRESS_BYTES_MIN):
+            raise VolumeError(f"restic got no answer from the repository within {patience_s:.0f} s")
+
+    return check
+
+
 def output_of(restic: Restic, result: Result, patience_s: float) -> bytes:
     """Return the output of a command that had a time limit, or raise the reason for its failure."""
     if result.status == TIMED_OUT:
@@ -106,9 +118,13 @@ def output_of(restic: Restic, result: Result, patience_s: float) -> bytes:
 
 def _fetch(restic: Restic, options: list[str], patience_s: float, count_cached: Callable[[], int]) -> Result:
     received = _Received()
-    watchdog = _Watchdog(lambda call: count_cached() + received.measure(call) // _PROGRESS_BYTES_MIN, patience_s)
+    watchdog = _Watchdog(patience_s)
+
+    def is_stalled(call: Call) -> bool:
+        return watchdog.is_stalled(lambda: count_cached() + received.measure(call) // _PROGRESS_BYTES_MIN)
+
     arguments = ["snapshots", "--no-lock", "--json", *more_connections(restic), *options]
-    return restic.attempt(arguments, is_stalled=watchdog.is_stalled)
+    return restic.attempt(arguments, is_stalled=is_stalled)
 
 
 class _Received:
@@ -132,17 +148,16 @@ class _Received:
 class _Watchdog:
     """Notices when a measure of a command's progress stops growing."""
 
-    def __init__(self, measure: Callable[[Call], int], patience_s: float) -> None:
-        self._measure = measure
+    def __init__(self, patience_s: float) -> None:
         self._patience_s = patience_s
         self._reached = 0
         self._advanced_at = time.monotonic()
         self._measured_at = self._advanced_at
 
-    def is_stalled(self, call: Call) -> bool:
+    def is_stalled(self, measure: Callable[[], int]) -> bool:
         if time.monotonic() - self._measured_at < _MEASURE_S:
             return False
-        reached = self._measure(call)
+        reached = measure()
         self._measured_at = time.monotonic()
         if reached > self._reached:
             self._reached = reached

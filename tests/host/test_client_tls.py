@@ -86,3 +86,21 @@ def test_the_ports_get_a_new_certificate_after_four_months(
     with pytest.raises(asyncio.CancelledError):
         ServerCertificate(own, ["h1"], status, ask).run().send(None)
     assert served == [0, 0, 0, 150, 150, 150, 300], "the day on which the certificate in use was signed"
+
+
+def test_the_ports_get_a_valid_certificate_after_the_clock_was_ahead(tmp_path: Path, monkeypatch) -> None:
+    today = ca.utc_now()
+    found_cluster(config_of(ADDRESS), tmp_path)
+    clock = [today, today + timedelta(days=300)]
+    monkeypatch.setattr(ca, "utc_now", lambda: clock[-1])
+
+    async def pause(_: float) -> None:
+        clock.pop()
+        if not clock:
+            raise asyncio.CancelledError
+
+    monkeypatch.setattr(asyncio, "sleep", pause)
+    with pytest.raises(asyncio.CancelledError):
+        ServerCertificate(IdentityFolder(tmp_path / "identity", ca.utc_now), ["h1"], None, None).run().send(None)
+    validity = ca.validity((tmp_path / "identity/server.crt").read_bytes())
+    assert validity.includes(today) and validity.includes(today + timedelta(days=600))

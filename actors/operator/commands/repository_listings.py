@@ -38,17 +38,25 @@ def progress_of_caller(call: Call, _args: Arguments) -> list[ListingProgress]:
 
 
 @contextmanager
+def keeping_client(call: Call) -> Iterator[None]:
+    """Keep a command's client from timing out, during work that fails by itself when it makes no progress."""
+    call.host.listings[call] = ListingProgress()
+    try:
+        yield
+    finally:
+        call.host.listings.pop(call, None)
+
+
+@contextmanager
 def _waiting_for(call: Call, machine: str) -> Iterator[Workers]:
     """Show that a command waits for a repository, and report that repository's errors as :class:`Failed`."""
     name = call.fleet.machine_name(machine)
     if not call.fleet.is_alive(machine):
         raise Failed(f"{name} is lost")
-    call.host.listings[call] = ListingProgress()
     try:
-        yield Workers(call.actor, call.host.router, call.host.machine)
+        with keeping_client(call):
+            yield Workers(call.actor, call.host.router, call.host.machine)
     except Exception as error:
         if code_of(error) != VolumeError.code:
             raise
         raise Failed(f"on {name}: {error}") from None
-    finally:
-        call.host.listings.pop(call, None)

@@ -25,10 +25,12 @@ from ..fleet_mirror import FleetMirror
 from ..verbs import backup as backup_verbs
 from ..verbs.backup import DumpArguments, LoanArguments, OpenDumpArguments, ReadDumpArguments, WritersArguments
 from ..verbs.volume import BackupArguments
-from .repository_listings import list_on, sample_on
+from .repository_listings import keeping_client, list_on, sample_on
 from .volumes import all_copies, find_copy, is_replicated, with_volumes
 
 T = TypeVar("T")
+#: Seconds for the first piece of a dump, before which restic reads the whole index.  Its machine notices a stall.
+_FIRST_PIECE_S = 3600.0
 
 
 def known_repository(fleet: FleetMirror, volume: str) -> str:
@@ -121,7 +123,10 @@ async def open_dump(call: Call, args: DumpArguments) -> ReadDumpArguments:
 
 async def read_dump(call: Call, args: ReadDumpArguments) -> bytes:
     """The next piece of a dump; empty at the end."""
-    piece: bytes = await call.on(args.machine, backup_verbs.READ_DUMP_HERE.of(args), LIST_S)
+    with keeping_client(call):
+        piece: bytes = await call.on(
+            args.machine, backup_verbs.READ_DUMP_HERE.of(args), LIST_S if args.offset else _FIRST_PIECE_S
+        )
     return piece
 
 

@@ -164,15 +164,11 @@ def test_a_certificate_that_has_not_begun_is_signed_again_unless_the_clock_is_ce
     assert not make_plan(known, known.authority.created_at - DAY_S).sign
 
 
-def test_a_wrong_clock_costs_neither_a_public_certificate_nor_the_authority() -> None:
+def test_a_clock_behind_orders_nothing_and_one_decades_ahead_keeps_the_authority() -> None:
     public = certificate(Source.ACME)
     assert not make_plan(inventory(public), NOW - 300 * DAY_S).order
     known = inventory(public, certificate(Source.INTERNAL, days=400))
     assert not make_plan(known, NOW + 36500 * DAY_S).needs_authority
-    ahead = make_plan(known, NOW + 300 * DAY_S)
-    assert not ahead.removals
-    known.certificates |= {record.id: record for record in ahead.updates}
-    assert make_plan(known, NOW).updates == [public]
 
 
 def test_times_from_a_clock_that_was_ahead_delay_no_order() -> None:

@@ -16,7 +16,7 @@ from fleet.volumes import backups
 from fleet.volumes.backup_jobs import Flaw
 from fleet.volumes.backup_policy import Policy
 from kernel.ports import VolumeError
-from runners.backup import integrity, repository
+from runners.backup import dumps, integrity, repository
 from runners.restic import cache, listing
 from runners.volumes import restic
 from runners.volumes.repositories import Repositories
@@ -125,6 +125,17 @@ def test_a_repository_that_fails_halfway_is_given_up_and_later_resumed(machine, 
     server.fetched.clear()
     assert listed(machine) == SNAPSHOTS
     assert server.fetched.total() == SNAPSHOTS // 2
+
+
+def test_a_dump_is_given_up_if_the_repository_falls_silent(machine, server, monkeypatch):
+    snapshot = min(restic.snapshot_ids(machine.repository))
+    is_over = threading.Event()
+    server.admit = is_over.wait
+    monkeypatch.setattr(dumps, "_SILENT_S", 0)
+    opened = dumps.Dumps(machine.folder)
+    with pytest.raises(VolumeError, match="no answer from the repository"):
+        opened.read(opened.open(backups.read_only(machine.repository), snapshot), 0)
+    is_over.set()
 
 
 def test_a_repository_that_refuses_connections_is_reported_as_that(machine, monkeypatch):

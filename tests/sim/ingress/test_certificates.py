@@ -412,3 +412,17 @@ def test_scrapes_do_not_judge_unchanged_certificates_again(monkeypatch: pytest.M
         assert s.metrics()["problem", HOST] == 0
         s.route(HOST, "public.test,tls=acme")
         s.wait(lambda: s.metrics().get(("problem", "public.test")) == 1)
+
+
+def test_an_internal_certificate_is_replaced_once_a_clock_that_was_ahead_is_right() -> None:
+    with scene("") as s:
+        s.route(HOST)
+        s.expect({INTERNAL: "valid"})
+        s.skip(300 * DAY_S)
+        early = s.rows()[INTERNAL]
+        s.skip(-300 * DAY_S)
+        replaced = s.rows()[INTERNAL]
+        assert replaced["not_before"] < s.leader().wall() < early["not_before"]
+        assert replaced["not_after"] == pytest.approx(early["not_after"], abs=1)
+        s.skip(-30 * DAY_S)
+        assert s.rows()[INTERNAL]["not_before"] == replaced["not_before"]

@@ -8,7 +8,7 @@ x-service: &service
 services:
   db:
     <<: *service
-    volumes: ["/etc/forge-db:/data"]
+    volumes: ["${ROWS}:/data"]
   files:
     <<: *service
     restart: on-failure:3

@@ -82,4 +82,4 @@ def test_certificates_are_replaced_once_the_clock_is_right(server: Hosts) -> Non
     wait_until("the explanation", lambda: start in server.argosy("machine", "list").stderr)
     (server.folder / "clock").write_text("+0")
     wait_until("the host", server.ready)
-    server.ok("kv", "set", "/written", "yes")
+    server.ok("kv", "put", "/written", "yes")
