@@ -199,7 +199,6 @@ def _plan_upkeep(
     record = replace(record, unused_since=0.0 if is_used else record.unused_since or plan.now)
     if not is_used and record.source in KEPT_S:
         is_superseded = record.source is Source.INTERNAL and is_routed
-        # With a route, an expired one is kept like any unused one: it is good again if the clock is only ahead.
         if is_superseded or record.expired or plan.is_due(record.unused_since + KEPT_S[record.source]):
             plan.removals.append(record)
             return
