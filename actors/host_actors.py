@@ -43,6 +43,7 @@ from .ingress.route_keeper import RouteKeeper
 from .leader.clones import Clones
 from .leader.etcd_keys import EtcdKeys
 from .leader.file_collector import FileCollector
+from .leader.gauges import ClusterGauges
 from .leader.heartbeat import HeartbeatCaller
 from .leader.notifier import Notifier
 from .leader.old_containers import OldContainers
@@ -168,6 +169,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
         system.spawn(EventRecorder, identity.id, ports.events, ports.clock, raft, router, name=RECORDER, limit=LIMIT)
     if ports.meter is not None:
         system.spawn(FigureCollector, ports.clock, raft, name=COLLECTOR, limit=LIMIT)
+        system.spawn(ClusterGauges, name="gauges", limit=LIMIT)
     _start_machine(actors, ports, identity)
     actors.scheduler = system.spawn(Scheduler, ports, raft, name="scheduler", limit=LIMIT)
     actors.electorate = system.spawn(VoterManager, ports, raft, name="electorate", limit=LIMIT)

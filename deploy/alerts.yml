@@ -270,7 +270,10 @@ groups:
             quorum.
 
       - alert: ArgosyUnitFailed
-        expr: argosy_unit_failed > 0
+        expr: |-
+          label_replace(argosy_unit_failed, "service", "$1", "unit", "([^@]+).*[.]service") > 0
+          unless on (cluster, service)
+          max_over_time(argosy_clone_service[10m]) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -278,7 +281,10 @@ groups:
           description: "'argosy unit status {{ $labels.unit }}' and 'argosy unit logs {{ $labels.unit }}'."
 
       - alert: ArgosyUnitUnhealthy
-        expr: argosy_unit_active - argosy_unit_healthy > 0
+        expr: |-
+          label_replace(argosy_unit_active - argosy_unit_healthy, "service", "$1", "unit", "([^@]+).*[.]service") > 0
+          unless on (cluster, service)
+          max_over_time(argosy_clone_service[10m]) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -288,7 +294,10 @@ groups:
             was seen.
 
       - alert: ArgosyUnitRestarting
-        expr: increase(argosy_unit_restarts_total[10m]) > 5
+        expr: |-
+          label_replace(increase(argosy_unit_restarts_total[10m]), "service", "$1", "unit", "([^@]+).*[.]service") > 5
+          unless on (cluster, service)
+          max_over_time(argosy_clone_service[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: >-
@@ -363,7 +372,10 @@ groups:
           description: "'argosy ingress list' names the cause; 'argosy unit logs argosy-ingress' has its messages."
 
       - alert: ArgosyRouteWithoutInstances
-        expr: min by (cluster, route) (argosy_ingress_instances) == 0
+        expr: |-
+          min by (cluster, route) (argosy_ingress_instances) == 0
+          unless on (cluster, route)
+          argosy_route_paused > 0
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -377,6 +389,8 @@ groups:
         expr: |-
           sum by (cluster, route) (rate(argosy_ingress_requests_total{code="5xx"}[5m]))
           / clamp_min(sum by (cluster, route) (rate(argosy_ingress_requests_total[5m])), 0.2) > 0.05
+          unless on (cluster, route)
+          max_over_time(argosy_route_paused[5m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -15,19 +15,9 @@ scrape_configs:
         labels:
           cluster: local
 
-    # Real hosts: name the HTTP listener of each (its 'client' address) instead of the above.
-    # It must be bound to an address that Prometheus reaches; on any other than a
-    # loopback or docker0 address use 'client-tls' with 'scheme: https' and a tls_config here, or
-    # 'insecure = true'.  /metrics is served under any host name.
+    # Real hosts: run 'argosy cluster metrics on --allow ADDRESS' with the address of this Prometheus, and
+    # replace static_configs with the following.  Each machine lists all of them, with the label 'cluster'.
     #
-    #   static_configs:
-    #     - targets: ["node1.example:4001", "node2.example:4001", "node3.example:4001"]
-    #       labels:
-    #         cluster: production
-    #
-    # Hosts that come and go: keep the list in a file that Prometheus follows without a
-    # restart, and write it anew when 'argosy machine list --json' changes.  Its content is
-    # [{"targets": ["node1.example:4001"], "labels": {"cluster": "production"}}].
-    #
-    #   file_sd_configs:
-    #     - files: [argosy-*.json]
+    #   http_sd_configs:
+    #     - url: http://node1.example:9701/targets
+    #     - url: http://node2.example:9701/targets

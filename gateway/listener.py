@@ -99,6 +99,10 @@ class ListeningActor(Actor):
         self._requests[request.method] += 1
         self._answer(request)
 
+    def answer_status(self, request: Request) -> None:
+        """Answer a request for metrics or health that the metrics listener has received."""
+        self._answer(request)
+
     def serve_call(self, call: GrpcCall) -> None:
         """Answer a gRPC call."""
         raise NotImplementedError

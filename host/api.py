@@ -11,12 +11,17 @@ from pathlib import Path
 from actors.agent.server import is_known
 from actors.host_actors import LIMIT, HostActors
 from gateway.agent_proxy import AgentProxy
+from gateway.http.request import Request
 from gateway.http.tls import ClientTls
+from gateway.listener import ListeningActor
+from gateway.metrics_listener import METRICS_LISTENER, MetricsListener
 from gateway.metrics_server import MetricsServer
 from gateway.policy import FleetAccess
 from gateway.relay import Relay
 from gateway.server import Gateway
 from gateway.settings import ApiSettings
+from gateway.status import TEXT
+from kernel.actor import Ref
 from kernel.address import Address
 from metrics.exporter import Exporter
 from metrics.process import process_metrics
@@ -58,7 +63,7 @@ class ClientApi:
         system, raft = actors.system, actors.raft
         tls = dict.fromkeys(tls_addresses(config), self.tls) if self.tls is not None else {}
         if member.role == AGENT:
-            system.spawn(
+            gateway = system.spawn(
                 AgentProxy, loop, self.addresses, raft, actors.router, exporter, on_open, fleet, tls, name="gateway"
             )
         else:
@@ -84,6 +89,26 @@ class ClientApi:
                 limit=LIMIT,
             )
         await listening
+        if self.has_fleet:
+            self._start_metrics_listener(actors, gateway)
+
+    def _start_metrics_listener(self, actors: HostActors, gateway: Ref) -> None:
+        def answer_status(request: Request) -> None:
+            current = gateway._mailbox.actor
+            if isinstance(current, ListeningActor):
+                current.answer_status(request)
+            else:
+                request.answer(503, b"the gateway is restarting\n", TEXT)
+
+        def voter() -> Address:
+            if self.membership.role != AGENT:
+                return actors.control
+            control: Address = actors.router.ref(actors.raft.view.asked, "control")
+            return control
+
+        host, _ = resolve(self.config.transport)
+        arguments = (asyncio.get_running_loop(), host, actors.raft, answer_status, voter)
+        actors.system.spawn(MetricsListener, *arguments, name=METRICS_LISTENER, limit=LIMIT)
 
     def _on_open(self, listening: asyncio.Future[None], error: BaseException | None) -> None:
         if listening.done():  # the actor was restarted

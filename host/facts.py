@@ -16,7 +16,7 @@ from runners.machine.facts import architecture, lacks_emulator, os_release, syst
 from runners.slots.loader import running_hash
 
 from .config import HostConfig
-from .listeners import container_endpoint, resolve, tls_url
+from .listeners import container_endpoint, exposed_listeners, resolve, tls_url
 from .membership import Membership
 
 logger = logging.getLogger("argosy.host")
@@ -60,6 +60,8 @@ def machine_identity(
         release=os_release(),
         systemd=systemd_version(),
         supervisor=supervisor,
+        exposed_listeners=exposed_listeners(config),
+        closes_keys=not config.open_keys,
         slot=slots.running if slots else "",
         system=running_hash(kernel_command_line()) if config.efi else image.manifest,
         ingress_http=config.ingress_http,

@@ -49,14 +49,24 @@ def listen_addresses(config: HostConfig) -> list[tuple[str, int]]:
         listed.append(("--grpc", config.grpc))
     addresses = []
     for flag, text in listed:
-        is_local = is_loopback(resolve(text)[0]) or text.startswith("docker0:")
-        if not is_local and not config.insecure:
+        if not _is_local(text) and not config.insecure:
             raise HostError(
                 f"{flag} {text}: the network would reach this address without TLS; use a loopback address "
                 f"or docker0, or --client-tls {text}, or allow it with --insecure"
             )
         addresses.append(_existing(flag, text))
     return addresses
+
+
+def _is_local(text: str) -> bool:
+    return is_loopback(resolve(text)[0]) or text.startswith("docker0:")
+
+
+def exposed_listeners(config: HostConfig) -> tuple[str, ...]:
+    """Return the listeners that other machines can use without a client certificate."""
+    needs_certificate = config.tls_client_ca and config.tls_client_required
+    listed = (*config.client, config.grpc, *(() if needs_certificate else config.client_tls))
+    return tuple(text for text in listed if text and not _is_local(text))
 
 
 def tls_addresses(config: HostConfig) -> list[tuple[str, int]]:

@@ -21,6 +21,82 @@ class Metric(NamedTuple):
 CATALOGUE = {
     metric.name: metric
     for metric in (
+        Metric(
+            "gauge", "argosy_app_state", "1 for an application's state in 'app list' (leader only).", ("app", "state")
+        ),
+        Metric(
+            "gauge",
+            "argosy_app_instances_wanted",
+            "Instances and jobs that an application should have; 0 while it is stopped (leader only).",
+            ("app",),
+        ),
+        Metric(
+            "gauge",
+            "argosy_app_instances_healthy",
+            "Wanted instances that are healthy, and jobs that have completed (leader only).",
+            ("app",),
+        ),
+        Metric("gauge", "argosy_app_release", "Number of the live release, or 0 (leader only).", ("app",)),
+        Metric(
+            "gauge",
+            "argosy_app_release_timestamp_seconds",
+            "When the live release was deployed (leader only).",
+            ("app",),
+        ),
+        Metric("gauge", "argosy_app_release_failed", "1 if the newest release has failed (leader only).", ("app",)),
+        Metric(
+            "gauge",
+            "argosy_app_backup_timestamp_seconds",
+            "When 'app backup' last succeeded; 0 if there are volumes and no such backup (leader only).",
+            ("app",),
+        ),
+        Metric(
+            "gauge",
+            "argosy_app_verification_timestamp_seconds",
+            "When a backup last passed its verification, or 0 (leader only).",
+            ("app",),
+        ),
+        Metric(
+            "gauge",
+            "argosy_cluster_backup_timestamp_seconds",
+            "When 'cluster backup' last succeeded, or 0 (leader only).",
+        ),
+        Metric(
+            "gauge",
+            "argosy_clone_service",
+            "1 for each service of a clone, which has no other application metrics (leader only).",
+            ("app", "service"),
+        ),
+        Metric(
+            "gauge",
+            "argosy_route_paused",
+            "1 while a route is stopped or in maintenance, and otherwise 0 (leader only).",
+            ("route", "app"),
+        ),
+        Metric(
+            "gauge",
+            "argosy_volume_size_bytes",
+            "Size of a replicated volume; for a local one, of its machine's fullest disk with volumes (leader only).",
+            ("app", "volume", "kind"),
+        ),
+        Metric(
+            "gauge",
+            "argosy_volume_free_bytes",
+            "Free space of a replicated volume, or of that disk for a local one (leader only).",
+            ("app", "volume", "kind"),
+        ),
+        Metric("gauge", "argosy_machines_stalled", "Machines that are up, but do not renew their lease (leader only)."),
+        Metric(
+            "gauge",
+            "argosy_floating_address_holders",
+            "Machines that hold the floating address; it should be 1 (leader only).",
+        ),
+        Metric(
+            "gauge",
+            "argosy_floating_address_held",
+            "1 for a machine that holds the floating address (leader only).",
+            ("machine",),
+        ),
         Metric("gauge", "argosy_actors", "Running actors by class.", ("class",)),
         Metric("gauge", "argosy_actor_mailbox_depth", "Messages waiting in mailboxes.", ("class",)),
         Metric("counter", "argosy_actor_messages", "Messages that actors have handled.", ("class",)),
@@ -242,6 +318,12 @@ CATALOGUE = {
         Metric("gauge", "argosy_storage_used_bytes", "Used bytes of the storage's fullest disk."),
         Metric("gauge", "argosy_ingress_up", "1 while HAProxy answers, on a machine that should run it."),
         Metric("counter", "argosy_ingress_requests", "Requests by route and HTTP status class.", ("route", "code")),
+        Metric(
+            "histogram",
+            "argosy_ingress_response_seconds",
+            "Time from a request to the headers of its instance's response. The sum is estimated from the buckets.",
+            ("route",),
+        ),
         Metric("counter", "argosy_ingress_unrouted_requests", "Requests that matched no route."),
         Metric("gauge", "argosy_ingress_instances", "Instances that get the requests of a route.", ("route",)),
         Metric("gauge", "argosy_ingress_connections", "Open connections of clients."),

@@ -271,3 +271,5 @@ class Ingress(StoreClient):
             yield Sample("argosy_ingress_instances", counts.servers_up, (route,))
             for digit, count in enumerate(counts.responses, 1):
                 yield Sample("argosy_ingress_requests", count, (route, f"{digit}xx"))
+        for route, times in self._statistics.times.items():
+            yield Sample("argosy_ingress_response_seconds", times, (route,))

@@ -49,6 +49,8 @@ class Identity:
     lacks_emulator: Callable[[], bool] = lambda: False
     #: [ADDRESS]:PORT on which its ingress would serve HTTP
     ingress_http: str = ""
+    exposed_listeners: tuple[str, ...] = ()  # as in its record
+    closes_keys: bool = False
 
     def specifiers(self, boot_id: str) -> MachineSpecifiers:
         """What specifiers and percentages in unit files stand for on this machine."""
@@ -82,5 +84,7 @@ class Identity:
             manages_network=self.manages_network,
             lacks_emulator=self.lacks_emulator(),
             ingress_http=self.ingress_http,
+            exposed_listeners=self.exposed_listeners,
+            closes_keys=self.closes_keys,
             reads_compact=not is_older(argosy, _READS_COMPACT),
         )

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
+from fleet.monitoring.listener import MetricsPort
 from fleet.network.plan import Applied, Plan
 from fleet.network.port import MachineNetwork, NetworkError, NetworkState, TableLost
 from fleet.network.ranges import default_configs, subnets_of
@@ -62,6 +63,7 @@ class NetworkManager(StoreClient):
         self._subnets: Mirror | None = None
         self._records: dict[str, SubnetRecord] = {}
         self._plan: Plan | None = None  # the one that was applied last
+        self._metrics_port = 0
         self._problem = ""
         self._repairs = Counter[str]()
         self._timer: Timer | None = None
@@ -74,6 +76,7 @@ class NetworkManager(StoreClient):
 
     def on_start(self) -> None:
         """Continue with the saved plan, and follow the configuration."""
+        self.system.subscribe(MetricsPort, self.actor_ref, replay=True)
         self.start_task(self._begin())
 
     def metrics(self) -> Iterator[Sample]:
@@ -84,6 +87,12 @@ class NetworkManager(StoreClient):
             yield Sample("argosy_network_peers", len(self._plan.peers) if self._plan is not None else 0)
             for part, count in self._repairs.items():
                 yield Sample("argosy_network_repairs", count, (part,))
+
+    @handles(MetricsPort)
+    def _on_metrics_port(self, message: MetricsPort) -> None:
+        if message.port != self._metrics_port:
+            self._metrics_port = message.port
+            self._wake()
 
     @handles(Reconcile)
     def _on_reconcile(self, _: Reconcile) -> Promise:
@@ -211,7 +220,7 @@ class NetworkManager(StoreClient):
                 self._announce(peer)
             return problem
         others = (r for machine, r in sorted(self._records.items()) if machine != self._machine and r.subnet in subnets)
-        applied = await self._apply(Plan(config, own.subnet, tuple(others)))
+        applied = await self._apply(Plan(config, own.subnet, tuple(others), self._metrics_port))
         if not applied.problem:
             self._announce(replace(peer, applied=config, driver=applied.driver, mtu=applied.mtu))
         elif not is_accepted:

@@ -42,6 +42,7 @@ AGENTS_VERBS = (
     "authority",
     "certificate.renew",
     "certificate.server",
+    "cluster.metrics-targets",
     "host.chunks",
     "image.unused",
     blob.READ_HERE.name,

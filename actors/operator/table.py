@@ -40,6 +40,7 @@ from .commands import (
     explanations,
     figures,
     formats,
+    gauges,
     heartbeat,
     identity,
     image_digests,
@@ -61,6 +62,7 @@ from .commands import (
     logs,
     machines,
     members,
+    metrics_listener,
     names,
     network,
     network_check,
@@ -135,6 +137,7 @@ from .verbs import file as file_verbs
 from .verbs import identity as identity_verbs
 from .verbs import image as image_verbs
 from .verbs import ingress as ingress_verbs
+from .verbs import metrics as metrics_verbs
 from .verbs import name as name_verbs
 from .verbs import network as network_verbs
 from .verbs import notify as notify_verbs
@@ -378,6 +381,10 @@ _ROWS = (
     _define(image_verbs.CLEAN_HERE, ADMINISTER, image_hosts.clean),
     _define(image_verbs.FIND_HERE, ADMINISTER, image_hosts.find, is_logged=False),
     _define(image_verbs.PLATFORMS_HERE, ADMINISTER, image_hosts.platforms, is_logged=False),
+    # metrics
+    _define(metrics_verbs.LISTENER, ADMINISTER, metrics_listener.configure, only_shows=lambda args: args.is_on is None),
+    _define(metrics_verbs.TARGETS, LOOK, metrics_listener.list_targets),
+    _define(metrics_verbs.GAUGES_HERE, ADMINISTER, gauges.collect, is_logged=False),
     # the private network
     _define(network_verbs.ENABLE, ADMINISTER, network.enable),
     _define(network_verbs.STATUS, LOOK, network.status),

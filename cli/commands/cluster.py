@@ -5,8 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import click
+from msgspec import to_builtins
 
 from actors.operator.verbs import cluster as cluster_verbs
+from actors.operator.verbs import metrics as metrics_verbs
+from fleet.monitoring.listener import DISCOVERY_PATH, METRICS_PORT
 from fleet.unitfile import syntax
 
 from ..output import show
@@ -27,6 +30,7 @@ _MEMBER_COLUMNS: show.Columns = [
     ("STATE", lambda row: "cannot-write" if _only_answers(row) else row["state"]),
     ("CERTIFICATE ENDS", lambda row: show.day(row["certificate_end"])),
 ]
+_TARGET_COLUMNS: show.Columns = [("MACHINE", "machine"), ("PRIVATE", "private"), ("EXTERNAL", "external")]
 _OPERATION_COLUMNS: show.Columns = [
     *((key.upper(), key) for key in ("kind", "subject", "phase", "progress", "reason")),
     ("DEADLINE", lambda row: show.stamp(row["deadline"]) if row["deadline"] else ""),
@@ -136,6 +140,38 @@ def cluster_stall_grace(session: ClientSession, duration: str | None) -> Answer:
         die(f"DURATION: {error}", USAGE)
     answer = session.call(cluster_verbs.STALL_GRACE(grace_s=seconds))
     return Answer(answer, f"a stalled machine keeps its units for at most {answer['seconds']:g} s")
+
+
+@cluster.command("metrics")
+@click.argument("choice", type=click.Choice(["on", "off"]), required=False)
+@click.option("--port", type=int, help=f"The TCP port on every machine; default: {METRICS_PORT}.")
+@click.option(
+    "--allow",
+    metavar="CIDR",
+    multiple=True,
+    help="Also serve this range at each machine's own address, without TLS. Repeatable; '' removes all ranges.",
+)
+@answers
+@pass_session
+def cluster_metrics(session: ClientSession, choice: str | None, port: int | None, allow: tuple[str, ...]) -> Answer:
+    """Show or switch the listener that Prometheus scrapes.
+
+    It serves only metrics, health and service discovery, on every machine. Without --allow, only the private network
+    can reach it. An option that you omit keeps its value until the listener is switched off.
+    """
+    is_on = None if choice is None else choice == "on"
+    listener = session.fetch(metrics_verbs.LISTENER.query(is_on, port, list(allow) or None))
+    data = to_builtins(listener)
+    if not listener.is_on:
+        return Answer(data, "the metrics listener is off")
+    unreachable = [target.machine for target in listener.targets if not (target.private or target.external)]
+    return Answer(
+        data,
+        f"the metrics listener is on for {', '.join(['the private network', *listener.allow])}",
+        Table(data["targets"], _TARGET_COLUMNS),
+        warnings=[f"{name} cannot be scraped, because it is not in the private network" for name in unreachable],
+        hint=f"Prometheus finds all machines at {DISCOVERY_PATH} of any of them; 'argosy examples' has a setup",
+    )
 
 
 @cluster.command("move-store")

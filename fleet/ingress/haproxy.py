@@ -13,7 +13,7 @@ from functools import lru_cache
 
 from kernel.host_port import join_host_port
 
-from . import enforcement, listeners, passthrough, relay, request_log, route_rules, waiting_room
+from . import enforcement, listeners, passthrough, relay, request_log, response_times, route_rules, waiting_room
 from .address import Address
 from .certificates import names_for
 from .proxy import Layout, Server, short_digest
@@ -176,7 +176,7 @@ def maps(layout: Layout) -> dict[str, str]:
     files = {HTTP_MAP: plain, HTTPS_MAP: secure, route_rules.PATHS_MAP: route_rules.paths(layout), _FLAGS: {}}
     files[passthrough.MAP] = passthrough.entries(layout, backend_name)
     files[relay.MAP] = relay.entries(layout, backend_name)
-    return {
+    return {response_times.MAP: response_times.MAP_TEXT} | {
         name: "".join(f"{location} {backend}\n" for location, backend in sorted(entries.items(), reverse=True))
         for name, entries in files.items()
     }
@@ -260,6 +260,7 @@ frontend {scheme}
 {listeners.visitor_rules(front, scheme)}
 {request_log.rules()}
 {_COUNT_STREAMS}
+{response_times.rules(ROUTE_PREFIX)}
 {_locate(layout)}{misdirected}
 {relay.rules(HTTP_MAP, HTTPS_MAP)}
   # req.hdr() would take the last value of a list, and the unit perhaps another, or what follows an @.
@@ -341,6 +342,7 @@ frontend predecessors
 {request_log.rules("%[var(txn.log_client)]")}
   http-request set-var(txn.log_client) req.hdr_ip(x-forwarded-for)
 {_COUNT_STREAMS}
+{response_times.rules(ROUTE_PREFIX)}
 {_locate(layout)}
   use_backend successor if {{ stopping }} {{ str(replaced) -m str -f {_FLAGS} }}
 {listeners.TO_READY}
@@ -363,6 +365,8 @@ frontend waiting-room
 
 backend {STREAMS}
   stick-table type string len 64 size 1m expire 10s store conn_cur
+
+{response_times.SECTION}
 
 {_own_answers(machine, layout)}"""
 

@@ -16,6 +16,7 @@ from .maintenance_page import MaintenancePage
 from .offers import Protection
 from .passwords import Users
 from .request_log import Search
+from .response_times import ResponseTimes
 from .route_options import RouteOptions
 
 #: Gets the result or an error, once, from any thread.  It fits ``Actor.outcome``.
@@ -117,6 +118,7 @@ class Statistics:
     unrouted: int  # requests that matched no route
     connections: int  # of clients, that are open
     health_checks: int = 0  # requests for the health path
+    times: Mapping[str, ResponseTimes] = field(default_factory=dict)  # of the routes whose instances have responded
 
 
 class Proxy(Protocol):

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from . import docker_names
 from .names_table import Client, Instance, NetworkNames, Service, Table
+from .ranges import bridge_address
 from .resolv_conf import DOMAIN, NETWORKS_DOMAIN
 from .services import is_name
 
@@ -18,6 +19,8 @@ from .services import is_name
 INSTANCES = "instances"
 #: Every resolver answers this name, with 127.0.0.1; no service can have it.
 PROBE = f"_probe.{NETWORKS_DOMAIN}"
+#: The name of the machine that a container runs on, at its address in the private network.
+MACHINE = f"_machine.{DOMAIN}"
 _SUFFIX, _REVERSE = f".{DOMAIN}", ".in-addr.arpa"
 #: What may precede the name of a service: a port as in RFC 2782, all instances, or the address of one.
 _PREFIX = re.compile(
@@ -76,6 +79,8 @@ def look_up(table: Table, client: Client, name: str) -> Meaning:
     """
     if name in (PROBE, DOMAIN):
         return Found(("127.0.0.1",) if name == PROBE else ())
+    if name == MACHINE and table.scope.subnet:
+        return Found((bridge_address(table.scope.subnet),))
     if name.endswith(_REVERSE):
         return _reverse(table, client, ".".join(reversed(name.removesuffix(_REVERSE).split("."))))
     if name.endswith(f".{NETWORKS_DOMAIN}"):

@@ -20,6 +20,7 @@ class Plan(Record, frozen=True):
     config: NetworkConfig
     subnet: str
     peers: tuple[SubnetRecord, ...]  # the other machines
+    metrics_port: int = 0  # of the metrics listener on the bridge; 0 while that is off
 
     @property
     def bridge_address(self) -> str:

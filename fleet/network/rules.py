@@ -97,7 +97,8 @@ def iptables_rules(plan: Plan) -> dict[str, list[str]]:
     """The rules of each chain, as ``iptables -S`` prints them; an accept in another table does not override a drop.
 
     The engine drops what is forwarded to a bridge.  Clients of published ports from outside are not accepted here: the
-    operator's own rules in DOCKER-USER apply to them.  A firewall such as ufw would keep containers from the resolver.
+    operator's own rules in DOCKER-USER apply to them.  A firewall such as ufw would keep containers from the resolver
+    and the metrics listener.
     """
     containers, translated = plan.config.container_range, "-m conntrack --ctstate DNAT"
     forward = [
@@ -110,5 +111,6 @@ def iptables_rules(plan: Plan) -> dict[str, list[str]]:
         for bridge in (BRIDGE, "docker0")
         for protocol in ("udp", "tcp")
     ]
-    matches = {FORWARD: forward, INPUT: resolver}
+    metrics = f"-s {containers} -d {plan.bridge_address}/32 -p tcp -m tcp --dport {plan.metrics_port}"
+    matches = {FORWARD: forward, INPUT: [*resolver, metrics] if plan.metrics_port else resolver}
     return {chain: [f"-A {chain} {match} -j ACCEPT" for match in matches[chain]] for chain in CALLERS}

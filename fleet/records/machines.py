@@ -64,6 +64,8 @@ class MachineRecord(Record, frozen=True):
     engine_is_slow: bool = False  # its engine answers late, so other machines are preferred
     engine_waited_s: float = 0.0  # how long an engine that is down had counted as slow; containers wait that much less
     ingress_http: str = ""  # [ADDRESS]:PORT on which its ingress would serve HTTP; empty before 0.7.0
+    exposed_listeners: tuple[str, ...] = ()  # where other machines reach its API without a client certificate
+    closes_keys: bool = False  # its configuration has open-keys = false
 
 
 class AliveRecord(Record, frozen=True):

@@ -66,6 +66,13 @@ class NetworkSettings(_Section, frozen=True):
     mtu: _Count | None = None
 
 
+class MetricsSettings(_Section, frozen=True):
+    """The options of ``cluster metrics on``."""
+
+    port: _Count | None = None
+    allow: _Texts | None = None
+
+
 class CephSettings(_Section, frozen=True):
     """The options of ``storage connect``."""
 
@@ -218,7 +225,7 @@ class AppSettings(_Section, frozen=True):
 
 
 class Settings(_Section, frozen=True):
-    """The whole document.  Mentioning the network, the storage or the ingress enables it."""
+    """The whole document.  Mentioning the network, the storage, the ingress or the metrics enables it."""
 
     cluster: ClusterSettings | None = None
     machines: dict[str, MachineSettings] = {}
@@ -230,6 +237,7 @@ class Settings(_Section, frozen=True):
     backup: BackupSettings | None = None
     applications: dict[str, AppSettings] = {}
     heartbeat: TargetSettings | None = None
+    metrics: MetricsSettings | None = None
 
 
 def exported_name(stored: str) -> str:

@@ -10,7 +10,7 @@ from itertools import zip_longest
 from pathlib import Path
 
 from fleet.cluster.firewall_commands import FirewallKind
-from fleet.ingress import haproxy, listeners, request_log
+from fleet.ingress import haproxy, listeners, request_log, response_times
 from fleet.ingress.address import Address
 from fleet.ingress.coalescing import OwnProxy
 from fleet.ingress.proxy import Done, Proxy, ProxyError, RouteCounts, Statistics, Traffic, Wanted
@@ -127,11 +127,14 @@ class HaproxyPort(Proxy):
         if haproxy.UNROUTED not in rows:
             raise ProxyError("HAProxy does not answer: it is being reloaded or stopped")
         names = {route: name for route in routes if (name := haproxy.backend_name(route)) in rows}
+        times = response_times.read(self._control().ask(f"show table {response_times.TABLE}"))
+        digests = {route: name.rpartition(":")[2] for route, name in names.items()}
         return Statistics(
             {route: _route_counts(rows[name], held.get(name, [])) for route, name in names.items()},
             unrouted=rows[haproxy.UNROUTED][1],
             connections=sum(rows[name][0] for name in haproxy.FRONTENDS),
             health_checks=rows[listeners.READY][1] if listeners.READY in rows else 0,
+            times={route: times[digest] for route, digest in digests.items() if digest in times},
         )
 
 

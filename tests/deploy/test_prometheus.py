@@ -9,9 +9,12 @@ from __future__ import annotations
 import json
 import re
 import shutil
+import socket
 import subprocess
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import dataclass
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
@@ -19,31 +22,23 @@ import pytest
 import yaml
 
 from fleet.ingress.records import UNIT
+from metrics.catalogue import CATALOGUE
 
 from ..real.cluster import Cluster, Writer, port_offset
 from ..waiting import PATIENCE_S, wait_until
+from .dashboards import INTERNALS, SITES, filled, queries_of
 from .prometheus import Prometheus, QueryError, check_rules, running
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
-DASHBOARD = DEPLOY / "grafana" / "argosy.json"
 ROWS = ["Store", "Actors", "Transport", "Fleet", "Locks", "Processes", "Ingress", "Usage", "Replicated storage"]
 #: Within this many seconds of the first scrape every query has data.
 DATA_S = 25.0
-#: What Grafana would fill in.
-VARIABLES = {
-    "$__rate_interval": "10s",
-    "$__interval": "1s",
-    "$__range": "1m",
-    "$cluster": "test",
-    "$instance": ".*",
-    "${datasource}": "prometheus",
-}
 #: Has data only after a unit was moved from a lost machine.
 AFTER_A_LOSS = "argosy_scheduler_recovery_seconds_bucket"
 #: Have data only with containers and memory limits; ``test_container_units.py`` checks these metrics.
 OF_CONTAINERS = re.compile(r"argosy_unit_(memory_limit|network)")
 #: Metrics that the watched cluster lacks; test_storage_alerts.py has the rules of the storage.
-ABSENT = re.compile(f"{OF_CONTAINERS.pattern}|argosy_storage_")
+ABSENT = re.compile(f"{OF_CONTAINERS.pattern}|argosy_storage_|argosy_clone_")
 #: Alerts that depend on what else the machine of the tests does; other tests check them.
 OF_THIS_MACHINE = {
     "ArgosyDiskFilling",
@@ -176,21 +171,9 @@ def test_a_route_that_fails_raises_an_alert_but_one_error_on_a_quiet_route_does_
     check_rules(case, tmp_path)
 
 
-def _panels() -> list[dict[str, Any]]:
-    panels: list[dict[str, Any]] = json.loads(DASHBOARD.read_text())["panels"]
-    return panels
-
-
-def _dashboard_queries() -> list[str]:
-    board = json.loads(DASHBOARD.read_text())
-    found = [target["expr"] for panel in board["panels"] for target in panel.get("targets", ())]
-    found += [note["expr"] for note in board["annotations"]["list"] if "expr" in note]
-    return found
-
-
 def _bare(expression: str) -> list[str]:
     """The sides of an alert's expression, each without the comparison that ends it."""
-    sides = re.split(r"^\s*(?:and|or|unless)\s*$", expression, flags=re.MULTILINE)
+    sides = re.split(r"^\s*(?:and|or|unless)(?: on \(.*\))?\s*$", expression, flags=re.MULTILINE)
     return [COMPARISON.sub("", side.strip()) for side in sides]
 
 
@@ -206,13 +189,24 @@ def test_every_alert_has_a_threshold_and_an_explanation() -> None:
             assert COMPARISON.search(side.strip()), f"{rule['alert']}: {side!r} ends in no comparison"
 
 
-def test_the_dashboard_is_well_formed() -> None:
+def test_the_dashboard_of_sites_uses_only_metrics_that_exist() -> None:
+    """``test_monitoring_example.py`` runs its queries."""
+    used = {re.sub("_(total|bucket)$", "", name) for query in queries_of(SITES) for name, _ in NAME.findall(query)}
+    assert used and used <= CATALOGUE.keys()
+
+
+@pytest.mark.parametrize(
+    ("dashboard", "variables", "rows"),
+    [(INTERNALS, ["instance"], ROWS), (SITES, [], ["Are my sites up, fast and backed up?", "Up", "Fast", "Backed up"])],
+    ids=["internals", "sites"],
+)
+def test_the_dashboard_is_well_formed(dashboard: Path, variables: list[str], rows: list[str]) -> None:
     """What Grafana relies on: ids, one grid without overlaps, the data source by variable."""
-    board = json.loads(DASHBOARD.read_text())
-    assert [v["name"] for v in board["templating"]["list"]] == ["datasource", "cluster", "instance"]
+    board = json.loads(dashboard.read_text())
+    assert [v["name"] for v in board["templating"]["list"]] == ["datasource", "cluster", *variables]
     assert board["schemaVersion"] >= 36
-    panels = _panels()
-    assert [panel["title"] for panel in panels if panel["type"] == "row"] == ROWS
+    panels = board["panels"]
+    assert [panel["title"] for panel in panels if panel["type"] == "row"] == rows
     ids = [panel["id"] for panel in panels]
     assert len(ids) == len(set(ids))
     taken: dict[tuple[int, int], str] = {}
@@ -347,22 +341,15 @@ def _await_data(prometheus: Prometheus, queries: dict[str, str]) -> None:
     wait_until("every query to find data", found)
 
 
-def _filled(query: str) -> str:
-    for name, value in VARIABLES.items():
-        query = query.replace(name, value)
-    assert "$" not in query, f"a variable is not filled in: {query}"
-    return query
-
-
 def test_every_query_of_the_dashboard_finds_data(watched: Watched) -> None:
     """Each panel shows something on a cluster that works; a comparison may select nothing."""
     queries = {}
-    for query in _dashboard_queries():
+    for query in queries_of(INTERNALS):
         if AFTER_A_LOSS not in query:
-            queries[query] = COMPARISON.sub("", _filled(query))
+            queries[query] = COMPARISON.sub("", filled(query))
     assert len(queries) > 60
     _await_data(watched.prometheus, queries)
-    chosen = [_filled(q) for q in _dashboard_queries() if q.endswith("== 1")]
+    chosen = [filled(q) for q in queries_of(INTERNALS) if q.endswith("== 1")]
     assert chosen and all(len(watched.prometheus.query(q)) == 1 for q in chosen), "one leads, one schedules"
 
 
@@ -378,7 +365,7 @@ def test_every_query_of_the_rules_finds_data(watched: Watched) -> None:
 def test_every_metric_and_label_in_the_files_exists(watched: Watched) -> None:
     """A rule with an unknown metric or label value would never fire."""
     missing = set()
-    texts = [_filled(q) for q in _dashboard_queries()] + [rule["expr"] for rule in _alert_rules()]
+    texts = [filled(q) for q in queries_of(INTERNALS)] + [rule["expr"] for rule in _alert_rules()]
     for text in texts:
         for name, labels in NAME.findall(text):
             selector = f"{name}{{{labels}}}" if labels else name
@@ -405,6 +392,34 @@ def test_a_healthy_cluster_raises_no_alert(watched: Watched) -> None:
     wait_until("no alert that is about to fire", calm)
 
 
+def test_the_metrics_listener_serves_no_keys(watched: Watched) -> None:
+    """The hosts share an address, so one of them gets the port once it is free."""
+    cluster = watched.cluster
+
+    def status(method: str, path: str, source: str = "127.0.0.2") -> int:
+        with closing(HTTPConnection("127.0.0.1", port, PATIENCE_S, (source, 0))) as connection:
+            connection.request(method, path)
+            with connection.getresponse() as response:
+                return response.status
+
+    def complaints() -> int:
+        return sum("metrics unavailable" in str(row["problems"]) for row in cluster.ask("machine.list"))
+
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+        cluster.ask("cluster.metrics", is_on=True, port=port, allow=["127.0.0.2"])
+        wait_until("all hosts to report the port", lambda: complaints() == 3)
+    for path in ("/metrics", "/health", "/readyz", "/targets"):
+        wait_until(path, lambda path=path: status("GET", path) == 200)
+    for path in ("/", "/v2/keys/prometheus", "/v3/kv/range", "/fleet/v1/machines", "/metrics/../v2/keys/prometheus"):
+        assert {status(method, path) for method in ("GET", "PUT", "POST")} == {404}
+    with pytest.raises(ConnectionError):
+        status("GET", "/metrics", source="127.0.0.3")
+    cluster.ask("cluster.metrics", is_on=False)
+    wait_until("the port to be free", lambda: socket.create_server(("127.0.0.1", port))).close()
+    wait_until("the problems to end", lambda: not complaints())
+
+
 @pytest.mark.thorough
 def test_a_lost_machine_is_reported(watched: Watched) -> None:
     """Alerts fire, and the failover of its unit is timed. It runs last, because the machine stays off."""
@@ -420,6 +435,6 @@ def test_a_lost_machine_is_reported(watched: Watched) -> None:
     wait_until("alerts about the lost machine", raised)
     margin = _bare(next(r["expr"] for r in _alert_rules() if r["alert"] == "ArgosyQuorumMarginLost"))[0]
     assert prometheus.numbers(margin) == [0.0]
-    queries = {q: _filled(q) for q in _dashboard_queries() if AFTER_A_LOSS in q}
+    queries = {q: filled(q) for q in queries_of(INTERNALS) if AFTER_A_LOSS in q}
     assert queries
     _await_data(prometheus, queries)

@@ -154,6 +154,8 @@ image prune
 cluster status
 cluster voters
 cluster stall-grace 60
+cluster metrics on --allow 192.0.2.7
+cluster metrics off
 cluster apply settings.yaml
 cluster history
 cluster format

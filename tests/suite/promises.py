@@ -44,6 +44,10 @@ GUARANTEES = {
     "somebody is told when a site is down": (
         "real/apps/test_alerts.py::test_a_target_is_told_of_an_outage_while_the_heartbeat_goes_on"
     ),
+    "a POST runs once": (
+        "real/ingress/test_forwarded_requests.py::test_a_post_is_not_repeated_if_its_instance_crashes[installed-with_curl-2]"
+    ),
+    "Prometheus needs no open store": "deploy/test_prometheus.py::test_the_metrics_listener_serves_no_keys",
     "a slow machine keeps its services": "real/faults/test_kill.py::test_a_paused_host_keeps_its_service",
     "no unit runs twice in a partition": (
         "real/faults/test_partitions.py::test_units_move_and_none_runs_twice[the leader, cut off]"

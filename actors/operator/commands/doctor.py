@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from brain import auth
 from fleet.apps.backups.tasks import backup_unit
 from fleet.apps.records import APPS, AppRecord
 from fleet.figures.values import SAMPLE_S
@@ -18,6 +19,7 @@ from fleet.steering.records import DNS_SETTINGS, DnsSettings
 from fleet.storage.cluster import CLUSTER
 from fleet.troubles import advice, maintenance, rehearsals
 from fleet.troubles.distributions import of_distributions, of_programs
+from fleet.troubles.open_keys import of_listeners
 from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, Problem, Report, as_problem, some
 from fleet.troubles.trouble import Kind, Troubles
 from fleet.version import TENDS_STORAGE
@@ -122,6 +124,9 @@ async def _check_machines(
     findings.made(Check.VERSIONS, advice.of_versions(list(machines.values())))
     findings.add(list(of_distributions(list(machines.values()))))
     findings.add(list(of_programs(list(machines.values()), await _unused_programs(call))))
+    exposed = of_listeners(machines.values())
+    if exposed and not await call.read(lambda store: auth.state_of(store).enabled, linearizable=False):
+        findings.add(exposed)
     findings.add(advice.of_ingresses(await _default_ingresses(call, machines)))
     await _note_dns_provider(call, findings)
     findings.made(Check.CERTIFICATES, advice.of_host_certificates(machines, call.wall()))

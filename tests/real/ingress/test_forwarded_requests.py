@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 import subprocess
 import threading
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
@@ -237,3 +238,16 @@ def test_a_port_counts_as_open_only_after_a_check_has_connected(ingress: Ingress
     ingress.backend("late", port)
     wait_until("the check", lambda: ingress.accepting("late.test") == {"late"})
     assert get(ingress.http, "late.test").status == 200
+
+
+def test_each_response_counts_once_among_the_response_times(threads: ThreadPoolExecutor, shop: Shop) -> None:
+    began = time.monotonic()
+    status = threads.submit(with_curl, shop, "2")
+    wait_until("the order", lambda: shop.orders)
+    time.sleep(0.3)  # This is the response time that is measured.
+    shop.may_answer.set()
+    assert status.result(PATIENCE_S) == 200
+    taken_s = time.monotonic() - began
+    buckets = dict(shop.ingress.statistics().times[shop.host].cumulative())
+    assert buckets["0.25"] <= 1
+    assert {number for bound, number in buckets.items() if float(bound) > taken_s} == {2}

@@ -25,6 +25,7 @@ BACKUP = "applications: {shop: {backup: {repository: /backups, %s}}}\n"
 COMMANDS = f"""
 cluster voters 3
 cluster stall-grace 0
+cluster metrics on --port 9800 --allow 192.0.2.7
 cluster history --revisions 20000 --age 7200
 lock set-max 2
 machine metadata m2 zone=no

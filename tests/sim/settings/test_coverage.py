@@ -28,6 +28,7 @@ from fleet.ingress.floating import Floating
 from fleet.ingress.front import Front
 from fleet.ingress.maintenance_page import MaintenancePage
 from fleet.ingress.records import IngressConfig
+from fleet.monitoring.listener import MetricsConfig
 from fleet.network.records import NetworkConfig
 from fleet.notify.records import Target
 from fleet.records import Orders
@@ -41,7 +42,7 @@ from fleet.volumes.backup_policy import Policy as BackupPolicy
 #: What follows ``/_argosy/``, and the keys directly below ``ingress/``, ``network/``, ``notify/`` and ``storage/``.
 KEYS = {
     "exported": """
-        electorate stall-grace orders locks update-policy apps app-releases app-rehearsals
+        electorate metrics stall-grace orders locks update-policy apps app-releases app-rehearsals
         ingress network notify storage config front floating steering targets heartbeat cluster volumes
     """,
     "credentials, and who has them": "access tokens agents secrets secret-key secret-versions release-trust",
@@ -62,6 +63,7 @@ KEYS = {
 RECORDS = {
     NetworkConfig: (model.NetworkSettings, "", ""),
     UpdatePolicy: (model.SystemUpdateSettings, "", ""),
+    MetricsConfig: (model.MetricsSettings, "", ""),
     GracePeriod: (model.ClusterSettings, "seconds", ""),
     Orders: (model.MachineSettings, "", "drain rebooting turn"),
     IngressConfig: (model.AcmeSettings, "machine_metadata acme", "acme_dns_cluster"),
@@ -100,6 +102,7 @@ OPTIONS = {
     "cluster backup": (model.BackupSettings, "daily weekly monthly", "take_over"),
     "cluster voters": (model.ClusterSettings, "size", ""),
     "cluster stall-grace": (model.ClusterSettings, "duration", ""),
+    "cluster metrics": (model.MetricsSettings, "choice", ""),
     "cluster history": (model.ClusterSettings, "revisions age", ""),
     "lock set-max": (model.ClusterSettings, "count group", ""),
     "machine metadata": (model.MachineSettings, "name changes", ""),
@@ -130,7 +133,7 @@ VERBS = {
         app.backup app.deploy app.keep app.maintenance app.update app.verify cluster.backup cluster.history
         cluster.stall-grace cluster.voters ingress.dns.disable ingress.dns.enable ingress.enable-with-provider
         lock.set-max machine.metadata network.enable notify.add release.policy storage.configure storage.connect
-        heartbeat.set storage.enable unit.destroy volume.localize volume.replicate volume.resize
+        heartbeat.set cluster.metrics storage.enable unit.destroy volume.localize volume.replicate volume.resize
     """,
     "the same setting, by another verb": "ingress.enable",
     "removes a feature or a machine, which a file never does": """

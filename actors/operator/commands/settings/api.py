@@ -79,8 +79,10 @@ async def _plan_cluster(planner: Planner, current: model.Settings, wanted: model
     await _plan_machines(planner, {name: machine for name, machine in wanted.machines.items() if name not in leaving})
     if wanted.network is not None:
         await section("network", cluster_steps.plan_network(planner, current.network, wanted.network))
+    has_network = current.network is not None or wanted.network is not None
+    if wanted.metrics is not None:
+        await section("metrics", cluster_steps.plan_metrics(planner, current.metrics, wanted.metrics, has_network))
     if wanted.storage is not None:
-        has_network = current.network is not None or wanted.network is not None
         await section("storage", cluster_steps.plan_storage(planner, current.storage, wanted.storage, has_network))
     if wanted.ingress is not None:
         await section("ingress", ingress_steps.plan_ingress(planner, current.ingress, wanted.ingress))

@@ -7,6 +7,7 @@ from msgspec.structs import asdict, replace
 
 from brain import locks, retention
 from fleet.cluster.voters import VOTERS_ACCEPTED
+from fleet.monitoring.listener import MetricsConfig
 from fleet.network.records import NetworkConfig
 from fleet.notify.heartbeat import HEARTBEAT_SECRET, check_url
 from fleet.notify.records import SECRETS_PREFIX, TARGETS_MAX
@@ -20,12 +21,13 @@ from ....storage.access import cluster_of
 from ...verbs import cluster as cluster_verbs
 from ...verbs import lock as lock_verbs
 from ...verbs import machine as machine_verbs
+from ...verbs import metrics as metrics_verbs
 from ...verbs import network as network_verbs
 from ...verbs import notify as notify_verbs
 from ...verbs import release as release_verbs
 from ...verbs import storage as storage_verbs
 from ...verbs.settings import Risk
-from .. import machines, network, storage
+from .. import machines, metrics_listener, network, storage
 from .planner import Planner, differences, mentioned, merged
 
 
@@ -83,6 +85,16 @@ async def plan_network(planner: Planner, current: model.NetworkSettings | None, 
             "restart the units afterwards: their resolver's address changes" if "container_range" in changes else ""
         )
         planner.step(changes.values(), network_verbs.ENABLE.of(args), warning=warning)
+
+
+async def plan_metrics(
+    planner: Planner, current: model.MetricsSettings | None, wanted: model.MetricsSettings, has_network: bool
+) -> None:
+    """Plan the metrics listener."""
+    before = convert(mentioned(current or model.MetricsSettings()), MetricsConfig)
+    config = metrics_listener.checked(planner.call, before, wanted.port, wanted.allow, has_network)
+    if changes := differences(current, model.MetricsSettings(**asdict(config))):
+        planner.step(changes.values(), metrics_verbs.LISTENER(True, config.port, list(config.allow)))
 
 
 async def plan_storage(

@@ -19,6 +19,7 @@ from fleet.ingress import records as ingress_records
 from fleet.ingress.floating import FLOATING, Floating
 from fleet.ingress.front import FRONT, Front
 from fleet.ingress.maintenance_page import MaintenancePage
+from fleet.monitoring.listener import METRICS, MetricsConfig
 from fleet.network import records as network_records
 from fleet.notify.heartbeat import HEARTBEAT, HEARTBEAT_SECRET
 from fleet.notify.records import SECRETS_PREFIX, TARGETS
@@ -56,6 +57,7 @@ SHELL = ("/bin/sh", "-c")
 _KEYS = (
     ELECTORATE,
     GRACE,
+    METRICS,
     UPDATE_POLICY,
     network_records.CONFIG,
     storage.CLUSTER,
@@ -108,11 +110,13 @@ class StoredSettings:
     def without_applications(self) -> model.Settings:
         """Return all other settings."""
         network = self._find(network_records.NetworkConfig, network_records.CONFIG)
+        metrics = self._find(MetricsConfig, METRICS)
         policy, backup = self._find(Policy, UPDATE_POLICY), self._backup(tasks.WHOLE_CLUSTER)
         return model.Settings(
             cluster=self._cluster(),
             machines=self._machines(),
             network=model.NetworkSettings(**asdict(network)) if network is not None else None,
+            metrics=model.MetricsSettings(**asdict(metrics)) if metrics is not None else None,
             storage=self._storage(),
             ingress=self._ingress(),
             system_updates=model.SystemUpdateSettings(**asdict(policy)) if policy is not None else None,

@@ -1,5 +1,5 @@
 # Example: makes Grafana load Argosy's dashboard.  Goes to /etc/grafana/provisioning/dashboards/;
-# argosy.json goes to the folder named below.
+# sites.json and argosy.json go to the folder named below.
 apiVersion: 1
 
 providers:
