@@ -330,6 +330,18 @@ defaults
 
 {_frontend("http", _binds(machine, machine.http), HTTP_MAP, layout)}
 {_frontend("https", tls, HTTPS_MAP, layout)}
+{_second_passes(machine, layout, owner)}
+backend {STREAMS}
+  stick-table type string len 64 size 1m expire 10s store conn_cur
+
+{response_times.SECTION}
+
+{_own_answers(machine, layout)}"""
+
+
+def _second_passes(machine: Machine, layout: Layout, owner: str) -> str:
+    """Return the sections for requests that enter HAProxy again.  ``owner`` is an option of their sockets."""
+    return f"""\
 # The servers of a replaced worker cannot be changed, so it passes its last requests to the current worker.
 backend successor
   no option abortonclose
@@ -362,13 +374,7 @@ frontend waiting-room
   http-request return status 503 {_NO_INSTANCE} unless {{ var(txn.proceed) -m found }}
   use_backend successor if {{ stopping }} {{ str(replaced) -m str -f {_FLAGS} }}
   use_backend %[var(txn.backend)]
-
-backend {STREAMS}
-  stick-table type string len 64 size 1m expire 10s store conn_cur
-
-{response_times.SECTION}
-
-{_own_answers(machine, layout)}"""
+"""
 
 
 def _own_answers(machine: Machine, layout: Layout) -> str:
