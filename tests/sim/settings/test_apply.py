@@ -173,6 +173,13 @@ def test_the_settings_of_a_missing_application_or_machine_are_pending(estate):
     assert "0 to apply, 2 pending" in estate.apply(text, "--dry-run", status=1)
 
 
+def test_healing_is_exported_and_changes_with_a_deployment(estate):
+    estate.ask("app.deploy", **arguments({"web": service("1", f"{Choice(Kind.HEALING, 'web').line}\n")}))
+    estate.wait(lambda: estate.fleet.do("app.list")[0]["release"], 60)
+    assert estate.exported()["applications"] == {"shop": {"heal": ["web"]}}
+    assert "--name shop --heal db --no-heal web\n" in estate.apply("applications: {shop: {heal: [db]}}")
+
+
 def test_a_shorter_retention_needs_consent_and_a_longer_one_does_not(estate):
     estate.deploy()
     estate.set_secrets(restic_password="x")
