@@ -29,6 +29,8 @@ CHEAP_CPU_S = 1.0
 #: they cost.
 RULES = (
     "tests/interface/",
+    "tests/sim/journeys/test_coverage.py",
+    "tests/sim/journeys/test_journeys.py",
     "tests/sim/rehearsals/",
     "tests/sim/security/test_authorized_writes.py",
     "tests/suite/",

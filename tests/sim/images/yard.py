@@ -135,9 +135,13 @@ class Yard(Shell):
         self.ports: dict[str, SimImages] = {}
         self.own: dict[str, Present] = {}  # the client's engine
         self.fleet.has_engines, self.fleet.images_of = True, self._port
+        self.prepare()
         self.fleet.start()
         self.fleet.do("cluster.status")
         self.wait(lambda: [row["state"] for row in self.ask("machine.list", {})] == ["ready"] * len(names))
+
+    def prepare(self) -> None:
+        """Add further ports, before the machines start."""
 
     def _port(self, machine: SimMachine) -> SimImages:
         port = self.ports[machine.name] = SimImages(machine, self.disks[machine.name], self.engines[machine.name])

@@ -41,22 +41,27 @@ class Pager:
     """Subscribes to a running cluster.  ``servers`` is what ``add_senders`` has returned before its start.
 
     ``ignored`` has the summaries of problems that the test's cluster always has.  They count for neither rule.
+    With ``is_subscribed``, the cluster must get the target and the heartbeat otherwise, as from a rebuild.
     """
 
-    def __init__(self, fleet: Fleet, servers: dict[str, Server], ignored: Collection[str] = ()) -> None:
+    def __init__(
+        self, fleet: Fleet, servers: dict[str, Server], ignored: Collection[str] = (), is_subscribed: bool = False
+    ) -> None:
         self._ignored = ignored
         self._world = fleet.world
-        self._first_problem = math.inf
+        self._began = fleet.world.now
+        self._problems: list[tuple[float, float]] = []  # from when, and until when
         self._current: dict[str, Outage] = {}
         self.outages: list[Outage] = []
         self.target = servers[TARGET_URL]
         self.monitor = servers[HEARTBEAT_URL]
-        fleet.do("notify.add", url=TARGET_URL, name="pager")
-        fleet.do("heartbeat.set", url=HEARTBEAT_URL)
+        if not is_subscribed:
+            fleet.do("notify.add", url=TARGET_URL, name="pager")
+            fleet.do("heartbeat.set", url=HEARTBEAT_URL)
 
-    def note_problem(self) -> None:
-        """Note that the test breaks something, so that alarms are justified from now on."""
-        self._first_problem = min(self._first_problem, self._world.now)
+    def note_problem(self, seconds: float = math.inf, ago_s: float = 0.0) -> None:
+        """Note that the test breaks something, so that alarms are justified from ``ago_s`` ago until in ``seconds``."""
+        self._problems.append((self._world.now - ago_s, self._world.now + seconds))
 
     def note_visit(self, site: str, is_fine: bool) -> None:
         """Note what a visitor gets.  A site that is down on purpose, as in a person's window, counts as fine."""
@@ -76,7 +81,7 @@ class Pager:
 
     def check(self) -> None:
         """Assert both rules for the run so far."""
-        calls = [*self.monitor.arrivals, self._world.now]
+        calls = [self._began, *self.monitor.arrivals, self._world.now]
         silences = [
             (last + SILENCE_S, following) for last, following in pairwise(calls) if following - last > SILENCE_S
         ]
@@ -85,9 +90,12 @@ class Pager:
                 has_stopped = any(noticed <= outage.began + TOLD_S and end > outage.began for noticed, end in silences)
                 assert has_stopped or self._was_notified(outage), f"nobody was told of {outage}: {self.target.titles}"
         for told in self._paragraphs():
-            assert told.label != "Trouble" or told.at >= self._first_problem, f"a false alarm: {told.text}"
+            assert told.label != "Trouble" or self._had_problem(told.at), f"a false alarm: {told.text}"
         for noticed, _ in silences:
-            assert noticed >= self._first_problem, f"the heartbeat had stopped at {noticed:.0f} s, without a problem"
+            assert self._had_problem(noticed), f"the heartbeat had stopped at {noticed:.0f} s, without a problem"
+
+    def _had_problem(self, at: float) -> bool:
+        return any(began <= at <= ended for began, ended in self._problems)
 
     def _was_notified(self, outage: Outage) -> bool:
         """Return whether an alarm came in time, or an earlier one about the site had not been resolved."""

@@ -1,0 +1,64 @@
+"""Runs the journeys of many seeds: ``python -m tests.sim.journeys --seeds 0:300``."""
+
+from __future__ import annotations
+
+import argparse
+import gc
+import sys
+import time
+from collections import Counter
+from contextlib import nullcontext
+
+from ...conftest import GC_THRESHOLDS
+from .journey import shorten, travel
+from .mutants import MUTANTS, planted
+
+#: Journeys in which more of the commands are refused test too little.
+REFUSED_SHARE_MAX = 0.2
+
+
+def _seeds(text: str) -> range:
+    first, _, end = text.partition(":")
+    return range(int(first), int(end or int(first) + 1))
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser("python -m tests.sim.journeys", description=__doc__)
+    parser.add_argument("--seeds", type=_seeds, nargs="+", required=True, metavar="N|FIRST:END")
+    parser.add_argument("--no-shorten", action="store_true", help="print failing journeys as they are")
+    parser.add_argument("--verbose", action="store_true", help="print every journey, with the output of its commands")
+    parser.add_argument("--mutant", choices=MUTANTS, metavar="NAME", help="plant one of the defects in mutants.py")
+    args = parser.parse_args()
+    gc.set_threshold(*GC_THRESHOLDS)
+    gc.freeze()
+    with planted(args.mutant) if args.mutant else nullcontext():
+        return _run([seed for group in args.seeds for seed in group], not args.no_shorten, args.verbose)
+
+
+def _run(seeds: list[int], shortens: bool, is_verbose: bool) -> int:
+    counts: Counter[str] = Counter()
+    failed = []
+    for seed in seeds:
+        began = time.process_time()
+        journey = travel(seed)
+        counts += journey.counts
+        verdict = f"FAILED ({journey.violation.rule.name})" if journey.violation else "passed"
+        print(f"seed {seed}: {verdict}, {len(journey.steps)} steps, {time.process_time() - began:.1f} s", flush=True)
+        if journey.violation:
+            failed.append(seed)
+            journey = shorten(journey) if shortens else journey
+        if journey.violation or is_verbose:
+            print(journey.report(is_verbose), end="\n\n", flush=True)
+    refused = counts["refused"] / max(counts["commands"], 1)
+    print(f"{len(seeds) - len(failed)} of {len(seeds)} journeys passed in {time.process_time():.0f} s of CPU time")
+    print(
+        f"{counts['steps']} steps, {counts['faults']} faults, {counts['commands']} commands: {counts['refused']} "
+        f"refused ({refused:.1%}), {counts['failed']} failed releases, {counts['interrupted']} ended by a fault"
+    )
+    if failed:
+        print("failed seeds:", *failed)
+    return int(bool(failed) or refused >= REFUSED_SHARE_MAX)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

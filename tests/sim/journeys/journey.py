@@ -1,0 +1,134 @@
+"""Draws a journey from a seed, replays given steps, and shortens a journey that has failed."""
+
+from __future__ import annotations
+
+import tempfile
+import textwrap
+import traceback
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from random import Random
+
+from msgspec.structs import fields, replace
+
+from . import rules
+from .model import Model
+from .project import APP, NEIGHBOUR
+from .rules import Rule, Violation, require
+from .site import Setting
+from .steps import STEPS, Step
+from .user import CtrlC, PowerCut, User
+
+#: The steps of a random journey.
+LENGTH = 16
+#: The share of steps that get a fault.
+_FAULT_SHARE = 0.2
+#: One of so many journeys has three machines, which cost three times as much as one.
+_THREE_MACHINES_EVERY = 9
+
+
+@dataclass(frozen=True)
+class Journey:
+    """A journey that has ended."""
+
+    setting: Setting
+    steps: list[Step]
+    transcript: list[tuple[str, str]]
+    counts: Counter[str]
+    violation: Violation | None
+
+    def report(self, with_output: bool = False) -> str:
+        """Return the commands, the broken rule, and the call that repeats the journey."""
+        lines = []
+        for command, output in self.transcript:
+            lines.append(command)
+            if with_output and output:
+                lines.append(textwrap.indent(output.rstrip(), "    "))
+        return "\n".join([*lines, str(self.violation or "passed"), f"replay({self.setting}, {self.steps})"])
+
+
+def travel(seed: int) -> Journey:
+    """Run the random journey of a seed."""
+    setting = Setting(seed, machines=1 if seed % _THREE_MACHINES_EVERY else 3, has_storage=bool(seed % 2))
+    return _run(setting, lambda model: _draw_steps(Random(seed), model))
+
+
+def replay(setting: Setting, steps: Sequence[Step]) -> Journey:
+    """Take the given steps, except those that make no sense when their turn comes."""
+    return _run(setting, lambda model: (step for step in steps if step.weight(model)))
+
+
+def shorten(journey: Journey) -> Journey:
+    """Leave out steps, and then their options, for as long as the same rule is broken."""
+
+    def attempt(steps: list[Step]) -> None:
+        nonlocal journey
+        shorter = replay(journey.setting, steps)
+        if shorter.violation is not None and shorter.violation.rule is journey.violation.rule:
+            journey = shorter
+
+    for size in (8, 4, 2, 1):
+        for start in range(len(journey.steps) - 1 - size, -1, -size):
+            attempt(journey.steps[:start] + journey.steps[start + size :])
+    for index, step in enumerate(journey.steps):
+        for option in fields(step):
+            steps = list(journey.steps)
+            if index < len(steps) and getattr(steps[index], option.name, option.default) != option.default:
+                steps[index] = replace(steps[index], **{option.name: option.default})
+                attempt(steps)
+    return journey
+
+
+def _draw_steps(random: Random, model: Model) -> Iterator[Step]:
+    # Each user has habits, so that some journeys repeat a few kinds of steps often.
+    habits = {kind: random.choice([0.5, 1, 1, 2]) for kind in STEPS}
+    for _ in range(LENGTH):
+        (kind,) = random.choices(STEPS, [kind.weight(model) * habits[kind] for kind in STEPS])
+        step = kind.draw(random, model)
+        if kind.REQUESTS and random.random() < _FAULT_SHARE:
+            request = random.randint(1, kind.REQUESTS)
+            power_cut = PowerCut(request, random.randrange(3), random.choice([2, 20]))
+            step = replace(step, fault=random.choice([CtrlC(request), power_cut]))
+        yield step
+
+
+def _run(setting: Setting, steps_for: Callable[[Model], Iterable[Step]]) -> Journey:
+    taken = []
+    violation = None
+    with tempfile.TemporaryDirectory() as folder, User(Path(folder), setting) as user:
+        try:
+            user.set_up()
+            for step in steps_for(user.model):
+                taken.append(step)
+                _take(user, step)
+        except Violation as error:
+            violation = error.with_traceback(None)
+        except Exception:
+            violation = Violation(Rule.CRASH, traceback.format_exc(-6))
+    return Journey(setting, taken, user.transcript, user.counts, violation)
+
+
+def _take(user: User, step: Step) -> None:
+    """Take a step, check the rules, and write new data."""
+    model = user.model
+    user.fault = step.fault
+    user.guarded = model.live
+    user.stays_closed = model.is_in_maintenance
+    user.has_disturbed = False
+    user.step_began = user.site.world.now
+    starts = user.site.containers.starts[NEIGHBOUR]
+    step.take(user)
+    user.counts["steps"] += 1
+    containers = user.site.containers
+    require(user.has_disturbed or containers.starts[NEIGHBOUR] == starts, Rule.NEIGHBOUR, f"{NEIGHBOUR} was restarted")
+    rules.check_all(user.site, model)
+    if model.failure is not None:
+        user.note_problem()
+    rules.check_alarms(user.pager)
+    model.replicated = user.replicated_mounts()
+    if model.is_running and model.failure is None:
+        written = containers.write(APP, f"after step {user.counts['steps']}")
+        require(written.keys() == model.data.keys(), Rule.DATA, f"only {sorted(written)} can be written")
+        model.data = written

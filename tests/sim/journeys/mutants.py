@@ -1,0 +1,155 @@
+"""Planted defects, each of which takes one safeguard out of the product. A random journey must notice every one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from pkgutil import resolve_name
+from typing import Any, NamedTuple
+
+import pytest
+from msgspec import structs
+
+from fleet.apps.exposure.transfer import Occasion
+from fleet.apps.records import Contents
+from kernel.errors import Failed
+
+from .rules import Rule
+
+_COMMANDS = "actors.operator.commands"
+_EXPOSURE = "fleet.apps.exposure"
+
+
+class Mutant(NamedTuple):
+    """Replaces a function. ``defect`` is called with the real function, followed by the arguments."""
+
+    function: str
+    defect: Callable[..., Any]
+    rule: Rule  # that it breaks
+    seed: int  # of a journey that has caught it
+
+
+def _nothing(*_: object) -> None:
+    return None
+
+
+async def _empty(*_: object) -> list[object]:
+    return []
+
+
+def _refuse(real: object, routing: object, group: object, why: str) -> None:
+    raise Failed(why)
+
+
+def _with_old_routes(old_routes: bool) -> Callable[..., Any]:
+    return lambda real, call, name, release, _: real(call, name, release, old_routes)
+
+
+def _rebuilt_with(**changes: object) -> Callable[..., Any]:
+    return lambda real, *args: {name: structs.replace(record, **changes) for name, record in real(*args).items()}
+
+
+def _forget_choices(kind: str) -> Callable[..., Any]:
+    def carry(real, transfer):
+        if transfer.occasion is Occasion.RESTORE:
+            transfer.chosen = [choice for choice in transfer.chosen if choice.kind != kind]
+        real(transfer)
+
+    return carry
+
+
+async def _without_notes(real, *args):
+    return (await real(*args))._replace(notes=[])
+
+
+def _ignore_rights(real, transfer):
+    transfer.refusal = ""
+    real(transfer)
+
+
+def _without_number(real, *args):
+    sentence, command = real(*args)
+    return sentence, command.partition(" --before")[0]
+
+
+MUTANTS = {
+    # Going back in time removes no protection.
+    "restore_drops_protections": Mutant(
+        f"{_COMMANDS}.app_exposure.for_restore", _with_old_routes(True), Rule.PROTECTION, 0
+    ),
+    "restore_drops_stored_routes": Mutant(f"{_EXPOSURE}.carrying.carry", _forget_choices("route"), Rule.ANSWERS, 0),
+    "restore_drops_omissions": Mutant(f"{_EXPOSURE}.carrying.carry", _forget_choices("omission"), Rule.SERVICES, 0),
+    "rebuild_drops_choices": Mutant(
+        "fleet.rebuild.contents.SavedState._remembered", _rebuilt_with(contents=Contents()), Rule.PROTECTION, 0
+    ),
+    "rebuild_drops_window": Mutant(
+        "fleet.rebuild.contents.SavedState._remembered", _rebuilt_with(window=None), Rule.WINDOW, 0
+    ),
+    "rollback_drops_protections": Mutant(
+        f"{_COMMANDS}.app_exposure.for_rollback", _with_old_routes(True), Rule.PROTECTION, 0
+    ),
+    "rollback_is_silent": Mutant(f"{_COMMANDS}.app_exposure.for_rollback", _without_notes, Rule.TELLING, 0),
+    "old_routes_is_ignored": Mutant(f"{_COMMANDS}.app_exposure.for_rollback", _with_old_routes(False), Rule.ANSWERS, 0),
+    "protections_of_the_file_are_dropped": Mutant(
+        f"{_EXPOSURE}.routing._is_protected",
+        lambda real, group: real(group) and group[0].choice is not None,
+        Rule.PROTECTION,
+        0,
+    ),
+    "old_password_returns": Mutant(
+        f"{_EXPOSURE}.protections.protected_like",
+        lambda real, old, new: replace(real(old, new), password=old.password or new.password),
+        Rule.PROTECTION,
+        0,
+    ),
+    "former_name_is_a_bypass": Mutant(f"{_EXPOSURE}.protections._without_bypass", lambda *_: [], Rule.PROTECTION, 0),
+    "port_is_published_again": Mutant(f"{_EXPOSURE}.transfer.Transfer.close", _nothing, Rule.PROTECTION, 0),
+    "removal_forgets": Mutant("fleet.apps.remembered.at_removal", _nothing, Rule.PROTECTION, 0),
+    "remembering_is_silent": Mutant(f"{_COMMANDS}.app_exposure.for_deployment", _without_notes, Rule.TELLING, 0),
+    "remembering_ignores_rights": Mutant(f"{_EXPOSURE}.carrying.carry", _ignore_rights, Rule.COMMAND, 0),
+    "taken_route_blocks_recovery": Mutant(f"{_COMMANDS}.app_exposure.claims_of_others", _empty, Rule.COMMAND, 0),
+    "renamed_service_blocks_recovery": Mutant(f"{_EXPOSURE}.routing._Routing._leave_out", _refuse, Rule.COMMAND, 0),
+    "renamed_service_publishes_its_port": Mutant(
+        f"{_EXPOSURE}.transfer.Transfer.counterparts",
+        lambda real, transfer, service: real(transfer, service) if service in transfer.target else [],
+        Rule.PROTECTION,
+        0,
+    ),
+    "path_falls_to_shorter_route": Mutant(f"{_EXPOSURE}.routing._Routing._guard", _nothing, Rule.PROTECTION, 0),
+    # Every feature respects a failed migration.
+    "updates_do_not_wait": Mutant("fleet.claims.of_failed_migration", _nothing, Rule.UPDATES, 0),
+    "way_back_expires": Mutant("fleet.apps.way_back.held_copies", lambda *_: set(), Rule.ADVICE, 0),
+    "last_attempt_is_undone": Mutant(
+        "fleet.apps.maintenance.with_attempt",
+        lambda real, window, release: real(structs.replace(window, migration=0), release),
+        Rule.ADVICE,
+        0,
+    ),
+    "backups_are_not_marked": Mutant("fleet.apps.backups.catalog.migration_tag", lambda *_: "none", Rule.BACKUPS, 0),
+    "marked_backups_push_out_others": Mutant(
+        "fleet.apps.backups.catalog._candidate",
+        lambda real, backup: real(backup)._replace(is_marked=False),
+        Rule.BACKUPS,
+        0,
+    ),
+    "marked_backup_is_restored_silently": Mutant(
+        "fleet.apps.maintenance.about_damaged", lambda *_: "", Rule.TELLING, 0
+    ),
+    "marked_backup_opens_no_window": Mutant(
+        f"{_COMMANDS}.app_restores.window_for_restore",
+        lambda real, call, name, saved: real(call, name, None),
+        Rule.WINDOW,
+        0,
+    ),
+    "advice_names_no_release": Mutant("fleet.apps.way_back.advice", _without_number, Rule.ADVICE, 0),
+}
+
+
+@contextmanager
+def planted(name: str) -> Iterator[None]:
+    mutant = MUTANTS[name]
+    real = resolve_name(mutant.function)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(mutant.function, lambda *args: mutant.defect(real, *args))
+        yield

@@ -1,0 +1,42 @@
+"""Random journeys pass, repeat themselves, and are shortened when they fail."""
+
+from __future__ import annotations
+
+import pytest
+
+from ..seeds import few_of
+from .journey import LENGTH, replay, shorten, travel
+from .mutants import planted
+from .rules import Rule
+from .site import Setting
+from .steps import BackUp, Deploy, Restart, Restore, RollBack
+from .user import PowerCut
+from .visitors import OFFICES
+
+
+@pytest.mark.parametrize("seed", few_of(range(1, 81), 3))
+def test_a_random_journey_keeps_every_rule(seed):
+    journey = travel(seed)
+    assert journey.violation is None, shorten(journey).report(with_output=True)
+    assert journey.counts["steps"] == LENGTH
+
+
+@pytest.mark.thorough
+def test_the_same_steps_give_the_same_output():
+    steps = [Deploy(adopts=True), BackUp(), Restore(fault=PowerCut(request=8, machine=0, seconds=2))]
+    first, second = (replay(Setting(1, machines=3, has_storage=True), steps) for _ in range(2))
+    assert first.counts["faults"] == 1
+    assert first.transcript == second.transcript
+
+
+@pytest.mark.thorough
+def test_a_failing_journey_is_shortened_and_printed_as_commands():
+    steps = [Deploy(adopts=True), Restart(), Deploy(route="shop.test", allow=OFFICES[0]), BackUp(), RollBack()]
+    with planted("rollback_drops_protections"):
+        journey = shorten(replay(Setting(1), steps))
+    assert journey.violation.rule is Rule.PROTECTION
+    assert [line for line in journey.report().splitlines() if line.startswith("$")] == [
+        "$ argosy app deploy shop",
+        "$ argosy app deploy shop --route web=shop.test,port=80,tls=none,allow=192.0.2.0/24",
+        "$ argosy app rollback shop",
+    ]
