@@ -41,6 +41,9 @@ CLAIMS = {
 }
 #: What the rest of the manual promises.
 GUARANTEES = {
+    "a site is as available as under Compose": (
+        "real/apps/availability/test_events.py::test_argosy_is_as_available_as_compose"
+    ),
     "somebody is told when a site is down": (
         "real/apps/test_alerts.py::test_a_target_is_told_of_an_outage_while_the_heartbeat_goes_on"
     ),

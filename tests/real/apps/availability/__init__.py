@@ -1,0 +1,1 @@
+"""One project goes through the same events under Docker Compose and under Argosy."""
