@@ -213,7 +213,10 @@ class StoredSettings:
         record = self._find(AppRecord, key_of(APPS, name))
         if record is None or not record.current or (record.deployment and record.deployment.phase is Phase.REMOVING):
             return None
-        chosen = choices.read((self._find(Contents, release_key(name, record.current)) or Contents()).texts())
+        texts = (self._find(Contents, release_key(name, record.current)) or Contents()).texts()
+        # A suspended route is not in effect, and another application may have its name.
+        suspended = {choice for choice in choices.suspended(texts) if choice.kind == choices.Kind.ROUTE}
+        chosen = [choice for choice in choices.read(texts) if choice not in suspended]
         page = record.maintenance_page or MaintenancePage()
         found = model.AppSettings(
             routes=tuple(f"{route.service}={route.value}" for route in chosen if route.kind == choices.Kind.ROUTE),

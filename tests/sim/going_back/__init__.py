@@ -1,0 +1,1 @@
+"""What rollbacks, restores, removals and rebuilds do to protections, and to the state after a failed migration."""
