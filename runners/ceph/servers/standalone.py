@@ -34,8 +34,9 @@ def stop_daemons(config: Path) -> None:
     found: dict[int, str] = {}
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # It has just ended.
-            program, *arguments = os.fsdecode((process / "cmdline").read_bytes()).split("\0")
-            if os.path.basename(program) in programs and str(config) in arguments:
+            # The name comes first: reading the command line of a process that waits for a volume may block.
+            is_daemon = os.fsdecode((process / "comm").read_bytes()).strip() in programs
+            if is_daemon and bytes(config) in (process / "cmdline").read_bytes().split(b"\0"):
                 found[int(process.name)] = start_time(int(process.name))
     send_signal(list(found), signal.SIGKILL)
     deadline = time.monotonic() + WAIT_S
